@@ -27,7 +27,8 @@ def find_problems(path: Path) -> list[str]:
     text = path.read_text()
     where = path.relative_to(TOP)
     found = []
-    lines = text.count("\n")
+    code = _find_code_lines(path, text)
+    lines = len(code)
     if lines > MAX_FILE:
         found.append(f"{where}: {lines} lines, {MAX_FILE} at most")
     opening, nodes = _read(path)
@@ -35,10 +36,10 @@ def find_problems(path: Path) -> list[str]:
         found.append(f"{where}: opens without a paragraph that says why it exists")
     for node in nodes:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            length = (node.end_lineno or node.lineno) - node.lineno + 1
+            length = len(code.intersection(range(node.lineno, (node.end_lineno or node.lineno) + 1)))
             if length > MAX_FUNCTION:
                 found.append(f"{where}:{node.lineno}: {node.name} has {length} lines, {MAX_FUNCTION} at most")
-        elif name := _find_unprefixed_import(node):
+        elif isinstance(node, ast.Import | ast.ImportFrom) and (name := _find_unprefixed_import(node)):
             found.append(f"{where}:{node.lineno}: import {name} as splitbrain.{name}")  # import-linter sees only that spelling
     for number, line in enumerate(text.splitlines(), 1):
         if where.parts[0] != ".ci" and FORBIDDEN.search(line):
@@ -50,15 +51,26 @@ def find_problems(path: Path) -> list[str]:
     return found
 
 
+def _find_code_lines(path: Path, text: str) -> set[int]:
+    """Return the numbers of the lines that count towards the limits: all but comments and docstrings, so that explaining costs nothing."""
+    lines = {number for number, line in enumerate(text.splitlines(), 1) if not line.lstrip().startswith("#")}
+    for node in _read(path)[1]:
+        if isinstance(node, ast.Expr):
+            lines -= set(range(node.lineno, (node.end_lineno or node.lineno) + 1))
+    return lines
+
+
 @cache
 def _read(path: Path) -> tuple[str, list[ast.stmt]]:
-    """Return a file's docstring, its functions and its imports."""
+    """Return a file's docstring, and its functions, imports and docstrings as nodes."""
     tree = ast.parse(path.read_text())
     found: list[ast.stmt] = []
     left: list[ast.AST] = [tree]
     while left:
         node = left.pop()
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Import | ast.ImportFrom):
+            found.append(node)
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             found.append(node)
         for part in ("body", "orelse", "finalbody", "handlers", "cases"):  # statements hold statements; expressions do not
             inner = getattr(node, part, ())

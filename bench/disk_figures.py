@@ -16,7 +16,6 @@ import tempfile
 from typing import Any
 
 from fault_table import add_fault_row
-
 from validation import TOP
 
 CLUSTERS = ("local", "docker", "ssh")

@@ -20,7 +20,6 @@ from pathlib import Path
 from statistics import median
 
 from fault_table import add_fault_row
-
 from validation import TOP
 
 sys.path.insert(0, str(TOP))

@@ -15,7 +15,6 @@ import sys
 import tempfile
 
 from fault_table import add_fault_row
-
 from validation import TOP
 
 PROCESS_FAULTS = ("kill", "stop", "pause", "slow_cpu", "memory", "fds", "scheduling", "restart", "rolling")

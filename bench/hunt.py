@@ -17,8 +17,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.experiments.search.corpus import Corpus
 from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
+
+from splitbrain.harness.experiments.search.corpus import Corpus
 
 NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
 SET_WORKLOAD, OWN_BUILD = "--workload set --healthy 2", "bench/own_build.py:"

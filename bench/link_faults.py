@@ -17,11 +17,10 @@ import time
 from typing import Any
 
 from fault_table import add_fault_row
-
 from validation import FIGURES, TOP, describe_commit
 
 sys.path.insert(0, str(TOP))
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from testkit.nemeses.lab import NET, Lab
 from testkit.nemeses.link_talk import EchoServer, measure_link
 
@@ -60,7 +59,7 @@ def spawn(lab: Lab, node: str, program: str, *arguments: str) -> subprocess.Pope
     return process
 
 
-async def measure_degraded_links(lab: Lab, plane: AgentPlane) -> None:
+async def measure_degraded_links(lab: Lab, plane: AgentBackend) -> None:
     """Add a row for each way of degrading a link."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
 
@@ -132,7 +131,7 @@ async def measure_degraded_links(lab: Lab, plane: AgentPlane) -> None:
         )
 
 
-async def measure_reset_and_flap(lab: Lab, plane: AgentPlane) -> None:
+async def measure_reset_and_flap(lab: Lab, plane: AgentBackend) -> None:
     """Add rows for connection resets and flapping links."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
     script = "import socket, sys, time\ns = socket.create_connection((sys.argv[1], 9100))\nprint('on', flush=True)\n"
@@ -163,7 +162,7 @@ async def measure_reset_and_flap(lab: Lab, plane: AgentPlane) -> None:
         add_fault_row("flap, period 500 ms", "local", found["mechanism"], measured, f"{after['came']} of 100 datagrams")
 
 
-async def measure_partition_speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
+async def measure_partition_speed(lab: Lab, plane: AgentBackend) -> dict[str, Any]:
     """Block and heal all links of three nodes repeatedly, and return the timings.
 
     Heartbeats every millisecond show how long each step takes, and how far apart in time the nodes are affected.
@@ -207,7 +206,7 @@ async def measure() -> None:
     """Run all measurements on one set of nodes."""
     lab = Lab()
     try:
-        plane = AgentPlane(lab, lambda kind, fields: None, print)
+        plane = AgentBackend(lab, lambda kind, fields: None, print)
         await plane.open()
         figures = await measure_partition_speed(lab, plane)
         print(f"  3-node cut, {PARTITION_COUNT} times: {figures}", flush=True)

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from fault_table import add_fault_row
-
 from validation import TOP
 
 sys.path.insert(0, str(TOP))

@@ -19,12 +19,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
+from validation import FIGURES, TOP, describe_commit
 
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.experiments.matrix import Row, read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, read_measurements
 from splitbrain.harness.experiments.matrix_table import format_matrix_table, format_pattern_results, select_pattern_results
-from validation import FIGURES, TOP, describe_commit
 
 DOCS = TOP / "docs"
 BLOCK = re.compile(r"(<!-- matrix: (.+?) -->\n).*?(<!-- end -->)", re.DOTALL)

@@ -32,7 +32,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-
 from validation import FIGURES, TOP, describe_commit
 
 EXTRA_CPU_S = 5  # a test may use this much CPU time plus five times its usual time; beyond that it counts as failed

@@ -15,7 +15,6 @@ from matrix import write_pages
 from peers import list_rows as peer_rows
 from series_pages import write_series
 from sweep_systems import SYSTEMS
-
 from validation import FIGURES, TOP
 
 DOCS = TOP / "docs"

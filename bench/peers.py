@@ -26,9 +26,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from peer_histories import Files, find_etcd_logs, make_kv, make_objects, make_sessions, make_ten_lines, make_txns
-
 from dialects import rewrite_as_jepsen, rewrite_as_other_tool, rewrite_with_json_dumps
+from peer_histories import Files, find_etcd_logs, make_kv, make_objects, make_sessions, make_ten_lines, make_txns
 from validation import FIGURES, TOP, describe_commit
 
 PEERS = {  # tool -> its arguments before the file

@@ -18,7 +18,6 @@ from statistics import median
 from typing import Any
 
 from fault_table import add_fault_row
-
 from validation import TOP
 
 sys.path.insert(0, str(TOP))

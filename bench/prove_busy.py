@@ -27,10 +27,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
+
 from splitbrain.harness.clusters.docker.engine import LABEL, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.images import BASE
 from splitbrain.harness.testing.compose import ComposeProjects
-from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
 
 MIN_LOAD, READY_S, RUN_LIMIT_S = 20, 120.0, 900.0
 SPIN = "while :; do :; done"

@@ -20,7 +20,6 @@ from email.utils import parsedate_to_datetime
 from pathlib import Path
 
 from prove_compose import describe_project, start_project
-
 from validation import TOP, Validation
 
 FAULT_DURATION = "60s"  # the fault is ended earlier, with SIGINT, once it has been measured

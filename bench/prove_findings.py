@@ -11,12 +11,13 @@ import sys
 from functools import partial
 from typing import Any
 
+from validation import FIGURES, Validation
+
 from splitbrain.harness.check.findings import SIDES, Finding, read_findings
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
 from splitbrain.harness.experiments.result_rows import add_row
 from splitbrain.harness.experiments.track import run_side
 from splitbrain.targets import FINDINGS
-from validation import FIGURES, Validation
 
 SEEDS = "1,2,3"
 

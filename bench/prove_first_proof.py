@@ -12,8 +12,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.store.events import read_events
 from validation import Validation, run_splitbrain, select_cases
+
+from splitbrain.harness.store.events import read_events
 
 LIMIT_S = 120
 KINDS = {

@@ -21,7 +21,6 @@ from pathlib import Path
 from typing import Any
 
 from garbage import garbage
-
 from validation import TOP, Validation
 
 sys.path.insert(0, str(TOP))

@@ -24,7 +24,6 @@ from pathlib import Path
 from typing import Any
 
 from kill9_traces import NEED_HEAL, extract_kinds, find_agent_pids, find_leftovers, find_traces, read_parent_pid
-
 from validation import TOP, Validation, run_splitbrain
 
 KILL_COUNT = 25

@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Any
 
 import psutil
-
 from validation import Validation, run_splitbrain, select_cases
 
 WEAK_QUORUMS = "quorum_store --workload register -o mode=lww -o r=1 -o w=1 --nemesis partition"

@@ -22,9 +22,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from overlap_state import list_differences, read_output, read_project_state
+from validation import TOP, Validation
 
 from splitbrain.harness.core.registry import list_registered
-from validation import TOP, Validation
 
 HARNESS_COUNT, KILL_EVERY_S, SETTLE_S, COMMAND_TIMEOUT_S = 3, 60.0, 90.0, 180.0
 DAMAGING_FAULTS = {"bit_flip", "truncate", "chunks"}  # permanent damage, so used only on the node whose files are not needed

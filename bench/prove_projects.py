@@ -38,7 +38,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from prove_long_runs import add_descendants
-
 from validation import TOP, Validation, run_splitbrain
 
 READY_S = 120.0

@@ -19,8 +19,9 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
-from splitbrain.harness.core.registry import list_registered
 from validation import TOP, Validation, run_splitbrain
+
+from splitbrain.harness.core.registry import list_registered
 
 RUNS, PARALLEL_RUNS, LIMIT_S = 100, 2, 6
 DEADLINE_S = 1 + LIMIT_S + 4 + 180  # healthy phase + faults + settling + setup, final reads and checks on a loaded machine

@@ -19,9 +19,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
+from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
+
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.store.plan import Plan, write_plan
-from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
 
 SIDES = {"search": [], "random": ["--random"]}
 SEARCH_STORE, TURN_S = TOP / "store" / "prove-search", 60

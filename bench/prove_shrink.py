@@ -15,8 +15,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.store.toml_file import load_toml
 from validation import Validation, read_int_option, run_splitbrain, select_cases
+
+from splitbrain.harness.store.toml_file import load_toml
 
 COMMON_OPTIONS = "--interval 4 --healthy 1 --time-limit 8 --rate 60 --nemesis"
 CASES = {  # name -> the anomaly, and the arguments of a run that shows it

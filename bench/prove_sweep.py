@@ -24,11 +24,11 @@ from typing import Any
 import msgspec
 from sweep_cluster import RunAll, with_cluster
 from sweep_systems import SYSTEMS, System
+from validation import TOP, Validation, read_int_option, select_cases
 
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import list_supported_workloads, make_target
-from validation import TOP, Validation, read_int_option, select_cases
 
 STORE = TOP / "store" / "sweep"
 RATES = (Plan("").rate, 10 * Plan("").rate)

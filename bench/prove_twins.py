@@ -16,9 +16,10 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
+from validation import select_cases
+
 from testkit.twins.defaults import SILENT, try_broken, try_correct
 from testkit.twins.table import TWINS
-from validation import select_cases
 
 NODES, SEEDS = (1, 3, 5), (1, 2, 3)
 VALID, NOT_VALID = "correct twin valid", "correct twin not valid"

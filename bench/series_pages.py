@@ -16,13 +16,13 @@ from typing import Any
 from hunt import PUBLISHED, SEARCHES
 from prove_search import FINDINGS as SEARCHED
 from prove_search import SIDES
+from validation import FIGURES, TOP
 
 from splitbrain.harness.check.findings import read_findings
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.harness.experiments.track_table import format_track_table
 from splitbrain.targets import FINDINGS
-from validation import FIGURES, TOP
 
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
 Row = dict[str, Any]

@@ -16,7 +16,6 @@ from typing import Any
 
 from fault_table import add_fault_row
 from link_rows import BOTH_WAYS, LinkRows
-
 from validation import TOP
 
 sys.path.insert(0, str(TOP))

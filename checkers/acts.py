@@ -65,15 +65,15 @@ def acts_by_key(history: History) -> dict[Hashable, list[Act]]:
     Keys come from values of the form {"key": k, "value": v}. Jepsen's independent keys, [k, v], are recognised if every operation that
     requests a value is invoked with [k, null].
     """
-    tuples = is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS)
-    objects: dict[Hashable, list[Act]] = {}
+    keyed_by_tuples = is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS)
+    acts_of_key: dict[Hashable, list[Act]] = {}
     for call in history.calls():
-        key, asked = _split_key(call.invoke, tuples)
-        given = _split_key(call.completion, tuples)[1] if call.completion is not None and call.outcome == OK else None
-        objects.setdefault(key, []).append(_make_act(call, asked, given))
-    if not tuples:
-        check_all_have_keys(history, objects)
-    return objects
+        key, asked = _split_key(call.invoke, keyed_by_tuples)
+        given = _split_key(call.completion, keyed_by_tuples)[1] if call.completion is not None and call.outcome == OK else None
+        acts_of_key.setdefault(key, []).append(_make_act(call, asked, given))
+    if not keyed_by_tuples:
+        check_all_have_keys(history, acts_of_key)
+    return acts_of_key
 
 
 @cached_parser
@@ -88,27 +88,19 @@ def list_acts(history: History) -> list[Act]:
 def _make_act(call: Call, asked: Any, given: Any) -> Act:
     invoke, done = call
     outcome = INFO if done is None else done.type
-    known = done is not None and outcome in (OK, FAIL)
+    is_outcome_known = done is not None and outcome in (OK, FAIL)
     return Act(
-        invoke.f,
-        invoke.process,
-        (done.node if done is not None else None) or invoke.node,
-        outcome,
-        invoke.index,
-        done.index if known and done is not None else NEVER,
-        asked,
-        given,
-        done.ext if done is not None and outcome == OK else None,
-        invoke.time,
-        done.time if done is not None else invoke.time,
-    )
+        invoke.f, invoke.process, (done.node if done is not None else None) or invoke.node, outcome, invoke.index,
+        done.index if is_outcome_known and done is not None else NEVER, asked, given,
+        done.ext if done is not None and outcome == OK else None, invoke.time, done.time if done is not None else invoke.time,
+    )  # fmt: skip
 
 
-def _split_key(op: Op, tuples: bool) -> tuple[Hashable, Any]:
+def _split_key(op: Op, keyed_by_tuples: bool) -> tuple[Hashable, Any]:
     value = op.value
     if has_named_key(value):
         return to_hashable(value["key"]), value.get("value")
-    if not tuples or (value is None and op.type == OK):  # a completion may omit the invocation's value
+    if not keyed_by_tuples or (value is None and op.type == OK):  # a completion may omit the invocation's value
         return None, value
     if not isinstance(value, list) or len(value) != 2:
         raise HistoryError(f"op {op.index}: {str(value)[:60]!r} is not [key, value]", way_out="every op of a keyed history needs its key")
@@ -117,8 +109,8 @@ def _split_key(op: Op, tuples: bool) -> tuple[Hashable, Any]:
 
 def make_unsupported_op_error(act: Act, what: str) -> HistoryError:
     """Return the error to raise for an operation that the checker does not support."""
-    at = act.ret if act.ok else act.call
-    return HistoryError(f"op {at}: {what}", way_out="fix or remove that op, or select another model with --as")
+    op_index = act.ret if act.ok else act.call
+    return HistoryError(f"op {op_index}: {what}", way_out="fix or remove that op, or select another model with --as")
 
 
 def require_int(act: Act, value: Any) -> int:

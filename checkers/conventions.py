@@ -50,12 +50,12 @@ def suggest_register_assumptions(
     history: History, verdict: Verdict, initial: Any, nil: str = "value", what: str = "a register"
 ) -> Iterator[Otherwise]:
     """Yield other assumptions that might explain the anomalies: another initial value, unrecorded reads, or keyed values."""
-    found = Counter(
+    candidate_counts = Counter(
         value
         for _, value in _find_initial_candidates(history, verdict.anomalies, initial, nil if what == "a register" else "value")
         if value != _to_json(initial)
     )
-    for text, _ in found.most_common(1):
+    for text, _ in candidate_counts.most_common(1):
         value = msgspec.json.decode(text)
         hint = f"assumes that {what} starts as {_to_json(initial)}; if it starts as {text}: {format_option('initial', value)}"
         yield Otherwise({"initial": value}, hint)
@@ -71,11 +71,11 @@ def _get_quoted_ops(history: History, anomaly: Anomaly) -> list[Op]:
 
 def suggest_initial_values(history: History, verdict: Verdict, initial: Any) -> Iterator[Otherwise]:
     """Yield other initial values that might explain the anomalies of an object with several registers."""
-    found = {
+    candidates = {
         str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _find_initial_candidates(history, verdict.anomalies)
     }
-    if found:
-        start = {**(initial or {}), **found}
+    if candidates:
+        start = {**(initial or {}), **candidates}
         hint = f"assumes that every register starts as null; if they start as {_to_json(start)}: {format_option('initial', start)}"
         yield Otherwise({"initial": start}, hint)
 
@@ -107,30 +107,30 @@ def _find_initial_candidates(
         return _find_candidates_in_columns(
             columns, dict(zip(first_reads, columns.rows(list(first_reads.values())).tolist(), strict=True)), initial, nil
         )
-    at, last = 0, max(first_reads.values(), default=-1)
+    block_start, last = 0, max(first_reads.values(), default=-1)
     keyed = any(anomaly.key is not None for anomaly in anomalies)
-    written, confirmed = set[str](), 0
-    known = None if nil == "unknown" and initial is None else _to_json(initial)
+    written_keys, confirming_reads = set[str](), 0
+    initial_json = None if nil == "unknown" and initial is None else _to_json(initial)
     if history.by_sessions:
         for pair, op in _find_writes(history, first_reads.copy(), keyed):
             if pair in first_reads and (op.index < first_reads[pair] or op.process != history.ops[first_reads[pair]].process):
                 del first_reads[pair]  # another session's write may have come first, wherever it is in the file
         if first_reads and (sessions := get_session_columns(history)) is not None:
-            return list(first_reads) if known is None or _count_initial_reads(sessions, initial, last) <= len(first_reads) else []
+            return list(first_reads) if initial_json is None or _count_initial_reads(sessions, initial, last) <= len(first_reads) else []
     # Drop each candidate whose value a write had begun to write before it was read, and count the reads that confirm the
     # assumed initial value. The ops are decoded in blocks, so that the scan can stop once no candidate is left.
-    while at <= last and first_reads:
-        for op in history.ops[at : min(at + BLOCK_OPS, last)]:
+    while block_start <= last and first_reads:
+        for op in history.ops[block_start : min(block_start + BLOCK_OPS, last)]:
             if op.is_client and op.type in (INVOKE, OK):
                 for f, key, value in _iter_micro_ops(op, _key_of(op.value, keyed)):
                     if f == "w" and op.type == INVOKE:
-                        written.add(key)
+                        written_keys.add(key)
                         if first_reads.get((key, value), -1) > op.index:
                             del first_reads[key, value]
                     elif f == "r" and op.type == OK:
-                        confirmed += value == known and key not in written
-        at += BLOCK_OPS
-    return list(first_reads) if confirmed <= len(first_reads) else []
+                        confirming_reads += value == initial_json and key not in written_keys
+        block_start += BLOCK_OPS
+    return list(first_reads) if confirming_reads <= len(first_reads) else []
 
 
 def _find_writes(history: History, pairs: Collection[tuple[str, str]], keyed: bool) -> Iterator[tuple[tuple[str, str], Op]]:
@@ -150,18 +150,18 @@ def _count_initial_reads(sessions: SessionColumns, initial: Any, last: int) -> i
     # In session columns, transaction t has the op indices 2t and 2t + 1.
     size = sessions.size[: last // 2]
     # Flatten the transactions: for each micro-op, `owner` is its transaction and `place` its row in the columns.
-    owner = np.repeat(np.arange(len(size)), size)
-    place = np.repeat(sessions.start[: len(size)] - (np.cumsum(size) - size), size) + np.arange(len(owner))
-    write, key, found = sessions.write[place], sessions.key[place], sessions.match_value(initial)[place]
-    reads = np.flatnonzero(found & ~write & sessions.ok[owner])
+    mop_txn = np.repeat(np.arange(len(size)), size)
+    mop_row = np.repeat(sessions.start[: len(size)] - (np.cumsum(size) - size), size) + np.arange(len(mop_txn))
+    write, key, has_initial = sessions.write[mop_row], sessions.key[mop_row], sessions.match_value(initial)[mop_row]
+    reads = np.flatnonzero(has_initial & ~write & sessions.ok[mop_txn])
     # The writes are reversed because, in the dict below, the last entry for a key wins.
     writes = np.flatnonzero(write & np.isin(key, key[reads]))[::-1]
-    begun = dict(zip(key[writes].tolist(), owner[writes].tolist(), strict=True))  # the first writer of each key
-    return sum(txn < begun.get(read, last) for read, txn in zip(key[reads].tolist(), owner[reads].tolist(), strict=True))
+    first_write = dict(zip(key[writes].tolist(), mop_txn[writes].tolist(), strict=True))  # the first writer of each key
+    return sum(txn < first_write.get(read, last) for read, txn in zip(key[reads].tolist(), mop_txn[reads].tolist(), strict=True))
 
 
 def _find_candidates_in_columns(
-    columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str
+    columns: Columns, first_read_rows: Mapping[tuple[str, str], int], initial: int | None, nil: str
 ) -> list[tuple[str, str]]:
     """Do what `_find_initial_candidates` does, for the columns of a large register history.
 
@@ -171,20 +171,24 @@ def _find_candidates_in_columns(
 
     reads = np.isin(columns.f, [number for number, f in enumerate(columns.fs) if f == "read"])
     writes = np.flatnonzero(~reads & (columns.kind == TYPES.index(INVOKE)))
-    begun = np.full(columns.keys, len(columns.kind), np.int64)
-    begun[columns.key[writes[::-1]]] = writes[::-1]  # the first write of each key
+    first_write = np.full(columns.keys, len(columns.kind), np.int64)
+    first_write[columns.key[writes[::-1]]] = writes[::-1]  # the first write of each key
     candidates = []
-    for pair, at in asked.items():
-        before = writes[: np.searchsorted(writes, at)]
-        same = (columns.key[before] == columns.key[at]) & (columns.value[before] == columns.value[at])
-        if not (same & (columns.null[before] == columns.null[at])).any():
+    for pair, read_row in first_read_rows.items():
+        earlier_writes = writes[: np.searchsorted(writes, read_row)]
+        same = (columns.key[earlier_writes] == columns.key[read_row]) & (columns.value[earlier_writes] == columns.value[read_row])
+        if not (same & (columns.null[earlier_writes] == columns.null[read_row])).any():
             candidates.append(pair)
     # Count the earlier reads that saw the assumed initial value before the first write of their key began.
-    found = np.flatnonzero(reads[: max(asked.values(), default=0)])
-    found = found[columns.kind[found] == TYPES.index(OK)]
-    known = columns.null[found] if initial is None else ~columns.null[found] & (columns.value[found] == initial)
-    confirmed = 0 if nil == "unknown" and initial is None else int((known & (found < begun[columns.key[found]])).sum())
-    return candidates if confirmed <= len(candidates) else []
+    earlier_reads = np.flatnonzero(reads[: max(first_read_rows.values(), default=0)])
+    earlier_reads = earlier_reads[columns.kind[earlier_reads] == TYPES.index(OK)]
+    saw_initial = (
+        columns.null[earlier_reads] if initial is None else ~columns.null[earlier_reads] & (columns.value[earlier_reads] == initial)
+    )
+    confirming_reads = (
+        0 if nil == "unknown" and initial is None else int((saw_initial & (earlier_reads < first_write[columns.key[earlier_reads]])).sum())
+    )
+    return candidates if confirming_reads <= len(candidates) else []
 
 
 def _find_candidates_in_txn_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], initial: int | None) -> list[tuple[str, str]]:
@@ -197,30 +201,30 @@ def _find_candidates_in_txn_columns(columns: TxnColumns, anomalies: Sequence[Ano
     txns = by_done[np.searchsorted(columns.done, quoted, sorter=by_done).clip(max=len(by_done) - 1)]
     txns = txns[(columns.done[txns] == quoted) & (columns.outcome[txns] == TYPES.index(OK))]
     # Flatten the transactions: for each micro-op, `owner` is its transaction and `place` its row. f == 0 is a read.
-    owner = np.repeat(np.arange(len(columns.call)), columns.size)
-    place = np.repeat(columns.first - (np.cumsum(columns.size) - columns.size), columns.size) + np.arange(len(owner))
-    f, key, value = columns.f[place], columns.key[place], columns.value[place]
-    writes, reads = np.flatnonzero(f), np.flatnonzero((f == 0) & (columns.outcome[owner] == TYPES.index(OK)))
-    begun = np.full(len(columns.key_texts[0]), len(columns.kind), np.int64)
-    begun[key[writes[::-1]]] = columns.call[owner[writes[::-1]]]  # the first write of each key
+    mop_txn = np.repeat(np.arange(len(columns.call)), columns.size)
+    mop_row = np.repeat(columns.first - (np.cumsum(columns.size) - columns.size), columns.size) + np.arange(len(mop_txn))
+    f, key, value = columns.f[mop_row], columns.key[mop_row], columns.value[mop_row]
+    writes, reads = np.flatnonzero(f), np.flatnonzero((f == 0) & (columns.outcome[mop_txn] == TYPES.index(OK)))
+    first_write = np.full(len(columns.key_texts[0]), len(columns.kind), np.int64)
+    first_write[key[writes[::-1]]] = columns.call[mop_txn[writes[::-1]]]  # the first write of each key
     first_reads: dict[tuple[int, int], int] = {}
     for txn in txns.tolist():
         for m in range(int(columns.first[txn]), int(columns.first[txn] + columns.size[txn])):
             if columns.f[m] == 0:
-                found = int(columns.key[m]), int(columns.value[m])
-                first_reads[found] = min(int(columns.done[txn]), first_reads.get(found, len(columns.kind)))
+                pair = int(columns.key[m]), int(columns.value[m])
+                first_reads[pair] = min(int(columns.done[txn]), first_reads.get(pair, len(columns.kind)))
     # Drop each candidate whose value a write had begun to write before it was read.
     last = max(first_reads.values(), default=-1)
-    of_keys = writes[np.isin(key[writes], [one for one, _ in first_reads])]
-    for at in of_keys.tolist():
-        if first_reads.get((int(key[at]), int(value[at])), -1) > columns.call[owner[at]]:
-            del first_reads[int(key[at]), int(value[at])]
+    candidate_key_writes = writes[np.isin(key[writes], [key_code for key_code, _ in first_reads])]
+    for write_mop in candidate_key_writes.tolist():
+        if first_reads.get((int(key[write_mop]), int(value[write_mop])), -1) > columns.call[mop_txn[write_mop]]:
+            del first_reads[int(key[write_mop]), int(value[write_mop])]
     # Count the earlier reads that saw the assumed initial value before the first write of their key began.
-    known = columns.done[owner[reads[value[reads] == (NULL if initial is None else initial)]]]
-    of_known = key[reads[value[reads] == (NULL if initial is None else initial)]]
-    confirmed = int(((known < begun[of_known]) & (known < last)).sum())
-    candidates = [(_to_json(columns.key_name(one)), _to_json(columns.element(held))) for one, held in first_reads]
-    return candidates if confirmed <= len(candidates) else []
+    initial_read_ends = columns.done[mop_txn[reads[value[reads] == (NULL if initial is None else initial)]]]
+    initial_read_keys = key[reads[value[reads] == (NULL if initial is None else initial)]]
+    confirming_reads = int(((initial_read_ends < first_write[initial_read_keys]) & (initial_read_ends < last)).sum())
+    candidates = [(_to_json(columns.key_name(key_code)), _to_json(columns.element(value_code))) for key_code, value_code in first_reads]
+    return candidates if confirming_reads <= len(candidates) else []
 
 
 def _key_of(value: Any, keyed: bool) -> Any:
@@ -237,7 +241,7 @@ def _iter_micro_ops(op: Op, key: Any) -> Iterator[tuple[str, str, str]]:
         and op.value
         and all(isinstance(mop, list) and len(mop) == 3 and mop[0] in ("r", "w") for mop in op.value)
     ):
-        yield from ((f, _to_json(at), _to_json(value)) for f, at, value in op.value)
+        yield from ((f, _to_json(mop_key), _to_json(value)) for f, mop_key, value in op.value)
         return
     value = _strip_key(op.value, key)
     if op.f == "cas" and is_pair(value):
@@ -268,16 +272,16 @@ def _has_pairs(history: History, anomaly: Anomaly) -> bool:
 
 def fail_nil_reads(ops: Sequence[Op]) -> list[Op]:
     """Return the operations with every read of null marked as failed, because its result is unknown."""
-    keys: dict[Any, Any] = {}
-    kept = []
+    read_requests: dict[Any, Any] = {}
+    rewritten = []
     for op in ops:
         if op.is_client and op.f in READS:
             if op.type == INVOKE:
-                keys[op.process] = op.value
-            elif op.type == OK and _is_nil_read(op.value, keys.get(op.process)):
+                read_requests[op.process] = op.value
+            elif op.type == OK and _is_nil_read(op.value, read_requests.get(op.process)):
                 op = msgspec.structs.replace(op, type=FAIL)
-        kept.append(op)
-    return kept
+        rewritten.append(op)
+    return rewritten
 
 
 @cached_parser
@@ -297,14 +301,14 @@ def fail_nil_reads_in_columns(columns: Columns) -> Columns:
     import numpy as np
 
     reads = np.isin(columns.f, [number for number, f in enumerate(columns.fs) if f in READS])
-    nothing = (columns.kind == TYPES.index(OK)) & reads & columns.null
-    return columns._replace(kind=np.where(nothing, TYPES.index(FAIL), columns.kind).astype(np.int8))
+    is_nil_read = (columns.kind == TYPES.index(OK)) & reads & columns.null
+    return columns._replace(kind=np.where(is_nil_read, TYPES.index(FAIL), columns.kind).astype(np.int8))
 
 
 def remap_initial_value(columns: Columns, initial: int) -> Columns:
     """Return the columns with `initial` replaced by null and null by an ordinary value, for code that assumes a null start."""
     import numpy as np
 
-    starts = ~columns.null & (columns.result == 0) & (columns.value == initial)
+    is_initial = ~columns.null & (columns.result == 0) & (columns.value == initial)
     value = np.where(columns.null & (columns.kind != TYPES.index(INVOKE)), NEVER_WRITTEN, columns.value)
-    return columns._replace(null=starts | (columns.null & (columns.kind == TYPES.index(INVOKE))), value=value)
+    return columns._replace(null=is_initial | (columns.null & (columns.kind == TYPES.index(INVOKE))), value=value)

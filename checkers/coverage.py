@@ -63,10 +63,10 @@ class Coverage:
         if not context.is_run:
             return Verdict(True)
         intervals = fault_intervals(history)
-        faults = {kind: _summarize_fault_kind(kind, asked, intervals) for kind, asked in sorted(context.faults.items())}
+        faults = {kind: _summarize_fault_kind(kind, request, intervals) for kind, request in sorted(context.faults.items())}
         # An `idle-line` event reports a requested fault that was never tried. Its text says why.
-        idle = [event for event in context.events if event.get("event") == "idle-line"]
-        for event in idle:
+        idle_events = [event for event in context.events if event.get("event") == "idle-line"]
+        for event in idle_events:
             if (kind_facts := faults.get(str(event.get("fault")))) and not kind_facts["why"]:
                 kind_facts["why"] = str(event.get("says"))
         facts: dict[str, Any] = {
@@ -76,7 +76,7 @@ class Coverage:
         }
         if damaged := damaged_in(call.completion for call in history.calls(nemesis=True)):
             facts["damaged"] = damaged
-        if left_out := [each for event in context.events if event.get("event") == "left-out" for each in event["containers"]]:
+        if left_out := [container for event in context.events if event.get("event") == "left-out" for container in event["containers"]]:
             facts["out_of_reach"] = left_out
         for event in context.events:
             if event.get("event") == "apart":
@@ -85,15 +85,15 @@ class Coverage:
                 facts["apart"] = {node: why for node, why in facts.get("apart", {}).items() if node not in event["nodes"]}
         if moved := _find_primary_move(context):
             facts["primary_moved"] = moved
-        if idle:
-            facts["idle_lines"] = [str(event.get("says")) for event in idle]
+        if idle_events:
+            facts["idle_lines"] = [str(event.get("says")) for event in idle_events]
         if commands := list_commands(intervals):
             facts["commands"] = commands
         declared = read_declared_conditions(context.events)
         reasons = [
             *_explain_incomplete_run(context),
             *_explain_untested_faults(faults, context, declared),
-            *explain_untested_commands(commands, idle),
+            *explain_untested_commands(commands, idle_events),
         ]
         too_few = list(find_missing_ops(history, context, declared, intervals))
         gaps = [*too_few, *_find_gaps(declared, intervals, history, context)]
@@ -105,7 +105,9 @@ class Coverage:
             return Verdict("unknown", reason="; ".join(reasons), facts=facts)
         untested = [kind for kind, kind_facts in faults.items() if not kind_facts["possible"] or not kind_facts["exercised"]]
         notes = [f"{kind} was not tested: {faults[kind]['why'] or 'drawn, but never both in place and exercised'}" for kind in untested]
-        notes += [str(event.get("says")) for event in idle if faults.get(str(event.get("fault")), {}).get("why") != event.get("says")]
+        notes += [
+            str(event.get("says")) for event in idle_events if faults.get(str(event.get("fault")), {}).get("why") != event.get("says")
+        ]
         return Verdict(True, reason="; ".join(notes), facts=facts)
 
 
@@ -135,15 +137,15 @@ def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequenc
 
 def _describe_cluster(context: CheckContext) -> str:
     """Return the cluster's description of itself."""
-    found = next((event for event in context.events if event.get("event") == "cluster"), {})
-    return f"{found['cluster']}: {found['says']}" if "says" in found else str(found.get("cluster", ""))
+    cluster_event = next((event for event in context.events if event.get("event") == "cluster"), {})
+    return f"{cluster_event['cluster']}: {cluster_event['says']}" if "says" in cluster_event else str(cluster_event.get("cluster", ""))
 
 
 def _find_primary_move(context: CheckContext) -> dict[str, Any]:
     """Return an attached system's primaries before and after the run, or {} if they are the same or the system is not attached."""
     attached = any(event.get("event") == "cluster" and event.get("mode") == "attached" for event in context.events)
-    seen = [event["primaries"] for event in context.events if event.get("event") == "primary-changed"]
-    return {"before": seen[0], "now": seen[-1]} if attached and seen and seen[0] != seen[-1] else {}
+    primaries = [event["primaries"] for event in context.events if event.get("event") == "primary-changed"]
+    return {"before": primaries[0], "now": primaries[-1]} if attached and primaries and primaries[0] != primaries[-1] else {}
 
 
 def _find_killed_phase(context: CheckContext) -> str:
@@ -204,8 +206,8 @@ def _measure_strength(intervals: Sequence[FaultInterval], history: History, cont
     import numpy as np
 
     outline, during = history.outline, {}
-    done = outline.of_clients(OK)
-    time, node = outline.time[done], outline.node[done]
+    succeeded = outline.of_clients(OK)
+    time, node = outline.time[succeeded], outline.node[succeeded]
     for kind in sorted({interval.kind for interval in intervals}):
         spans = [interval for interval in intervals if interval.in_place and interval.kind == kind]
         # An op completed during a fault if more faults had begun than ended by then.

@@ -53,17 +53,17 @@ def _split_run(
     """Split the run into the parts that each need successful operations. Return (mask of lines, description, hint) for each."""
     if declared is not None and (not context.faults or has_fixed_load(context)):
         return [(history.outline.process >= 0, "", MORE_LOAD_HINT)]
-    inside = mask_during(history, [(phase.start, phase.end - 1) for phase in context.phases if phase.name == "fault"])
-    in_phase = (inside, " in the fault phase", "a longer --time-limit or a higher --rate gives more")
+    in_fault_phase = mask_during(history, [(phase.start, phase.end - 1) for phase in context.phases if phase.name == "fault"])
+    fault_part = (in_fault_phase, " in the fault phase", "a longer --time-limit or a higher --rate gives more")
     sockets = declared.sockets if declared is not None else history.header.get("target") != "maelstrom"
-    more = "a longer --healthy or a higher --rate gives more" if sockets else "a higher --rate gives more"
+    healthy_hint = "a longer --healthy or a higher --rate gives more" if sockets else "a higher --rate gives more"
     if declared is None:
-        return [in_phase, (~inside, " outside the fault phase", more)]
-    faulty = mask_during(history, [(each.start, each.end or NEVER) for each in intervals if not each.skipped])
-    return [in_phase, (~(inside & faulty), " while no fault was in effect", more)]
+        return [fault_part, (~in_fault_phase, " outside the fault phase", healthy_hint)]
+    faulty = mask_during(history, [(interval.start, interval.end or NEVER) for interval in intervals if not interval.skipped])
+    return [fault_part, (~(in_fault_phase & faulty), " while no fault was in effect", healthy_hint)]
 
 
-def _find_shortage(history: History, require: Require, fixed_load: bool, part: Mask, where: str, hint: str) -> Gap | None:
+def _find_shortage(history: History, require: Require, fixed_load: bool, part: Mask, part_description: str, hint: str) -> Gap | None:
     """Return a gap if too few of the required operations succeeded in this part of the run."""
     outline = history.outline
     lines = outline.named(require.f) & part
@@ -71,16 +71,16 @@ def _find_shortage(history: History, require: Require, fixed_load: bool, part: M
     if count >= require.min_ok:
         return None
     tried = int((lines & outline.of_clients(INVOKE)).sum())
-    if tried >= MOSTLY_FAILED_RATIO * max(count, 1) and (last := _last_error(history, lines)):
-        if "timeout" in last.lower() and not fixed_load:  # more load would make it worse
+    if tried >= MOSTLY_FAILED_RATIO * max(count, 1) and (error_text := _last_error(history, lines)):
+        if "timeout" in error_text.lower() and not fixed_load:  # more load would make it worse
             hint = "a longer --op-timeout helps if the system is only slow"
         elif not count:
             hint = ""
-        hint = f"{tried} were tried; the last error: {last}" + (f"; {hint}" if hint else "")
+        hint = f"{tried} were tried; the last error: {error_text}" + (f"; {hint}" if hint else "")
     if fixed_load and count:  # Maelstrom's rule: one success is enough
         return Gap(f"only {count} {require.f} succeeded ({hint})")
     needed = "1 is" if fixed_load else f"{require.min_ok} are"
-    return Gap(f"only {count} {require.f} succeeded{where}, {needed} needed for a verdict ({hint})", essential=True)
+    return Gap(f"only {count} {require.f} succeeded{part_description}, {needed} needed for a verdict ({hint})", essential=True)
 
 
 def _last_error(history: History, lines: Mask) -> str:

@@ -57,6 +57,6 @@ def classify_error(error: Any) -> str:
         named = next((error[name] for name in ("class", "type", "via", "name", "code", "error", "cause") if error.get(name)), None)
         return classify_error(named) if named is not None else f"a map of {', '.join(sorted(map(str, error)))}"
     text = str(error).strip()
-    before = text.lstrip(":").split(":", 1)[0].strip()
-    found = _LEADING_WORDS.match(before or text)
-    return found.group(1) if found else text[:60] or "an empty error"
+    prefix = text.lstrip(":").split(":", 1)[0].strip()
+    match = _LEADING_WORDS.match(prefix or text)
+    return match.group(1) if match else text[:60] or "an empty error"

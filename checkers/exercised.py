@@ -53,9 +53,9 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
             ops = _select(history, condition.first, condition.second or condition.first, NEVER)
             count, text, too_few_clients = _count_capped(find_overlaps(ops, condition)), _describe_overlap(condition), threads == 1
         else:
-            across = len(context.nodes) > 1
+            across_nodes = len(context.nodes) > 1
             ops = _select(history, condition.writes, condition.reads, final_start(context) if condition.under_load else NEVER)
-            count, text = _count_capped(find_reads_after_writes(ops, condition, across)), _describe_read(condition, across)
+            count, text = _count_capped(find_reads_after_writes(ops, condition, across_nodes)), _describe_read(condition, across_nodes)
             too_few_clients = 0 < threads < len(context.nodes)
         hint = condition.hint or (MORE_CLIENTS_HINT if too_few_clients else MORE_LOAD_HINT)
         if not count:
@@ -125,15 +125,15 @@ def find_reads_after_writes(ops: Iterable[Op], condition: ReadAfterWrite, across
     for op in ops:
         if op.type == INVOKE:
             accesses = _list_accesses(op, condition.keys)
-            earlier = [written[key] for key, name in accesses if name in condition.reads and key in written]
-            follows = any(not across_nodes or nodes != {op.node} for nodes in earlier)
-            pending[op.process] = follows, [key for key, name in accesses if name in condition.writes]
+            writer_nodes = [written[key] for key, name in accesses if name in condition.reads and key in written]
+            follows_write = any(not across_nodes or nodes != {op.node} for nodes in writer_nodes)
+            pending[op.process] = follows_write, [key for key, name in accesses if name in condition.writes]
             continue
-        follows, keys = pending.pop(op.process, (False, []))
+        follows_write, keys = pending.pop(op.process, (False, []))
         if op.type == OK:
             for key in keys:
                 written.setdefault(key, set()).add(op.node)
-            if follows:
+            if follows_write:
                 yield op
 
 
@@ -144,17 +144,19 @@ def _list_accesses(op: Op, fields: Sequence[str]) -> list[tuple[Any, str]]:
         parts = [(str(part[1]) if fields and len(part) > 1 else None, part[0]) for part in value]
         # A condition may name either the micro-ops or the whole op, so each key is listed under both names.
         return [*parts, *((key, op.f) for key, _ in parts)]
-    named = [value[field] for field in fields if field in value] if isinstance(value, dict) else []
-    return [(str(key), op.f) for each in named for key in (each if isinstance(each, list) else [each])] or [(None, op.f)]
+    field_values = [value[field] for field in fields if field in value] if isinstance(value, dict) else []
+    return [
+        (str(key), op.f) for field_value in field_values for key in (field_value if isinstance(field_value, list) else [field_value])
+    ] or [(None, op.f)]
 
 
 def _collect_names(invocations: Iterable[Op]) -> set[str]:
     """Return the names of the operations; for a transaction, the names of its micro-ops."""
-    found = set()
+    all_names = set()
     for op in invocations:
         names = {name for _, name in _list_accesses(op, ())}
-        found |= names - {op.f} or names
-    return found
+        all_names |= names - {op.f} or names
+    return all_names
 
 
 def _select(history: History, first: Sequence[str], second: Sequence[str], before: int) -> Iterable[Op]:
@@ -170,8 +172,8 @@ def _select(history: History, first: Sequence[str], second: Sequence[str], befor
     return history.where(masks[0] | masks[1]) if all(mask.any() for mask in masks) else ()
 
 
-def _count_capped(found: Iterator[Op]) -> int:
-    return sum(1 for _ in islice(found, 2 * MIN_OCCURRENCES))
+def _count_capped(occurrences: Iterator[Op]) -> int:
+    return sum(1 for _ in islice(occurrences, 2 * MIN_OCCURRENCES))
 
 
 def _join_names(names: Sequence[str]) -> str:

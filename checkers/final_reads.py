@@ -41,17 +41,17 @@ def find_final_reads(history: History, reads: Sequence[R], writes: Iterable[int]
     """
     ordered = sorted(reads, key=lambda read: read.call)
     final = [read for read in ordered if isinstance(ext := history.ops[read.ret].ext, dict) and ext.get("final?") is True]
-    if not final and is_eventual(expected) and (written := max(writes, default=None)) is not None:
-        final = _keep_after_pause(history, [read for read in ordered if read.call > written], written)
+    if not final and is_eventual(expected) and (last_write := max(writes, default=None)) is not None:
+        final = _keep_after_pause(history, [read for read in ordered if read.call > last_write], last_write)
     return sorted({read.process: read for read in final}.values(), key=lambda read: read.call)
 
 
-def _keep_after_pause(history: History, reads: list[R], written: int) -> list[R]:
+def _keep_after_pause(history: History, reads: list[R], last_write: int) -> list[R]:
     """Return the reads after the last pause, or none if there is no pause."""
-    first, before = len(reads), history.ops[written].time
+    first_final, previous_time = len(reads), history.ops[last_write].time
     for number, read in enumerate(reads):
         began = history.ops[read.call].time
-        if began - before >= PAUSE_NS:
-            first = number
-        before = began
-    return reads[first:]
+        if began - previous_time >= PAUSE_NS:
+            first_final = number
+        previous_time = began
+    return reads[first_final:]

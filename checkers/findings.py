@@ -45,14 +45,14 @@ class Findings:
         """
         self.counts[type_] += 1
         self._models.update(rules_out)
-        breaks = type_ not in self.harmless and not allowed and (always or not rules_out or self._implies_any(rules_out))
-        if breaks:
+        is_violation = type_ not in self.harmless and not allowed and (always or not rules_out or self._implies_any(rules_out))
+        if is_violation:
             self.broken.add(type_)
-        shown = self._reported.setdefault((type_, breaks), [])
-        if len(shown) < MAX_REPORTED:
+        reported = self._reported.setdefault((type_, is_violation), [])
+        if len(reported) < MAX_REPORTED:
             anomaly = tell()
-            anomaly.rules_out, anomaly.allowed = list(rules_out), not breaks
-            shown.append(anomaly)
+            anomaly.rules_out, anomaly.allowed = list(rules_out), not is_violation
+            reported.append(anomaly)
 
     def verdict(self, facts: dict[str, Any], unknown: str = "", said: str = "") -> Verdict:
         """Return the verdict.

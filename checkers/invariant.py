@@ -54,10 +54,10 @@ class Invariant:
         """Return the verdict on the anomalies that `broken` yields."""
         if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        found = list_acts(history)
+        acts = list_acts(history)
         findings = Findings(context.expected, list(self.anomalies))
-        for anomaly in self.broken(found, context):
+        for anomaly in self.broken(acts, context):
             findings.add(anomaly.type, self.anomalies[anomaly.type], lambda anomaly=anomaly: anomaly)  # type: ignore[misc]
-        verdict = findings.verdict(self.facts(found), self.unseen(found))
-        verdict.at_end = self.at_end(found, context)
+        verdict = findings.verdict(self.facts(acts), self.unseen(acts))
+        verdict.at_end = self.at_end(acts, context)
         return verdict

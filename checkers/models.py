@@ -58,13 +58,13 @@ def _transitive_closure(edges: Mapping[str, Iterable[str]]) -> dict[str, frozens
     """Return the reflexive and transitive closure of a graph."""
 
     def reach(start: str) -> frozenset[str]:
-        found, waiting = {start}, [start]
+        reached, waiting = {start}, [start]
         while waiting:
-            for following in edges.get(waiting.pop(), ()):
-                if following not in found:
-                    found.add(following)
-                    waiting.append(following)
-        return frozenset(found)
+            for successor in edges.get(waiting.pop(), ()):
+                if successor not in reached:
+                    reached.add(successor)
+                    waiting.append(successor)
+        return frozenset(reached)
 
     return {start: reach(start) for start in edges}
 
@@ -90,8 +90,8 @@ def prohibited(model: str) -> frozenset[str]:
 
 def ruled_out(anomalies: Iterable[str]) -> frozenset[str]:
     """Return all models that at least one of the anomalies rules out."""
-    found = frozenset(anomalies)
-    return frozenset(model for model in load_model_table().implies if prohibited(model) & found)
+    anomaly_set = frozenset(anomalies)
+    return frozenset(model for model in load_model_table().implies if prohibited(model) & anomaly_set)
 
 
 def implied(models: Iterable[str]) -> frozenset[str]:

@@ -65,10 +65,10 @@ def _is_final_heal(op: Op) -> bool:
 def _describe_remaining_faults(final_heals: list[Op], context: CheckContext, down_nodes: list[str]) -> str:
     """Describe the faults, ours or another harness's, that remained after the final heal. Return "" if there were none."""
     evidence = (final_heals[-1].value.get("evidence") or {}) if final_heals else {}
-    left = [str(why) for why in (*evidence.get("ours", ()), *evidence.get("others", ()))]
+    remaining = [str(why) for why in (*evidence.get("ours", ()), *evidence.get("others", ()))]
     healing = False
     for event in context.events:
         healing = healing or (event.get("event") == "phase" and event.get("phase") == "heal")
         if healing and event.get("event") == "start-failed" and event.get("node") in down_nodes:  # Docker, not the service, failed
-            left.append(str(event.get("says")))
-    return "; ".join(dict.fromkeys(left))
+            remaining.append(str(event.get("says")))
+    return "; ".join(dict.fromkeys(remaining))

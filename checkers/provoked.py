@@ -38,13 +38,13 @@ def find_fault_gaps(
         if interval.in_place and interval.exercised:
             faults.setdefault(interval.kind, []).append(interval)
     goals = [(kind, goal) for kind in sorted(faults) for goal in declared.faults.get(kind, ())]
-    if declared.elections and (failovers := {kind: goal for kind, goal in goals if isinstance(goal, Failover)}):
-        yield from _find_failover_gaps(failovers, faults, find_failovers(context.events, intervals), declared.failover_hint, context)
+    if declared.elections and (failover_goals := {kind: goal for kind, goal in goals if isinstance(goal, Failover)}):
+        yield from _find_failover_gaps(failover_goals, faults, find_failovers(context.events, intervals), declared.failover_hint, context)
     for kind, goal in goals:
         if text := _describe_unmet(goal, kind, faults[kind], history, context):
             yield describe_gap(text, goal.hint, goal.essential)
     backends = {node for event in context.events if event.get("event") == "backends" for node in event["nodes"]}
-    if backends and faults and not any(backends & get_affected_nodes(each.value) for of_kind in faults.values() for each in of_kind):
+    if backends and faults and not any(backends & get_affected_nodes(span.value) for of_kind in faults.values() for span in of_kind):
         yield Gap(f"no fault hit the services that the clients' nodes connect to: {', '.join(sorted(backends))}")
 
 
@@ -56,18 +56,18 @@ def _find_failover_gaps(
     `goals` and `faults` are by kind of fault. `failovers` has the times at which the primary changed, ascending.
     """
     failover_s = next((float(event["T"]) for event in context.events if event.get("event") == "failover"), 0.0)
-    observed = any(event.get("event") == "primary-changed" for event in context.events)
-    first = min(each.start for kind in goals for each in faults[kind])
+    is_primary_observable = any(event.get("event") == "primary-changed" for event in context.events)
+    first_fault_start = min(span.start for kind in goals for span in faults[kind])
 
     def is_met(kinds: Sequence[str], own: bool) -> bool:
-        spans = [each for kind in kinds for each in faults[kind]]
+        spans = [span for kind in kinds for span in faults[kind]]
         # If no primary was ever observed, a fault that lasted long enough is assumed to have caused a failover.
-        if not observed:
+        if not is_primary_observable:
             return _longest_s(spans) >= MIN_FAILOVER_TIMES * failover_s
         # Without `own`, any failover since the first fault counts. With it, one must happen during a fault of these kinds.
         if not own:
-            return bool(failovers) and failovers[-1] >= first
-        return any(_any_between(failovers, each.start, (each.end or NEVER) + round(PRIMARY_DETECTION_DELAY_S * 1e9)) for each in spans)
+            return bool(failovers) and failovers[-1] >= first_fault_start
+        return any(_any_between(failovers, span.start, (span.end or NEVER) + round(PRIMARY_DETECTION_DELAY_S * 1e9)) for span in spans)
 
     # One sentence if there was no failover at all; otherwise one for each kind that needs its own.
     if is_met(list(goals), own=False):
@@ -75,14 +75,18 @@ def _find_failover_gaps(
     else:
         unmet = [(list(goals), "")]
     for kinds, during in unmet:
-        longest = f"the longest {' or '.join(kinds)} lasted {_longest_s([each for kind in kinds for each in faults[kind]]):.1f} s"
-        text = f"no failover happened{during}" if observed else f"{longest}, which may be too short for a failover of {failover_s:g} s"
+        longest = f"the longest {' or '.join(kinds)} lasted {_longest_s([span for kind in kinds for span in faults[kind]]):.1f} s"
+        text = (
+            f"no failover happened{during}"
+            if is_primary_observable
+            else f"{longest}, which may be too short for a failover of {failover_s:g} s"
+        )
         own_hint = next((goals[kind].hint for kind in kinds if goals[kind].hint), "")
         yield describe_gap(text, own_hint or hint, any(goals[kind].essential for kind in kinds))
 
 
 def _longest_s(spans: Sequence[FaultInterval]) -> float:
-    return max(((each.end or each.start) - each.start) / 1e9 for each in spans)
+    return max(((span.end or span.start) - span.start) / 1e9 for span in spans)
 
 
 def _any_between(times: Sequence[int], start: int, end: int) -> bool:
@@ -95,27 +99,27 @@ def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterv
     import numpy as np
 
     outline = history.outline
-    done = outline.of_clients(OK)
-    starts, ends = np.array([each.start for each in spans]), np.array([each.end or NEVER for each in spans])
+    succeeded = outline.of_clients(OK)
+    starts, ends = np.array([span.start for span in spans]), np.array([span.end or NEVER for span in spans])
     if isinstance(goal, Progress):
-        time = np.sort(outline.time[done], kind="stable")  # linear, as it is sorted already
+        time = np.sort(outline.time[succeeded], kind="stable")  # linear, as it is sorted already
         # A success lies within a fault if more successes had happened by its end than before its start.
         if not (np.searchsorted(time, ends, "right") > np.searchsorted(time, starts)).any():
             return f"no operation succeeded during a {kind} fault"
     elif isinstance(goal, Recovery):
-        last = np.full(len(outline.names), -1, np.int64)  # node -> the time of its last success
-        np.maximum.at(last, outline.node[done], outline.time[done])
-        latest = dict(zip(outline.names, last.tolist(), strict=True))
-        for each in spans:
+        last_success = np.full(len(outline.names), -1, np.int64)  # node -> the time of its last success
+        np.maximum.at(last_success, outline.node[succeeded], outline.time[succeeded])
+        last_success_by_node = dict(zip(outline.names, last_success.tolist(), strict=True))
+        for span in spans:
             nodes = (
-                get_affected_nodes(each.value).intersection(context.nodes) or context.nodes
+                get_affected_nodes(span.value).intersection(context.nodes) or context.nodes
             )  # for a node without clients, the other nodes count
-            if any(latest.get(node, -1) > (each.end or NEVER) for node in nodes):
+            if any(last_success_by_node.get(node, -1) > (span.end or NEVER) for node in nodes):
                 return ""
         return f"no operation succeeded on an affected node after a {kind} fault"
     elif isinstance(goal, Interruption):
         call, completion = outline.calls()
-        failed = (completion >= 0) & ~done[completion]
+        failed = (completion >= 0) & ~succeeded[completion]
         begun, ended = np.sort(outline.time[call[failed]]), np.sort(outline.time[completion[failed]])
         # An unsuccessful op overlaps a fault if more of them had begun by its end than had ended before its start.
         if not (np.searchsorted(begun, ends, "right") > np.searchsorted(ended, starts)).any():

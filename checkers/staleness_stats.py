@@ -33,48 +33,55 @@ class ReadStaleness(NamedTuple):
     nanoseconds: tuple[int, int]
 
 
-def rank_by_staleness(one: ReadStaleness) -> tuple[int, int, int, int, int]:
+def rank_by_staleness(measured: ReadStaleness) -> tuple[int, int, int, int, int]:
     """Return a sort key that puts the stalest read first, by certain values before possible ones."""
-    return (-one.versions[0], -one.nanoseconds[0], -one.versions[1], -one.nanoseconds[1], one.read.call)
+    return (-measured.versions[0], -measured.nanoseconds[0], -measured.versions[1], -measured.nanoseconds[1], measured.read.call)
 
 
-def compute_distribution(behind: Sequence[ReadStaleness], timed: bool) -> dict[str, Any]:
+def compute_distribution(measurements: Sequence[ReadStaleness], has_times: bool) -> dict[str, Any]:
     """Return {"reads", "behind": how many certainly were, "versions": {"least": quantiles, "most": quantiles}, "seconds": likewise}."""
-    found: dict[str, Any] = {"reads": len(behind)}
-    if not behind:
-        return found
-    found["behind"] = sum(one.versions[0] > 0 for one in behind)
-    found["versions"] = {name: _quantiles(one.versions[at] for one in behind) for at, name in enumerate(("least", "most"))}
-    if timed:
-        found["seconds"] = {name: _quantiles(one.nanoseconds[at] / 1e9 for one in behind) for at, name in enumerate(("least", "most"))}
-    return found
+    distribution: dict[str, Any] = {"reads": len(measurements)}
+    if not measurements:
+        return distribution
+    distribution["behind"] = sum(measured.versions[0] > 0 for measured in measurements)
+    distribution["versions"] = {
+        name: _quantiles(measured.versions[estimate] for measured in measurements) for estimate, name in enumerate(("least", "most"))
+    }
+    if has_times:
+        distribution["seconds"] = {
+            name: _quantiles(measured.nanoseconds[estimate] / 1e9 for measured in measurements)
+            for estimate, name in enumerate(("least", "most"))
+        }
+    return distribution
 
 
-def _quantiles(figures: Iterable[float]) -> dict[str, float]:
-    ascending = sorted(figures)
+def _quantiles(values: Iterable[float]) -> dict[str, float]:
+    ascending = sorted(values)
     return {str(q): ascending[min(len(ascending) - 1, int(q * len(ascending)))] for q in QUANTILES}
 
 
-def compute_group_distributions(pairs: Iterable[tuple[Any, ReadStaleness]], timed: bool) -> dict[str, Any]:
+def compute_group_distributions(pairs: Iterable[tuple[Any, ReadStaleness]], has_times: bool) -> dict[str, Any]:
     """Return the distribution for each of the 8 named groups with the stalest reads."""
     groups: dict[str, list[ReadStaleness]] = {}
-    for name, one in pairs:
+    for name, measured in pairs:
         if name is not None:
-            groups.setdefault(str(name), []).append(one)
+            groups.setdefault(str(name), []).append(measured)
     worst = sorted(groups, key=lambda name: (min(map(rank_by_staleness, groups[name])), name))[:MAX_REPORTED]
-    return {name: compute_distribution(groups[name], timed) for name in worst}
+    return {name: compute_distribution(groups[name], has_times) for name in worst}
 
 
-def pair_with_faults(behind: Iterable[ReadStaleness], history: History) -> list[tuple[str, ReadStaleness]]:
+def pair_with_faults(measurements: Iterable[ReadStaleness], history: History) -> list[tuple[str, ReadStaleness]]:
     """Pair each read with each kind of fault that was in effect when it was invoked, or with NO_FAULT."""
     intervals = [interval for interval in _intervals(history) if interval.in_place]
-    return [(kind, one) for one in behind for kind in _find_active_kinds(intervals, one.read.call)] if intervals else []
+    return (
+        [(kind, measured) for measured in measurements for kind in _find_active_kinds(intervals, measured.read.call)] if intervals else []
+    )
 
 
-def count_stale_before_faults(behind: Iterable[ReadStaleness], history: History) -> int:
+def count_stale_before_faults(measurements: Iterable[ReadStaleness], history: History) -> int:
     """Count the reads that were behind before the first fault."""
     first = min((interval.first for interval in _intervals(history) if not interval.skipped), default=len(history))
-    return sum(one.versions[0] > 0 and one.read.call < first for one in behind)
+    return sum(measured.versions[0] > 0 and measured.read.call < first for measured in measurements)
 
 
 def _intervals(history: History) -> list[FaultInterval]:
@@ -84,18 +91,18 @@ def _intervals(history: History) -> list[FaultInterval]:
         return []  # another tool's nemesis: Jepsen's records `info` twice
 
 
-def _find_active_kinds(intervals: Sequence[FaultInterval], at: int) -> Iterable[str]:
-    return {i.kind for i in intervals if i.first <= at and (i.last is None or at <= i.last)} or (NO_FAULT,)
+def _find_active_kinds(intervals: Sequence[FaultInterval], position: int) -> Iterable[str]:
+    return {i.kind for i in intervals if i.first <= position and (i.last is None or position <= i.last)} or (NO_FAULT,)
 
 
-def build_histogram(figures: Iterable[float], bounds: Sequence[float]) -> list[list[Any]]:
+def build_histogram(values: Iterable[float], bounds: Sequence[float]) -> list[list[Any]]:
     """Return [[bound, count], ...] without trailing empty buckets.
 
     A value counts at the first bound that it does not exceed. The bound None is for values beyond all.
     """
     counts = [0] * (len(bounds) + 1)
-    for figure in figures:
-        counts[next((at for at, bound in enumerate(bounds) if figure <= bound), len(bounds))] += 1
+    for value in values:
+        counts[next((bucket for bucket, bound in enumerate(bounds) if value <= bound), len(bounds))] += 1
     while counts and not counts[-1]:
         counts.pop()
     return [[bound, count] for bound, count in zip([*bounds, None], counts, strict=False)]

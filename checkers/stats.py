@@ -70,9 +70,11 @@ class Stats:
             return Verdict("unknown", reason=self.unproved, facts=facts)
         never_succeeded = sorted(f for f in invocations if not by_f[f]["ok"])
         if context.is_run and never_succeeded:
-            worst = next((error for error in facts["errors"]), "no error was recorded")
+            most_frequent_error = next((error for error in facts["errors"]), "no error was recorded")
             return Verdict(
-                "unknown", reason=f"no {never_succeeded[0]} succeeded ({invocations[never_succeeded[0]]} were tried; {worst})", facts=facts
+                "unknown",
+                reason=f"no {never_succeeded[0]} succeeded ({invocations[never_succeeded[0]]} were tried; {most_frequent_error})",
+                facts=facts,
             )
         return Verdict(True, facts=facts)
 

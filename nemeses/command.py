@@ -64,7 +64,7 @@ class Command:
         plane.owe(token, partial(_cancel, running), leaving=list(view.nodes) if beside else targets)
         start = time.monotonic()
         try:
-            ended = await running
+            completions = await running
         except asyncio.CancelledError:
             # Pass the cancellation on if it is meant for this task. Otherwise only the commands were cancelled, by that undo.
             if (task := asyncio.current_task()) is not None and task.cancelling():
@@ -72,10 +72,10 @@ class Command:
             return Outcome("unknown", f"it was ended with the run, after {time.monotonic() - start:.1f} s")
         finally:
             await plane.undo(token)
-        nodes = {node: _node_evidence(done, secrets) for node, done in zip(targets, ended, strict=True)}
+        nodes = {node: _node_evidence(completed, secrets) for node, completed in zip(targets, completions, strict=True)}
         evidence: Evidence = {
             "mechanism": "a shell on this machine" if beside else "a shell in the node",
-            "in_place": all(done.code == 0 for done in ended),
+            "in_place": all(completed.code == 0 for completed in completions),
             "exercised": True,
             "nodes": nodes,
             "took_ms": round((time.monotonic() - start) * 1e3, 1),
@@ -83,7 +83,7 @@ class Command:
         }
         if evidence["in_place"]:
             return Outcome("injected", evidence=evidence)
-        why = "; ".join(_failure_message(node, shown) for node, shown in nodes.items() if shown["code"])
+        why = "; ".join(_failure_message(node, node_evidence) for node, node_evidence in nodes.items() if node_evidence["code"])
         return Outcome("failed", why, evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
@@ -117,29 +117,29 @@ def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -
             return cluster.endpoint(node, node.port("client", default_port))[0]
         return cluster.listen(node) if node.name == name else cluster.address(node)
 
-    own = next(node for node in cluster.nodes if node.name == name)
-    port = node_port = own.port("client", default_port)
+    own_node = next(node for node in cluster.nodes if node.name == name)
+    port = node_port = own_node.port("client", default_port)
     if beside:
-        port = cluster.endpoint(own, node_port)[1]
+        port = cluster.endpoint(own_node, node_port)[1]
     container_name = getattr(cluster, "container", None)
     return {
         "SPLITBRAIN_NODE": name,
-        "SPLITBRAIN_NAME": container_name(name) if container_name is not None else own.label or name,
-        "SPLITBRAIN_ADDRESS": address(own),
+        "SPLITBRAIN_NAME": container_name(name) if container_name is not None else own_node.label or name,
+        "SPLITBRAIN_ADDRESS": address(own_node),
         "SPLITBRAIN_PORT": str(port or ""),
         "SPLITBRAIN_NODES": " ".join(node.name for node in cluster.nodes),
         **{f"SPLITBRAIN_ADDRESS_{node.name}": address(node) for node in cluster.nodes},
     }
 
 
-def _node_evidence(done: Completed, secrets: Sequence[str]) -> dict[str, Any]:
-    out, err = done.stdout, done.stderr
+def _node_evidence(completed: Completed, secrets: Sequence[str]) -> dict[str, Any]:
+    out, err = completed.stdout, completed.stderr
     for secret in secrets:
         out, err = out.replace(secret, REDACTED), err.replace(secret, REDACTED)
-    return {"code": done.code, "out": out[-MAX_OUTPUT_CHARS:], "err": err[-MAX_OUTPUT_CHARS:], "in_place": done.code == 0}
+    return {"code": completed.code, "out": out[-MAX_OUTPUT_CHARS:], "err": err[-MAX_OUTPUT_CHARS:], "in_place": completed.code == 0}
 
 
-def _failure_message(node: str, shown: Mapping[str, Any]) -> str:
+def _failure_message(node: str, node_evidence: Mapping[str, Any]) -> str:
     """Return an error message with the exit code and the last line of output."""
-    last = (shown["err"].strip() or shown["out"].strip()).rpartition("\n")[2]
-    return f"exit code {shown['code']} in {node}" + (f"; it said last: {escape_file_name(last)[:MAX_LINE_CHARS]}" if last else "")
+    last = (node_evidence["err"].strip() or node_evidence["out"].strip()).rpartition("\n")[2]
+    return f"exit code {node_evidence['code']} in {node}" + (f"; it said last: {escape_file_name(last)[:MAX_LINE_CHARS]}" if last else "")

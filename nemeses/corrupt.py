@@ -34,8 +34,8 @@ class Corrupt:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links and a probability from 5 % to 30 %."""
-        target, where = sample_links(rng)
-        return target, {**where, "chance": round(rng.uniform(0.05, 0.3), 2)}
+        target, link_params = sample_links(rng)
+        return target, {**link_params, "chance": round(rng.uniform(0.05, 0.3), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Corrupt packets between the pairs, with the given probability."""

@@ -39,9 +39,9 @@ class Delay:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose a delay from 50 ms up to the failover time (at most 0.5 s), where most failure detectors have their threshold."""
-        target, where = sample_links(rng)
+        target, link_params = sample_links(rng)
         delay = round(rng.uniform(0.05, max(0.1, min(0.5, failover_s))), 3)
-        return target, {**where, "delay": delay, "jitter": round(delay / 5, 3)}
+        return target, {**link_params, "delay": delay, "jitter": round(delay / 5, 3)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Delay packets between the pairs."""

@@ -114,41 +114,41 @@ class MembershipChange:
 
         async def ask(name: str) -> frozenset[str] | None:
             try:
-                found = await asyncio.wait_for(call_hook(self.members.view, self.running.access(name)), QUERY_TIMEOUT_S)
+                member_names = await asyncio.wait_for(call_hook(self.members.view, self.running.access(name)), QUERY_TIMEOUT_S)
             except Exception:  # whatever the target's hook raises, this node has no view
                 return None
-            return None if found is None else frozenset(found)
+            return None if member_names is None else frozenset(member_names)
 
         answers = await asyncio.gather(*(ask(name) for name in names))
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer is not None and name in answer}
 
     async def agreed_view(self) -> frozenset[str] | None:
         """Return the most common view if at least half of its members (not counting the changed node) report it, otherwise None."""
-        counted = Counter((await self.views()).values())
-        if not counted:
+        votes_by_view = Counter((await self.views()).values())
+        if not votes_by_view:
             return None
-        view, votes = counted.most_common(1)[0]
+        view, votes = votes_by_view.most_common(1)[0]
         return view if 2 * votes >= len(view - {self.node.name}) else None
 
     async def wait_for_view(self, is_in: bool, seconds: float) -> frozenset[str] | None:
         """Wait until all answering nodes agree that the node is in (or out). Return their view, or None on timeout."""
         deadline = time.monotonic() + seconds
         while True:
-            seen = set((await self.views()).values())
-            if len(seen) == 1 and (self.node.name in next(iter(seen))) == is_in:
-                return next(iter(seen))
+            distinct_views = set((await self.views()).values())
+            if len(distinct_views) == 1 and (self.node.name in next(iter(distinct_views))) == is_in:
+                return next(iter(distinct_views))
             if time.monotonic() > deadline:
                 return None
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def leave(self, least: int) -> Outcome:
+    async def leave(self, min_members: int) -> Outcome:
         """Remove the node, wait until no view contains it, and kill its service. At least `min_members` members must remain."""
         name, before = self.node.name, await self.agreed_view()
         if before is None or name not in before:
             why = f"{name} is no member" if before is not None else "the members that answer do not agree on who is in, or are too few"
             return Outcome("skipped", why)
-        if len(before) - 1 < least:
-            return Outcome("skipped", f"{len(before) - 1} members would be left, fewer than {least}")
+        if len(before) - 1 < min_members:
+            return Outcome("skipped", f"{len(before) - 1} members would be left, fewer than {min_members}")
         start = time.monotonic()
         self.plane.owe(self.token, self.join, leaving=[name])  # registered first, because an interrupted removal may still have happened
         via, error_text, refused = await self._remove(start + RESOLVE_S)
@@ -186,11 +186,11 @@ class MembershipChange:
         name, deadline = self.node.name, time.monotonic() + JOIN_S
         out_s, why, joined = time.monotonic() - self.out_since, "no member answers", False
         while not joined and time.monotonic() < deadline:
-            present = await self.agreed_view()
-            if present is not None and name in present and (await self.running.cluster.status(name)).running:
+            members = await self.agreed_view()
+            if members is not None and name in members and (await self.running.cluster.status(name)).running:
                 joined, why = True, ""  # it was never removed
                 break
-            if present is not None:
+            if members is not None:
                 try:
                     joined = await self._add_and_start(sorted(await self.views())[0])
                     break

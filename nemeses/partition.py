@@ -82,8 +82,8 @@ class Partition:
         """Return the directed pairs to block for the shape. Raise NoNodesSelected if one side would be empty."""
         nodes, shape = list(view.nodes), params["shape"]
         if shape == "custom":
-            known = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
-            return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= known})
+            known_names = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
+            return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= known_names})
         if shape in SHAPES_WITHOUT_SIDES:
             # The first node has a special position, such as the bridge. A selected node takes it, and the others are
             # shuffled.
@@ -100,8 +100,8 @@ class Partition:
                 if params["direction"] == "out"
                 else partition_shapes.one_way(other_side, this_side)
             )
-        between = partition_shapes.isolate_each(side, nodes) if shape == "alone" else []
-        return sorted({*between, *partition_shapes.split(this_side, [*this_side, *other_side])})
+        isolating_pairs = partition_shapes.isolate_each(side, nodes) if shape == "alone" else []
+        return sorted({*isolating_pairs, *partition_shapes.split(this_side, [*this_side, *other_side])})
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the links, unless another fault blocks them."""

@@ -35,8 +35,8 @@ class Rate:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links and a rate from 100 kbit/s to 3 Mbit/s."""
-        target, where = sample_links(rng)
-        return target, {**where, "kbit": rng.choice([100, 300, 1000, 3000])}
+        target, link_params = sample_links(rng)
+        return target, {**link_params, "kbit": rng.choice([100, 300, 1000, 3000])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Limit the links between the pairs."""

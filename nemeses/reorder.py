@@ -35,8 +35,8 @@ class Reorder:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links, a probability from 10 % to 50 %, and a delay from 20 to 100 ms."""
-        target, where = sample_links(rng)
-        return target, {**where, "chance": round(rng.uniform(0.1, 0.5), 2), "delay": round(rng.uniform(0.02, 0.1), 3)}
+        target, link_params = sample_links(rng)
+        return target, {**link_params, "chance": round(rng.uniform(0.1, 0.5), 2), "delay": round(rng.uniform(0.02, 0.1), 3)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Delay most packets between the pairs, so that the others overtake them."""

@@ -66,14 +66,14 @@ class Upgrade:
             if node in outcome.evidence["nodes"]:
                 outcome.evidence["nodes"][node].update(before=old_versions[node], **await self._reported_version(running, node))
         # Verify the versions. A node that reports none ("") is not counted as wrong.
-        wrong = [
+        in_wrong_version = [
             n for n, each in outcome.evidence["nodes"].items() if each["in_place"] and each.get("says") not in ("", new_versions[n][0])
         ]
-        if outcome.result == "injected" and wrong:
-            reported = outcome.evidence["nodes"][wrong[0]]["says"]
+        if outcome.result == "injected" and in_wrong_version:
+            reported = outcome.evidence["nodes"][in_wrong_version[0]]["says"]
             return Outcome(
                 "failed",
-                f"{wrong[0]} says that it runs {reported}, not {new_versions[wrong[0]][0]}",
+                f"{in_wrong_version[0]} says that it runs {reported}, not {new_versions[in_wrong_version[0]][0]}",
                 {**outcome.evidence, "in_place": False},
             )
         if refused and outcome.result == "injected":

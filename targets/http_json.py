@@ -87,12 +87,12 @@ class JsonConnection:
             if not reusable:  # also if the caller was cancelled
                 self.close()
 
-    async def stream(self, path: str, body: Any, *more: Any) -> AsyncGenerator[Any, None]:
+    async def stream(self, path: str, body: Any, *more_bodies: Any) -> AsyncGenerator[Any, None]:
         """Send JSON messages, and yield each line of the streamed response, without a timeout. The connection is closed at the end."""
         reader, writer = await self._ensure_connected()
         try:
             # Without `Connection: close`, Go's servers discard the unread part of a request when they begin to respond.
-            writer.write(self._build_request(path, body, *more, fields=b"Connection: close\r\n"))
+            writer.write(self._build_request(path, body, *more_bodies, fields=b"Connection: close\r\n"))
             status, fields = await _read_headers(reader)
             if status != 200 or fields.get("transfer-encoding", "").lower() != "chunked":
                 raise Indefinite(f"status {status}, and no stream")
@@ -122,9 +122,9 @@ class JsonConnection:
 
 async def _read_headers(reader: asyncio.StreamReader) -> tuple[int, dict[str, str]]:
     head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-    first, *lines = head[:-4].split("\r\n")
+    status_line, *lines = head[:-4].split("\r\n")
     fields = {name.strip().lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
-    return int([*first.split(" ", 2), ""][1]), fields  # ValueError if there is no status
+    return int([*status_line.split(" ", 2), ""][1]), fields  # ValueError if there is no status
 
 
 async def _read_response(reader: asyncio.StreamReader) -> tuple[int, bool, bytes]:

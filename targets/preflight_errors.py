@@ -29,14 +29,14 @@ async def diagnose_no_answer(
     `preamble` performs the plain-text exchange that the protocol has before its TLS handshake, if any.
     """
     name = access.node.label or access.node.name
-    if (found := await diagnose_tls(name, access.endpoint(port), access.options, preamble)) is not None:
-        return AccessError(found.seen, found.left, found.way_out)
+    if (tls_error := await diagnose_tls(name, access.endpoint(port), access.options, preamble)) is not None:
+        return AccessError(tls_error.seen, tls_error.left, tls_error.way_out)
     tls_hint = "; if it does not use TLS, leave out the options tls, cert, key and ca" if uses_tls(access.options) else ""
     text = str(error).removeprefix("not sent: ") or type(error).__name__
     return SetupError(f"{name} does not answer: {text}", NOTHING_TOUCHED, f"docker logs {name}{tls_hint}")
 
 
-async def run_preflight(surveying: Awaitable[Survey]) -> Sequence[str]:
+async def run_preflight(inspection: Awaitable[Survey]) -> Sequence[str]:
     """Await the inspection of a running system, and return its warnings.
 
     Raise AccessError if the login or TLS options are refused, and UsageError if the run's writes would harm existing data. Any other
@@ -45,7 +45,7 @@ async def run_preflight(surveying: Awaitable[Survey]) -> Sequence[str]:
     survey = Survey()
     with contextlib.suppress(SetupError, Definite, Indefinite, OSError):
         try:
-            survey = await surveying
+            survey = await inspection
         except AccessError:
             raise
         except UsageError:

@@ -47,8 +47,8 @@ class CausalWorkload(Workload):
 
     def load(self) -> Any:
         """Generate conversations without end."""
-        live = self.context.concurrency // choose_group_size(len(self.context.nodes), self.context.concurrency)
-        return _ConversationGenerator(self.rules, tuple(_Conversation(number) for number in range(live)), {})
+        conversation_count = self.context.concurrency // choose_group_size(len(self.context.nodes), self.context.concurrency)
+        return _ConversationGenerator(self.rules, tuple(_Conversation(number) for number in range(conversation_count)), {})
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -108,16 +108,16 @@ class _ConversationGenerator(Generator):
             return PENDING, self
         rules, process, dice = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n)
         slot, line, writing = self._choose_step(process, dice)
-        talk = self.talks[slot]
-        value = {"key": f"{rules.prefix}t{talk.number}.{line}", "value": 1 if writing else None}
+        conversation = self.talks[slot]
+        value = {"key": f"{rules.prefix}t{conversation.number}.{line}", "value": 1 if writing else None}
         node = dice.choice(rules.nodes) if rules.nodes else None
         op = Op(-1, ctx.time, process, INVOKE, "write" if writing else "read", value, None, node)
-        return op, self._advance(slot, talk, line, process, writing)
+        return op, self._advance(slot, conversation, line, process, writing)
 
     def _choose_step(self, process: Any, dice: Dice) -> tuple[int, int, bool]:
         """Return the process's next step: (index of a conversation, line, whether to write it)."""
-        number, line, seen = self.at.get(process, (-1, 0, False))
-        slot = next((i for i, talk in enumerate(self.talks) if seen and talk.number == number), -1)
+        number, line, has_seen = self.at.get(process, (-1, 0, False))
+        slot = next((i for i, conversation in enumerate(self.talks) if has_seen and conversation.number == number), -1)
         # The process has seen the newest line, so it answers it.
         if slot >= 0 and line + 1 == self.talks[slot].lines < MAX_LINES:
             return slot, line + 1, True
@@ -128,21 +128,21 @@ class _ConversationGenerator(Generator):
         slot = dice.below(len(self.talks))
         return slot, max(0, self.talks[slot].lines - 1), self.talks[slot].lines == 0
 
-    def _advance(self, slot: int, talk: _Conversation, line: int, process: Any, writing: bool) -> _ConversationGenerator:
-        following = _Conversation(talk.number, talk.lines + writing, talk.ops + 1)
-        if following.ops >= OPS_PER_CONVERSATION:
-            following = _Conversation(max(other.number for other in self.talks) + 1)
-        talks = (*self.talks[:slot], following, *self.talks[slot + 1 :])
-        at = {other: where for other, where in self.at.items() if other != process}
+    def _advance(self, slot: int, conversation: _Conversation, line: int, process: Any, writing: bool) -> _ConversationGenerator:
+        updated = _Conversation(conversation.number, conversation.lines + writing, conversation.ops + 1)
+        if updated.ops >= OPS_PER_CONVERSATION:
+            updated = _Conversation(max(other.number for other in self.talks) + 1)
+        talks = (*self.talks[:slot], updated, *self.talks[slot + 1 :])
+        at = {other: position for other, position in self.at.items() if other != process}
         if not writing:
-            at[process] = (talk.number, line, False)
+            at[process] = (conversation.number, line, False)
         return _ConversationGenerator(self.rules, talks, at, self.n + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or event.process not in self.at:
             return self
         number, line, _ = self.at[event.process]
-        at = {other: where for other, where in self.at.items() if other != event.process}
+        at = {other: position for other, position in self.at.items() if other != event.process}
         if event.type == OK and event.value["value"] is not None:
             at[event.process] = (number, line, True)
         return _ConversationGenerator(self.rules, self.talks, at, self.n)

@@ -40,8 +40,8 @@ class CausalChainWorkload(Workload):
         return concurrent_keys(1, lambda number: f"{self.context.prefix}c{number}", self._chain)
 
     def _chain(self, key: str) -> Generator:
-        nodes, first = self.context.nodes, Dice(self.context.seed, int(key.rpartition("c")[2])).below(len(self.context.nodes))
-        return lift([{"f": f, "value": value, "node": nodes[(first + i) % len(nodes)]} for i, (f, value) in enumerate(CHAIN)])
+        nodes, first_node = self.context.nodes, Dice(self.context.seed, int(key.rpartition("c")[2])).below(len(self.context.nodes))
+        return lift([{"f": f, "value": value, "node": nodes[(first_node + i) % len(nodes)]} for i, (f, value) in enumerate(CHAIN)])
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

@@ -40,11 +40,11 @@ class CausalReverseWorkload(Workload):
 
     def load(self) -> Any:
         """Generate inserts and reads without end."""
-        ops = max(2, int(self.context.options.get("table", 100)))
+        ops_per_table = max(2, int(self.context.options.get("table", 100)))
 
         def sample_op(dice: Dice, n: int) -> Mapping[str, Any]:
             reading = dice.below(OPS_PER_READ) == 0
-            value = {"key": f"{self.context.prefix}t{n // ops}", "value": None if reading else n}
+            value = {"key": f"{self.context.prefix}t{n // ops_per_table}", "value": None if reading else n}
             return {"f": "read" if reading else "write", "value": value}
 
         return Drawn(self.context.seed, sample_op)

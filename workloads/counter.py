@@ -99,10 +99,10 @@ class _Load(Generator):
         if not ctx.free:
             return PENDING, self
         rules, process, dice = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n)
-        following = _Load(rules, self.n + 1)
+        next_generator = _Load(rules, self.n + 1)
         # The default share has its own way of sampling, so that stored seeds give the same operations.
         if dice.below(OPS_PER_READ) == 0 if rules.reads == 1 / OPS_PER_READ else dice.random() < rules.reads:
-            return Op(-1, ctx.time, process, INVOKE, "read"), following
+            return Op(-1, ctx.time, process, INVOKE, "read"), next_generator
         amount = 1 + dice.below(MAX_AMOUNT)
         sign = -1 if rules.subtract and dice.below(2) else 1
-        return Op(-1, ctx.time, process, INVOKE, "add", sign * amount), following
+        return Op(-1, ctx.time, process, INVOKE, "add", sign * amount), next_generator

@@ -121,13 +121,13 @@ class _Load(Generator):
             return PENDING, self
         rules, live, fresh = self.rules, list(self.live), self.fresh
         dice = Dice(rules.seed, self.n)
-        at = dice.below(len(live))
-        number, deposits = live[at]
+        slot = dice.below(len(live))
+        number, deposits = live[slot]
         reading, node = dice.below(2) == 0, dice.choice(rules.nodes) if rules.nodes else None
         if not reading:
-            live[at] = (number, deposits + 1)
+            live[slot] = (number, deposits + 1)
             if deposits + 1 == DEPOSITS_PER_ACCOUNT:
-                live[at], fresh = (fresh, 0), fresh + 1
+                live[slot], fresh = (fresh, 0), fresh + 1
         value = {"key": f"{rules.prefix}a{number}", "value": None if reading else deposits}
         op = Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "read" if reading else "add", value, None, node)
         return op, _Load(rules, tuple(live), fresh, self.n + 1)

@@ -28,21 +28,21 @@ def run_steps(steps: Steps, result: Any = None) -> Answer[Any]:
 
 
 async def _resume_after(steps: Steps, answer: Awaitable[Any]) -> Any:
-    following = run_steps(steps, await answer)
-    return await following if inspect.isawaitable(following) else following
+    outcome = run_steps(steps, await answer)
+    return await outcome if inspect.isawaitable(outcome) else outcome
 
 
 def run_in_transaction(client: Any, micro_ops: Sequence[MicroOp], ext: Any) -> Answer[Any]:
     """Run the micro-ops in one transaction of an InteractiveTransactions client, and return them with the values read."""
 
     def steps(txn: OpenTransaction) -> Steps:
-        done = []
+        completed = []
         for kind, key, value in micro_ops:
             if kind == "r":
-                done.append([kind, key, (yield txn.get(key))])
+                completed.append([kind, key, (yield txn.get(key))])
             else:
                 yield txn.append(key, value) if kind == "append" else txn.put(key, value)
-                done.append([kind, key, value])
-        return done
+                completed.append([kind, key, value])
+        return completed
 
     return client.transaction(lambda txn: run_steps(steps(txn)), ext=ext)

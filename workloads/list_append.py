@@ -138,22 +138,22 @@ class _Txns(Generator):
         dice = Dice(shape.seed, self.n)
         mops: list[list[Any]] = []
         for _ in range(1 + dice.below(shape.longest)):
-            at = _sample_geometric(dice, len(live))
-            number, writes = live[at]
+            slot = _sample_geometric(dice, len(live))
+            number, writes = live[slot]
             key = f"{shape.prefix}l{number}"
             if dice.below(2):
                 mops.append(["r", key, None])
                 continue
             mops.append([shape.write, key, writes + 1])
             if writes + 1 < shape.most_writes:
-                live[at] = (number, writes + 1)
+                live[slot] = (number, writes + 1)
             else:
-                live[at], fresh = (fresh, 0), fresh + 1
+                live[slot], fresh = (fresh, 0), fresh + 1
         return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "txn", mops), _Txns(shape, tuple(live), fresh, self.n + 1)
 
 
 def _sample_geometric(dice: Dice, n: int) -> int:
     """Return a geometrically distributed number below n: 0 half of the time, 1 a quarter, and so on."""
     bits = dice.bits()
-    at = (bits & -bits).bit_length() - 1 if bits else 63  # bits & -bits isolates the lowest set bit
-    return at % n
+    trailing_zeros = (bits & -bits).bit_length() - 1 if bits else 63  # bits & -bits isolates the lowest set bit
+    return trailing_zeros % n

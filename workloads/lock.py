@@ -49,8 +49,10 @@ class LockWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one lock per group of threads. Threads that do not fill a whole group stay idle."""
-        busy = self.context.concurrency // self.group * self.group
-        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._name_lock, self._make_lock_load))
+        active_threads = self.context.concurrency // self.group * self.group
+        return on_threads(
+            lambda t: isinstance(t, int) and t < active_threads, concurrent_keys(self.group, self._name_lock, self._make_lock_load)
+        )
 
     def _name_lock(self, number: int) -> str:
         return f"{self.context.prefix}lock{number}"
@@ -109,7 +111,7 @@ class _LockLoad(Generator):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or not isinstance(event.process, int):
             return self
-        got = event.type == OK and event.f != "release" and event.value is not False
-        holders = self.holders | {event.process} if got else self.holders - {event.process}
+        holds_lock = event.type == OK and event.f != "release" and event.value is not False
+        holders = self.holders | {event.process} if holds_lock else self.holders - {event.process}
         crashed = self.crashed + (event.type == INFO)
         return _LockLoad(self.seed, self.use, self.left, crashed, holders)

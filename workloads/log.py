@@ -71,7 +71,7 @@ class LogWorkload(Workload):
         size = TOPICS_PER_FINAL_POLL if self.most_writes else len(topics)
 
         def polls(node: str) -> list[Generator]:
-            return [_PollToEnd(topics[at : at + size], node) for at in range(0, len(topics), size)]
+            return [_PollToEnd(topics[start : start + size], node) for start in range(0, len(topics), size)]
 
         return on_every_node(self.context.nodes, self.context.concurrency, polls)
 
@@ -171,19 +171,19 @@ class _Load(Generator):
         rules, process, dice, sent = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n), list(self.sent)
         if process not in self.reading or dice.random() < RESELECT_SHARE:
             topics = [f"{rules.prefix}{number}" for number, _ in sent]
-            some = [topic for topic in topics if dice.below(2)] or [dice.choice(topics)]
-            f, value, ext = ("subscribe", topics, {"group": rules.group}) if rules.group else ("assign", some, FROM_START)
+            assigned_topics = [topic for topic in topics if dice.below(2)] or [dice.choice(topics)]
+            f, value, ext = ("subscribe", topics, {"group": rules.group}) if rules.group else ("assign", assigned_topics, FROM_START)
             return Op(-1, ctx.time, process, INVOKE, f, value, None, None, ext), _Load(rules, self.sent, self.n + 1, self.reading)
         mops: list[list[Any]] = []
         for _ in range(1 + dice.below(MAX_TXN_LENGTH) if rules.txn else 1):
             if dice.below(2):
                 mops.append(["poll"])
                 continue
-            at = dice.below(len(sent))
-            number, count = sent[at]
+            slot = dice.below(len(sent))
+            number, count = sent[slot]
             mops.append(["send", f"{rules.prefix}{number}", count])
             # A full topic is replaced by one with the next unused number.
-            sent[at] = (max(sent)[0] + 1, 0) if count + 1 == rules.most_writes else (number, count + 1)
+            sent[slot] = (max(sent)[0] + 1, 0) if count + 1 == rules.most_writes else (number, count + 1)
         f = "txn" if rules.txn else mops[0][0]
         return Op(-1, ctx.time, process, INVOKE, f, mops), _Load(rules, tuple(sent), self.n + 1, self.reading)
 

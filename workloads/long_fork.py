@@ -37,8 +37,8 @@ class LongForkWorkload(RwRegisterWorkload):
     def load(self) -> Any:
         """Generate writes and reads of groups without end."""
         options = {name: option.default for name, option in self.options.items()} | dict(self.context.options)
-        group, groups = max(2, int(options["group"])), max(1, int(options["groups"]))
-        return _Load(self.context.prefix, group, tuple((number, 0) for number in range(groups)), groups)
+        group_size, group_count = max(2, int(options["group"])), max(1, int(options["groups"]))
+        return _Load(self.context.prefix, group_size, tuple((number, 0) for number in range(group_count)), group_count)
 
     def final(self) -> Any:
         """Return no final phase: reads are compared only with each other."""
@@ -68,13 +68,13 @@ class _Load(Generator):
     def op(self, ctx: Context) -> tuple[Any, Any]:
         if not ctx.free:
             return PENDING, self
-        live, fresh, at = list(self.live), self.fresh, self.n % len(self.live)
-        number, done = live[at]
+        live, fresh, slot = list(self.live), self.fresh, self.n % len(self.live)
+        number, ops_done = live[slot]
         keys = [f"{self.prefix}g{number}.{i}" for i in range(self.size)]
         # A group's first ops each write one of its keys, and the rest read all of them.
-        mops: list[list[Any]] = [["w", keys[done], 1]] if done < self.size else [["r", key, None] for key in keys]
-        live[at] = (number, done + 1)
-        if done + 1 == self.size + READS_PER_GROUP:
-            live[at], fresh = (fresh, 0), fresh + 1
+        mops: list[list[Any]] = [["w", keys[ops_done], 1]] if ops_done < self.size else [["r", key, None] for key in keys]
+        live[slot] = (number, ops_done + 1)
+        if ops_done + 1 == self.size + READS_PER_GROUP:
+            live[slot], fresh = (fresh, 0), fresh + 1
         op = Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "txn", mops)
         return op, _Load(self.prefix, self.size, tuple(live), fresh, self.n + 1)

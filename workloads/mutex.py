@@ -45,9 +45,9 @@ class MutexWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one lock per group of threads. Threads that do not fill a whole group stay idle."""
-        busy, ops = self.context.concurrency // self.group * self.group, max(2, int(self.context.options.get("ops", 60)))
-        keyed = concurrent_keys(self.group, lambda number: f"{self.context.prefix}mutex{number}", lambda _: _MutexLoad(ops))
-        return on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
+        active_threads, ops_per_lock = self.context.concurrency // self.group * self.group, max(2, int(self.context.options.get("ops", 60)))
+        keyed = concurrent_keys(self.group, lambda number: f"{self.context.prefix}mutex{number}", lambda _: _MutexLoad(ops_per_lock))
+        return on_threads(lambda t: isinstance(t, int) and t < active_threads, keyed)
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -55,8 +55,8 @@ class MutexWorkload(Workload):
 
     def complete(self, op: Op, answer: Any) -> Completion:
         """Return the completion: whether the lock was acquired, or no value for a release."""
-        got = None if op.f == "release" else answer is not False
-        return Completion(value={"key": op.value["key"], "value": got})
+        acquired = None if op.f == "release" else answer is not False
+        return Completion(value={"key": op.value["key"], "value": acquired})
 
     def judges(self) -> list[CheckerSpec]:
         """Check that there is one holder at a time."""

@@ -89,8 +89,8 @@ class OrdersWorkload(Workload):
 
     def complete(self, op: Op, answer: Any) -> Completion:
         """Return the completion, with the unit of an order or the result of a read."""
-        found = {"order": "unit", "read": "orders"}.get(op.f)
-        return Completion(OK, {**op.value, found: answer} if found else op.value)
+        result_field = {"order": "unit", "read": "orders"}.get(op.f)
+        return Completion(OK, {**op.value, result_field: answer} if result_field else op.value)
 
     def judges(self) -> list[CheckerSpec]:
         """Check the shop's business rules."""
@@ -162,30 +162,35 @@ class _Customers(Generator):
         if not ctx.free:
             return PENDING, self
         rules, dice = self.rules, Dice(self.rules.seed, self.n)
-        live = tuple(each for each in self.live if each.until > ctx.time)
-        changes: dict[str, Any] = {"n": self.n + 1, "live": live}
+        live = tuple(live_offer for live_offer in self.live if live_offer.until > ctx.time)
+        updated_fields: dict[str, Any] = {"n": self.n + 1, "live": live}
         sample = dice.random()
         if len(live) + self.opening < LIVE_OFFERS:
             units = dice.choice((FEW_UNITS, MANY_UNITS))
             f, value = "offer", {"offer": f"{rules.prefix}{self.offered}", "units": units, "lasts": dice.choice(OFFER_DURATIONS_S)}
-            changes.update(offered=self.offered + 1, opening=self.opening + 1)
+            updated_fields.update(offered=self.offered + 1, opening=self.opening + 1)
         elif sample < rules.reads or not (live or self.unheard):
             # Read a window of offers that moves through all of them but the newest.
-            first = max(1, self.offered - 1)
+            readable_offers = max(1, self.offered - 1)
             f, value = (
                 "read",
-                {"offers": [f"{rules.prefix}{(self.n * OFFERS_PER_READ + i) % first}" for i in range(min(OFFERS_PER_READ, first))]},
+                {
+                    "offers": [
+                        f"{rules.prefix}{(self.n * OFFERS_PER_READ + i) % readable_offers}"
+                        for i in range(min(OFFERS_PER_READ, readable_offers))
+                    ]
+                },
             )
         elif sample < rules.reads + rules.changes and self.changeable:
             offer, order, text = self.changeable[0]
             f, value = "change", {"offer": offer, "order": order, "text": text + 1}
-            changes["changeable"] = self.changeable[1:]
+            updated_fields["changeable"] = self.changeable[1:]
         elif self.unheard:
             f, value = "order", dict(zip(("offer", "order"), self.unheard[0]))
-            changes["unheard"] = self.unheard[1:]
+            updated_fields["unheard"] = self.unheard[1:]
         else:
             f, value = "order", {"offer": dice.choice(live).offer, "order": str(self.n)}
-        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, f, value), self._replace(**changes)
+        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, f, value), self._replace(**updated_fields)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or event.f not in ("offer", "order", "change"):

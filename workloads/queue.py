@@ -52,8 +52,8 @@ class QueueWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one queue per group of threads. Threads that do not fill a whole group stay idle."""
-        busy = self.context.concurrency // self.group * self.group
-        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._key, self._make_key_load))
+        active_threads = self.context.concurrency // self.group * self.group
+        return on_threads(lambda t: isinstance(t, int) and t < active_threads, concurrent_keys(self.group, self._key, self._make_key_load))
 
     def _key(self, number: int) -> str:
         return f"{self.context.prefix}q{number}"
@@ -116,8 +116,8 @@ class _KeyLoad(Generator):
             return PENDING, self
         putting = self.left > 0 and Dice(self.seed, self.left).below(2) == 0
         f, value = (self.workload.put[0], self.workload.value(self.put + 1)) if putting else (self.workload.take[0], None)
-        following = _KeyLoad(self.workload, self.seed, self.left - 1, self.put + putting, self.crashed, self.empty)
-        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, f, value), following
+        next_generator = _KeyLoad(self.workload, self.seed, self.left - 1, self.put + putting, self.crashed, self.empty)
+        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, f, value), next_generator
 
     def update(self, ctx: Context, event: Op) -> Generator:
         found_nothing = self.left <= 0 and event.type == OK and event.f == self.workload.take[0] and event.value is None
@@ -149,5 +149,5 @@ class _UntilEmpty(Generator):
             return self
         if event.type != OK:
             return _UntilEmpty(self.fields, self.tries // 2)  # a node that is gone is not asked a thousand times
-        found = event.value["value"] is not None if isinstance(event.value, dict) else bool(event.value[0][1])
-        return self if found else _UntilEmpty(self.fields, 0)
+        found_element = event.value["value"] is not None if isinstance(event.value, dict) else bool(event.value[0][1])
+        return self if found_element else _UntilEmpty(self.fields, 0)

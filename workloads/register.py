@@ -80,9 +80,11 @@ class RegisterWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one key per group of threads. Threads that do not fill a whole group stay idle."""
-        busy = self.context.concurrency // self.group * self.group
+        active_threads = self.context.concurrency // self.group * self.group
         keyed = concurrent_keys(self.group, self._key, self._make_key_load)
-        return keyed if busy == self.context.concurrency else on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
+        return (
+            keyed if active_threads == self.context.concurrency else on_threads(lambda t: isinstance(t, int) and t < active_threads, keyed)
+        )
 
     def _key(self, number: int) -> str:
         return f"{self.context.prefix}r{number}"
@@ -90,26 +92,30 @@ class RegisterWorkload(Workload):
     def _make_key_load(self, key: str) -> Generator:
         number = int(key[len(self._key(0)) - 1 :])
         seed = self.context.seed * 1_000_003 + number
-        long = number % LONG_KEY_PERIOD == LONG_KEY_PERIOD - 1 and not self.parts  # parts are short: with more keys they run more often
-        max_ops = self.ops_per_key * (LONG_KEY_FACTOR if long else 1)
+        is_long_lived = (
+            number % LONG_KEY_PERIOD == LONG_KEY_PERIOD - 1 and not self.parts
+        )  # parts are short: with more keys they run more often
+        max_ops = self.ops_per_key * (LONG_KEY_FACTOR if is_long_lived else 1)
         ops = max_ops - Dice(seed).below(max(1, max_ops // 2))  # different lengths, so that groups do not change keys at the same time
-        cast = self._assign_scripts(number, ops)
+        scripts = self._assign_scripts(number, ops)
         readers = self.group // 2 if self.group > 2 else 0  # a race needs two writers
-        return _KeyLoad(_KeySettings(seed, self.cas, self.group, readers, tuple(self.context.nodes), cast), ops)
+        return _KeyLoad(_KeySettings(seed, self.cas, self.group, readers, tuple(self.context.nodes), scripts), ops)
 
     def _assign_scripts(self, number: int, ops: int) -> tuple[str, ...]:
         """Return each thread's script for a key, in the letters of `parts`. Scripts rotate over keys, so each runs on every node."""
         if self.parts:
-            return tuple(self.parts[min((place + number) % self.group, len(self.parts) - 1)] for place in range(self.group))
+            return tuple(
+                self.parts[min((thread_in_group + number) % self.group, len(self.parts) - 1)] for thread_in_group in range(self.group)
+            )
         if not self.hop:
             return ()
         nodes = len(self.context.nodes)
         # Each op moves to the next node. With an even number of nodes, plain alternation would make a thread always write
         # on the same nodes and read on the others, so every second round swaps the two. Every other pair of threads starts
         # half a cycle later.
-        turn = "WR" * (nodes // 2) + "RW" * (nodes // 2) if nodes % 2 == 0 else "WR"  # so that two nodes are both read
-        half = len(turn) // 2
-        return tuple((turn, turn[half:] + turn[:half])[place // 2 % 2] * ops for place in range(self.group))
+        cycle = "WR" * (nodes // 2) + "RW" * (nodes // 2) if nodes % 2 == 0 else "WR"  # so that two nodes are both read
+        half = len(cycle) // 2
+        return tuple((cycle, cycle[half:] + cycle[:half])[thread_in_group // 2 % 2] * ops for thread_in_group in range(self.group))
 
     def final(self) -> Any:
         """Read the latest keys on every node, in order of use."""
@@ -247,12 +253,12 @@ class _KeyLoad(Generator):
 
     def _follow_script(self, thread: int) -> tuple[bool, str, Mapping[int, tuple[int, int]]]:
         """Take the next letter of a thread's script. Return whether it reads, on which node, and the new positions of all threads."""
-        rules, (done, moves) = self.rules, self.played.get(thread, (0, 0))
-        part = rules.cast[thread % rules.group]
-        letter = part[min(done, len(part) - 1)]
+        rules, (ops_done, moves) = self.rules, self.played.get(thread, (0, 0))
+        script = rules.cast[thread % rules.group]
+        letter = script[min(ops_done, len(script) - 1)]
         moves += letter.isupper()
         node = rules.nodes[(thread + moves) % len(rules.nodes)]  # worker i is on node i
-        return letter in "rR", node, {**self.played, thread: (done + 1, moves)}
+        return letter in "rR", node, {**self.played, thread: (ops_done + 1, moves)}
 
     def _choose_change(self) -> tuple[str, Any]:
         """Return a write of the next value, or a cas to it from one of the last values, most often the latest."""

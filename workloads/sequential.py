@@ -103,11 +103,11 @@ class _Load(Generator):
 
     def _take_task(self) -> tuple[str, tuple[str, ...], tuple[tuple[int, int], ...], int]:
         """Return the next task as (f, keys), followed by the new `live` and `fresh`."""
-        at, live, fresh = self.n % len(self.live), list(self.live), self.fresh
-        number, task = live[at]
-        live[at] = (number, task + 1)
+        slot, live, fresh = self.n % len(self.live), list(self.live), self.fresh
+        number, task = live[slot]
+        live[slot] = (number, task + 1)
         if task + 1 == len(WRITER_KEYS) + READERS_PER_GROUP:
-            live[at], fresh = (fresh, 0), fresh + 1
+            live[slot], fresh = (fresh, 0), fresh + 1
         if task < len(WRITER_KEYS):
             return "write", tuple(self._key(number, i) for i in WRITER_KEYS[task]), tuple(live), fresh
         order = Dice(self.seed, self.n).choice(READ_ORDERS)
@@ -120,5 +120,5 @@ class _Load(Generator):
         if event.type == INVOKE or event.type == "ok" or event.process not in self.doing:
             return self
         # After an op that is not ok, the process abandons the rest of its task.
-        doing = {process: left for process, left in self.doing.items() if process != event.process}
+        doing = {process: task for process, task in self.doing.items() if process != event.process}
         return _Load(self.seed, self.prefix, self.live, self.fresh, doing, self.n)

@@ -88,8 +88,8 @@ class SetWorkload(Workload):
     def conditions(self) -> list[WorkloadCondition]:
         """Expect concurrent adds, which show lost updates. Unless the set is eventually consistent, expect reads under load too."""
         hint = "" if self.rules.reads else "-w reads=0.02 adds such reads"
-        fresh = ReadAfterWrite(["add"], ["read"], keys=[], under_load=True, hint=hint)
-        return [Overlap(["add"], keys=[]), *([] if self.context.consistency.startswith("eventual") else [fresh])]
+        read_under_load = ReadAfterWrite(["add"], ["read"], keys=[], under_load=True, hint=hint)
+        return [Overlap(["add"], keys=[]), *([] if self.context.consistency.startswith("eventual") else [read_under_load])]
 
 
 class _Adds(Generator):

@@ -42,10 +42,10 @@ class SetObjectWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one set per group of threads. Threads that do not fill a whole group stay idle."""
-        group = choose_group_size(len(self.context.nodes), self.context.concurrency)
-        busy = self.context.concurrency // group * group
-        keyed = concurrent_keys(group, lambda number: f"{self.context.prefix}set{number}", self._make_set_load)
-        return on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
+        group_size = choose_group_size(len(self.context.nodes), self.context.concurrency)
+        active_threads = self.context.concurrency // group_size * group_size
+        keyed = concurrent_keys(group_size, lambda number: f"{self.context.prefix}set{number}", self._make_set_load)
+        return on_threads(lambda t: isinstance(t, int) and t < active_threads, keyed)
 
     def _make_set_load(self, name: str) -> Generator:
         options = {key: option.default for key, option in self.options.items()} | dict(self.context.options)

@@ -107,8 +107,8 @@ class AckQueueWorkload(TotalQueueWorkload):
     def final(self) -> Any:
         """Acknowledge all open deliveries, whose elements other clients would not get, and then drain the queue."""
         acks = [
-            on_threads(_match_thread(at), insist({"f": "ack", "value": element}, tries=3))
-            for at, (_, element, _) in self.unacknowledged.items()
+            on_threads(_match_thread(thread), insist({"f": "ack", "value": element}, tries=3))
+            for thread, (_, element, _) in self.unacknowledged.items()
         ]
         return phases(any_of(*acks), super().final()) if acks else super().final()
 

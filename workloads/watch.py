@@ -117,7 +117,7 @@ class WatchWorkload(Workload):
 
 
 def _contains_value(deliveries: Any, value: Any) -> bool:
-    events = [event for each in deliveries for event in (each if isinstance(each, list) else [each])]
+    events = [event for delivery in deliveries for event in (delivery if isinstance(delivery, list) else [delivery])]
     return any(event.get("value") == value for event in events)
 
 
@@ -173,8 +173,12 @@ class _FinalWatch(Generator):
         return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "watch", self.value, None, self.node) if ctx.free else PENDING, self
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        after = _get_compacted_revision(event)
-        return self if after is None else _FinalWatch({**self.value, "from": max(after, self.value["from"])}, self.node)
+        compacted_revision = _get_compacted_revision(event)
+        return (
+            self
+            if compacted_revision is None
+            else _FinalWatch({**self.value, "from": max(compacted_revision, self.value["from"])}, self.node)
+        )
 
 
 class _Settings(NamedTuple):
@@ -203,24 +207,24 @@ class _Load(Generator):
         if not ctx.free:
             return PENDING, self
         rules, dice, thread = self.rules, Dice(self.rules.seed, self.n), ctx.free[0]
-        process, following = ctx.process_of[thread], _Load(self.rules, self.n + 1, self.first, self.seen)
+        process, next_generator = ctx.process_of[thread], _Load(self.rules, self.n + 1, self.first, self.seen)
         watching = int(thread) >= rules.writers if rules.writers else dice.below(2) == 0
         if watching and self.first is not None:
-            back = dice.below(MAX_REWIND_REVISIONS) if dice.below(4) == 0 else 0
-            value: dict[str, Any] = {"from": max(self.first, self.seen.get(thread, 0) - back), "prefix": rules.prefix}
-            return Op(-1, ctx.time, process, INVOKE, "watch", value, None, dice.choice(rules.nodes)), following
+            rewind = dice.below(MAX_REWIND_REVISIONS) if dice.below(4) == 0 else 0
+            value: dict[str, Any] = {"from": max(self.first, self.seen.get(thread, 0) - rewind), "prefix": rules.prefix}
+            return Op(-1, ctx.time, process, INVOKE, "watch", value, None, dice.choice(rules.nodes)), next_generator
         key = f"{rules.prefix}{dice.below(rules.keys)}"
         if dice.below(1000) < 1000 * rules.deletes:
-            return Op(-1, ctx.time, process, INVOKE, "delete", {"key": key}), following
-        return Op(-1, ctx.time, process, INVOKE, "put", {"key": key, "value": self.n}), following
+            return Op(-1, ctx.time, process, INVOKE, "delete", {"key": key}), next_generator
+        return Op(-1, ctx.time, process, INVOKE, "put", {"key": key, "value": self.n}), next_generator
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        if (after := _get_compacted_revision(event)) is not None and self.first is not None:
-            return _Load(self.rules, self.n, max(after, self.first), self.seen)
+        if (compacted_revision := _get_compacted_revision(event)) is not None and self.first is not None:
+            return _Load(self.rules, self.n, max(compacted_revision, self.first), self.seen)
         if event.type != OK:
             return self
         if event.f == "watch":
-            items = [item for each in event.value for item in (each if isinstance(each, list) else [each])]
+            items = [item for delivery in event.value for item in (delivery if isinstance(delivery, list) else [delivery])]
             last = max((item.get("revision", 0) for item in items), default=0)
             thread = ctx.thread_of(event)
             return _Load(self.rules, self.n, self.first, {**self.seen, thread: max(last, self.seen.get(thread, 0))})

@@ -52,14 +52,14 @@ class _Load(Generator):
         if not ctx.free:
             return PENDING, self
         dice, live, fresh = Dice(self.seed, self.n), list(self.live), self.fresh
-        at = dice.below(len(live))
-        number, writes = live[at]
+        slot = dice.below(len(live))
+        number, writes = live[slot]
         pair = [f"{self.prefix}p{number}{side}" for side in "ab"]
         mops: list[list[Any]] = [["r", key, None] for key in pair]
         if dice.below(TXNS_PER_READ_ONLY):
             mops.append(["w", dice.choice(pair), writes + 1])
-            live[at] = (number, writes + 1)
+            live[slot] = (number, writes + 1)
             if writes + 1 == WRITES_PER_PAIR:
-                live[at], fresh = (fresh, 0), fresh + 1
+                live[slot], fresh = (fresh, 0), fresh + 1
         op = Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "txn", mops)
         return op, _Load(self.seed, self.prefix, tuple(live), fresh, self.n + 1)

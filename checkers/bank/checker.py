@@ -64,11 +64,11 @@ class Bank:
         # Repeatable read protects only existing rows, so it is ruled out only if every read saw the same accounts.
         extra_models = ("repeatable-read",) if len({frozenset(read.given) for read in reads}) == 1 else ()
         allow_negative = self.negative or not any(map(_total, complete_reads))  # with a total of 0, transfers can only create debts
-        worst: dict[str, list[tuple[float, Act]]] = {}  # anomaly type -> (severity, read), in order of completion
+        violations: dict[str, list[tuple[float, Act]]] = {}  # anomaly type -> (severity, read), in order of completion
         for read in reads:
-            if (found := find_read_violation(read, self.accounts, total, allow_negative)) is not None:
-                type_, severity = found
-                worst.setdefault(type_, []).append((severity, read))
+            if (violation := find_read_violation(read, self.accounts, total, allow_negative)) is not None:
+                type_, severity = violation
+                violations.setdefault(type_, []).append((severity, read))
                 reference = complete_reads[0] if self.total is None and complete_reads else None
                 models = (*RULES_OUT[type_], *extra_models) if RULES_OUT[type_] else ()
                 findings.add(type_, models, partial(self._explain, type_, read, total, reference))
@@ -77,40 +77,42 @@ class Bank:
         if totals:
             facts.update(lowest_total=min(totals), highest_total=max(totals))
         for type_ in SEVERITY:
-            if bad := worst.get(type_):
-                deepest = max(bad, key=lambda pair: pair[0])[1]
-                facts[type_] = {"count": len(bad), "first": bad[0][1].ret, "worst": deepest.ret, "last": bad[-1][1].ret}
-        seen = any(read.given for read in reads)
+            if of_type := violations.get(type_):
+                worst_read = max(of_type, key=lambda pair: pair[0])[1]
+                facts[type_] = {"count": len(of_type), "first": of_type[0][1].ret, "worst": worst_read.ret, "last": of_type[-1][1].ret}
+        saw_account = any(read.given for read in reads)
         unknown = "" if any(any(read.given.values()) for read in reads) else "every balance that was read is 0, so no transfer was observed"
         note = "" if self.total is not None else f"no total was given: reads were compared with the first one's, {total}"
-        return findings.verdict(facts, unknown if seen else "no read that succeeded has an account", note if seen else "")
+        return findings.verdict(facts, unknown if saw_account else "no read that succeeded has an account", note if saw_account else "")
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the option values, for negative balances and the total, under which the anomalies might disappear."""
         if NEGATIVE in verdict.counts:
             yield Otherwise({"negative": True}, "assumes that no balance may be negative; if accounts may be overdrawn: -o negative=true")
         if TOTAL in verdict.counts and self.total is not None and self.accounts is None:  # a user who named the accounts knows their total
-            found = Counter(sum(anomaly.witness["balances"].values()) for anomaly in verdict.anomalies if anomaly.type == TOTAL)
-            total = found.most_common(1)[0][0]
+            wrong_totals = Counter(sum(anomaly.witness["balances"].values()) for anomaly in verdict.anomalies if anomaly.type == TOTAL)
+            total = wrong_totals.most_common(1)[0][0]
             yield Otherwise({"total": total}, f"assumes a total of {self.total}; if it is {total}: -o total={total}")
 
     def _explain(self, type_: str, read: Act, total: int | None, reference: Act | None) -> Anomaly:
         ops, witness = list(read.ops), {"read": read.call, "balances": read.given, "negative": self.negative}
         if type_ == UNEXPECTED:
-            what = f"has {_format_accounts(_unexpected_accounts(read, self.accounts or frozenset()))}, which the bank does not have"
+            problem = f"has {_format_accounts(_unexpected_accounts(read, self.accounts or frozenset()))}, which the bank does not have"
             witness["accounts"] = sorted(self.accounts or ())
         elif type_ == NIL:
-            what = f"has no balance for {_format_accounts(_null_accounts(read))}"
+            problem = f"has no balance for {_format_accounts(_null_accounts(read))}"
         elif type_ == TOTAL:
-            what = f"has {_total(read)} in all, but there is {total}"
+            problem = f"has {_total(read)} in all, but there is {total}"
             witness["total"] = total
             if reference is not None:
-                what = f"has {_total(read)} in all, but read #{reference.call}{reference.place} had {total}, and transfers keep the total"
+                problem = (
+                    f"has {_total(read)} in all, but read #{reference.call}{reference.place} had {total}, and transfers keep the total"
+                )
                 witness["reference"] = reference.call
                 ops += reference.ops
         else:
-            what = f"has a debt: {', '.join(f'{account}: {n}' for account, n in read.given.items() if n < 0)}"
-        return Anomaly(type_, f"read #{read.call}{read.place} {what}", sorted(ops), witness=witness)
+            problem = f"has a debt: {', '.join(f'{account}: {n}' for account, n in read.given.items() if n < 0)}"
+        return Anomaly(type_, f"read #{read.call}{read.place} {problem}", sorted(ops), witness=witness)
 
 
 def find_read_violation(read: Act, accounts: frozenset[str] | None, total: int | None, negative: bool) -> tuple[str, float] | None:
@@ -119,9 +121,9 @@ def find_read_violation(read: Act, accounts: frozenset[str] | None, total: int |
         return UNEXPECTED, len(unexpected)
     if nils := _null_accounts(read):
         return NIL, len(nils)
-    found = _total(read)
-    if found != total and found is not None and total is not None:
-        return TOTAL, abs(found - total) / (abs(total) or 1)
+    read_total = _total(read)
+    if read_total != total and read_total is not None and total is not None:
+        return TOTAL, abs(read_total - total) / (abs(total) or 1)
     debt = sum(n for n in read.given.values() if n < 0)
     return (NEGATIVE, -debt) if debt and not negative else None
 

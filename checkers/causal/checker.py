@@ -70,15 +70,15 @@ class Causal:
                 )
                 continue
             try:
-                wrong = find_first_violation(acts)
+                violation = find_first_violation(acts)
             except TooManyStatesError:
                 unknown_reason = (
                     unknown_reason or f"{format_key_prefix(key)}its crashed writes leave more than {MAX_STATES:,} possible states"
                 )
                 continue
-            if wrong is not None:
-                models = SINGLE_PROCESS_MODELS if wrong[1] == READ and _is_single_process(acts, wrong[0]) else MODELS
-                findings.add(wrong[1], models, partial(_explain, wrong[1], key, wrong[0], wrong[2]))
+            if violation is not None:
+                models = SINGLE_PROCESS_MODELS if violation[1] == READ and _is_single_process(acts, violation[0]) else MODELS
+                findings.add(violation[1], models, partial(_explain, violation[1], key, violation[0], violation[2]))
         return findings.verdict(
             facts, unknown_reason or ("" if observed else "no read returned a value, and no op has a link: nothing was observed")
         )
@@ -107,25 +107,25 @@ def find_first_violation(acts: Sequence[Act]) -> tuple[Act, str, list[State]] | 
     Raise TooManyStatesError if crashed writes lead to too many states.
     """
     states = [START]
-    pending: list[Act] = []
-    left_out: set[int] = set()
+    crashed_writes: list[Act] = []
+    skippable_numbers: set[int] = set()
     for act in acts:
         if act.f == "write" and act.outcome == INFO:
-            pending.append(act)
+            crashed_writes.append(act)
         if act.f == "write" and not act.ok and type(act.asked) is int:
-            left_out.add(act.asked)
+            skippable_numbers.add(act.asked)
         if not act.ok:
             continue
         # Any of the crashed writes so far may have taken effect just before this op. Keep the states that then allow the
         # op.
-        states = _expand_crashed_writes(states, pending)
-        outcomes = [apply_op(state, act, left_out) for state in states]
-        following = [outcome for outcome in outcomes if isinstance(outcome, State)]
-        if not following:
+        states = _expand_crashed_writes(states, crashed_writes)
+        outcomes = [apply_op(state, act, skippable_numbers) for state in states]
+        next_states = [outcome for outcome in outcomes if isinstance(outcome, State)]
+        if not next_states:
             # The states may fail on different rules. Report the rule of the state that got furthest: `apply_op` checks the
             # link first.
             return act, next(type_ for type_ in (READ, WRITE, LINK) if type_ in outcomes), states
-        states = list(dict.fromkeys(following))
+        states = list(dict.fromkeys(next_states))
     return None
 
 
@@ -133,19 +133,19 @@ class TooManyStatesError(Exception):
     """Raised when crashed writes leave too many possible states."""
 
 
-def _expand_crashed_writes(states: list[State], pending: Sequence[Act]) -> list[State]:
+def _expand_crashed_writes(states: list[State], crashed_writes: Sequence[Act]) -> list[State]:
     """Return these states and all that the crashed writes can lead to, with each write happening at most once."""
-    found = dict.fromkeys(states)
+    reached = dict.fromkeys(states)
     waiting = list(states)
     while waiting:
         state = waiting.pop()
-        for write in pending:
-            if write.call not in state.crashed and (next_state := apply_crashed_write(state, write)) not in found:
-                found[next_state] = None
+        for write in crashed_writes:
+            if write.call not in state.crashed and (next_state := apply_crashed_write(state, write)) not in reached:
+                reached[next_state] = None
                 waiting.append(next_state)
-                if len(found) > MAX_STATES:
+                if len(reached) > MAX_STATES:
                     raise TooManyStatesError
-    return list(found)
+    return list(reached)
 
 
 def apply_crashed_write(state: State, write: Act) -> State:
@@ -154,7 +154,7 @@ def apply_crashed_write(state: State, write: Act) -> State:
     return State(to_hashable(write.asked), number, UNKNOWN_POSITION, state.crashed | {write.call})
 
 
-def apply_op(state: State, act: Act, left_out: set[int]) -> State | str:
+def apply_op(state: State, act: Act, skippable_numbers: set[int]) -> State | str:
     """Return the state after the op, or the rule that the op violates."""
     ext = act.ext if isinstance(act.ext, dict) else {}
     link, position = ext.get("link", "init"), to_hashable(ext.get("position"))
@@ -163,32 +163,36 @@ def apply_op(state: State, act: Act, left_out: set[int]) -> State | str:
     if link != "init" and UNKNOWN_POSITION != state.position != to_hashable(link):
         return LINK
     if act.f == "write":
-        right = type(act.asked) is int and is_next_number(state.counter, act.asked, left_out)
-        return State(to_hashable(act.asked), act.asked, position, state.crashed) if right else WRITE
+        is_in_sequence = type(act.asked) is int and is_next_number(state.counter, act.asked, skippable_numbers)
+        return State(to_hashable(act.asked), act.asked, position, state.crashed) if is_in_sequence else WRITE
     value = to_hashable(act.given)
     if act.f == "read-init" and state.counter == 0 and value != 0:
         return READ
     return state._replace(position=position) if act.given is None or value == state.value else READ
 
 
-def is_next_number(counter: int, number: int, left_out: set[int]) -> bool:
+def is_next_number(counter: int, number: int, skippable_numbers: set[int]) -> bool:
     """Return whether this is the next write number, skipping those of failed and crashed writes."""
-    return 0 < number - counter <= len(left_out) + 1 and all(between in left_out for between in range(counter + 1, number))
+    return 0 < number - counter <= len(skippable_numbers) + 1 and all(
+        between in skippable_numbers for between in range(counter + 1, number)
+    )
 
 
 def _explain(type_: str, key: Hashable, act: Act, states: Sequence[State]) -> Anomaly:
     values = " or ".join(dict.fromkeys(format_value(state.value) for state in states))
     link = act.ext.get("link") if isinstance(act.ext, dict) else None
     if type_ == LINK:
-        known = " or ".join(dict.fromkeys(format_value(s.position) for s in states))
-        what = f"{act.f} #{act.call} follows position {link}, but the previous op was at {known}"
+        expected = " or ".join(dict.fromkeys(format_value(s.position) for s in states))
+        problem = f"{act.f} #{act.call} follows position {link}, but the previous op was at {expected}"
     elif type_ == WRITE:
-        known = " or ".join(dict.fromkeys(str(state.counter) for state in states))
-        what = f"write #{act.call} wrote {act.asked}, but the last write before it was {known}"
+        expected = " or ".join(dict.fromkeys(str(state.counter) for state in states))
+        problem = f"write #{act.call} wrote {act.asked}, but the last write before it was {expected}"
     else:
-        what = f"{act.f} #{act.call}{act.place} gave {format_value(to_hashable(act.given))}, but the register had {values} where it follows"
+        problem = (
+            f"{act.f} #{act.call}{act.place} gave {format_value(to_hashable(act.given))}, but the register had {values} where it follows"
+        )
     witness = {"op": act.call, "values": [to_json_value(state.value) for state in states]}
-    return Anomaly(type_, format_key_prefix(key) + what, act.ops, key=to_json_value(key), witness=witness)
+    return Anomaly(type_, format_key_prefix(key) + problem, act.ops, key=to_json_value(key), witness=witness)
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -197,21 +201,26 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     This tries every placement of every crashed write, so it suits only short chains.
     """
     acts = [act for act in get_acts_of_key(history, anomaly.key) if act.call <= anomaly.witness["op"]]
-    left_out = {act.asked for act in acts if act.f == "write" and not act.ok and type(act.asked) is int}
+    skippable_numbers = {act.asked for act in acts if act.f == "write" and not act.ok and type(act.asked) is int}
 
-    def explained(state: State, at: int, left: tuple[Act, ...]) -> bool:
-        if at == len(acts):
+    def can_explain(state: State, act_index: int, unapplied_writes: tuple[Act, ...]) -> bool:
+        if act_index == len(acts):
             return True
         # Either a crashed write takes effect now, or the next op does.
-        if any(explained(apply_crashed_write(state, crashed), at, tuple(act for act in left if act is not crashed)) for crashed in left):
+        if any(
+            can_explain(apply_crashed_write(state, crashed), act_index, tuple(act for act in unapplied_writes if act is not crashed))
+            for crashed in unapplied_writes
+        ):
             return True
-        act = acts[at]
+        act = acts[act_index]
         if not act.ok:
-            return explained(state, at + 1, (*left, act) if act.f == "write" and act.outcome == INFO else left)
-        following = apply_op(state, act, left_out)
-        return isinstance(following, State) and explained(following, at + 1, left)
+            return can_explain(
+                state, act_index + 1, (*unapplied_writes, act) if act.f == "write" and act.outcome == INFO else unapplied_writes
+            )
+        following = apply_op(state, act, skippable_numbers)
+        return isinstance(following, State) and can_explain(following, act_index + 1, unapplied_writes)
 
     quoted = next((act for act in acts if act.call == anomaly.witness["op"]), None)
     if anomaly.rules_out == list(SINGLE_PROCESS_MODELS) and len({act.process for act in acts if act.outcome != FAIL}) > 1:
         return False
-    return quoted is not None and quoted.ok and not explained(START, 0, ())
+    return quoted is not None and quoted.ok and not can_explain(START, 0, ())

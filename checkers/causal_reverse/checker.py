@@ -87,26 +87,28 @@ def find_reversed_pair(read: Act, seen: Mapping[Hashable, None], rows: Rows) -> 
 
     A pair from one process is preferred, since it rules out more. Only rows that were inserted once show a process's order.
     """
-    has = [rows.first[element] for element in seen if element in rows.first and rows.first[element].call < read.ret]
-    if not has:
+    visible_inserts = [rows.first[element] for element in seen if element in rows.first and rows.first[element].call < read.ret]
+    if not visible_inserts:
         return None
-    latest = max(has, key=lambda act: act.call)
-    of_process: dict[int | str, Act] = {}
-    for act in has:
-        if rows.tries[to_hashable(act.asked)] == 1 and (act.process not in of_process or act.call > of_process[act.process].call):
-            of_process[act.process] = act
-    found = None
+    latest = max(visible_inserts, key=lambda act: act.call)
+    latest_by_process: dict[int | str, Act] = {}
+    for act in visible_inserts:
+        if rows.tries[to_hashable(act.asked)] == 1 and (
+            act.process not in latest_by_process or act.call > latest_by_process[act.process].call
+        ):
+            latest_by_process[act.process] = act
+    realtime_pair = None
     # Every insert that completed before the latest visible one began must be visible too. `done` is in order of
     # completion, so these inserts are a prefix of it.
     for act, element in rows.done:
         if act.ret > latest.call:
             break
         if element not in seen:
-            found = found or ReversedPair(latest, act, "realtime")
-            own = of_process.get(act.process)
-            if own is not None and act.ret < own.call:
-                return ReversedPair(own, act, "process")
-    return found
+            realtime_pair = realtime_pair or ReversedPair(latest, act, "realtime")
+            own_latest = latest_by_process.get(act.process)
+            if own_latest is not None and act.ret < own_latest.call:
+                return ReversedPair(own_latest, act, "process")
+    return realtime_pair
 
 
 def _explain_reversal(key: Hashable, read: Act, pair: ReversedPair) -> Anomaly:
@@ -141,6 +143,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     if anomaly.type == PHANTOM:
         return all(call > read.ret for call in starts)
     earlier, later = by_call[witness["earlier"]], by_call[witness["later"]]
-    right = earlier.ok and to_hashable(earlier.asked) == to_hashable(witness["lacks"]) and to_hashable(witness["lacks"]) not in seen
-    same = earlier.process == later.process and len(starts) == 1
-    return right and earlier.ret < min(starts) <= later.call and (same or anomaly.kind == "realtime")
+    misses_earlier = (
+        earlier.ok and to_hashable(earlier.asked) == to_hashable(witness["lacks"]) and to_hashable(witness["lacks"]) not in seen
+    )
+    same_process = earlier.process == later.process and len(starts) == 1
+    return misses_earlier and earlier.ret < min(starts) <= later.call and (same_process or anomaly.kind == "realtime")

@@ -99,38 +99,40 @@ class Counter:
                 if act.f == "add":
                     outcomes[act.outcome] += 1
             # Whatever the order of ops, the counter stays between the sum of all subtractions and the sum of all additions.
-            ever = (sum(n for _, n in adds if n < 0), sum(n for _, n in adds if n > 0))
-            possible = [read for read in reads if ever[0] <= read.given <= ever[1]]
-            own = check_sessions(adds, possible, ever)
-            in_bounds, found = [], compute_bounds(adds, reads)
-            final = record_final_shortfall(at_end, found, context)
+            overall_bounds = (sum(n for _, n in adds if n < 0), sum(n for _, n in adds if n > 0))
+            possible_reads = [read for read in reads if overall_bounds[0] <= read.given <= overall_bounds[1]]
+            session_checks = check_sessions(adds, possible_reads, overall_bounds)
+            in_bounds, bounded_reads = [], compute_bounds(adds, reads)
+            final_calls = record_final_shortfall(at_end, bounded_reads, context)
             if not context.phases and not context.is_run:
-                final, undecided = _find_file_final_reads(history, adds, found, context)
+                final_calls, undecided = _find_file_final_reads(history, adds, bounded_reads, context)
                 unknown = unknown or (undecided and format_key_prefix(key) + undecided)
             # First rule: each read lies within its bounds.
-            for bounded in found:
+            for bounded in bounded_reads:
                 value = bounded.read.given
                 values.append(value)
                 furthest = max(furthest, bounded.low - value, value - bounded.high)
-                if not ever[0] <= value <= ever[1]:
+                if not overall_bounds[0] <= value <= overall_bounds[1]:
                     findings.add(
-                        IMPOSSIBLE, (), partial(_explain_bounds, IMPOSSIBLE, key, BoundedRead(bounded.read, *ever), start=self.starts)
+                        IMPOSSIBLE,
+                        (),
+                        partial(_explain_bounds, IMPOSSIBLE, key, BoundedRead(bounded.read, *overall_bounds), start=self.starts),
                     )
                 elif not bounded.low <= value <= bounded.high:
-                    session_check = own[bounded.read.call]
-                    explain = _explain_final_read if bounded.read.call in final and is_eventual(context.expected) else _explain_bounds
+                    session_check = session_checks[bounded.read.call]
+                    explain = _explain_final_read if bounded.read.call in final_calls and is_eventual(context.expected) else _explain_bounds
                     build = partial(explain, OUTSIDE, key, bounded, session_check, self.starts)
-                    findings.add(OUTSIDE, session_check.models or LINEARIZABLE, build, always=bounded.read.call in final)
+                    findings.add(OUTSIDE, session_check.models or LINEARIZABLE, build, always=bounded.read.call in final_calls)
                 else:
                     in_bounds.append(bounded.read)
             # Second rule, only if nothing is ever subtracted: no read is too low after an earlier one. Pairs within one
             # process come first, since they rule out weaker models. Real time is then used for the remaining reads.
-            for later in possible:
-                back, demands = own[later.call].back, own[later.call].demands
+            for later in possible_reads:
+                back, demands = session_checks[later.call].back, session_checks[later.call].demands
                 if back and demands is not None:
                     findings.add(BACKWARDS, back, partial(_explain_decrease, key, demands[0], later, demands[1], "process", self.starts))
-            for earlier, later, between in find_decreasing_reads(adds, in_bounds) if ever[0] == 0 else ():
-                if not own[later.call].back:
+            for earlier, later, between in find_decreasing_reads(adds, in_bounds) if overall_bounds[0] == 0 else ():
+                if not session_checks[later.call].back:
                     findings.add(BACKWARDS, LINEARIZABLE, partial(_explain_decrease, key, earlier, later, between, "realtime", self.starts))
         facts: dict[str, Any] = {"adds": outcomes, "reads": len(values), "outside": sum(findings.counts.values()), "furthest": furthest}
         if values:
@@ -163,46 +165,55 @@ def _split_adds_and_reads(acts: Sequence[Act], start: int = 0) -> tuple[Adds, li
 
 def compute_bounds(adds: Adds, reads: Sequence[Act]) -> list[BoundedRead]:
     """Return each read, in order of invocation, with the bounds of its value."""
-    begun = [(act.call, max(amount, 0), min(amount, 0)) for act, amount in adds]  # position, amount added, amount subtracted
-    sure = sorted((act.ret, max(amount, 0), min(amount, 0)) for act, amount in adds)
-    started, ended = _prefix_sums(begun), _prefix_sums(sure)
+    by_invocation = [(act.call, max(amount, 0), min(amount, 0)) for act, amount in adds]  # position, amount added, amount subtracted
+    by_completion = sorted((act.ret, max(amount, 0), min(amount, 0)) for act, amount in adds)
+    sums_begun, sums_completed = _prefix_sums(by_invocation), _prefix_sums(by_completion)
     # Lower bound: the additions completed before the read began, plus the subtractions begun before it ended. The upper
     # bound is the reverse. An add with unknown outcome completes at NEVER, so it only ever widens the bounds.
-    return [BoundedRead(read, ended(read.call)[0] + started(read.ret)[1], started(read.ret)[0] + ended(read.call)[1]) for read in reads]
+    return [
+        BoundedRead(read, sums_completed(read.call)[0] + sums_begun(read.ret)[1], sums_begun(read.ret)[0] + sums_completed(read.call)[1])
+        for read in reads
+    ]
 
 
-def record_final_shortfall(at_end: AtEnd, found: Sequence[BoundedRead], context: CheckContext) -> frozenset[int]:
+def record_final_shortfall(at_end: AtEnd, bounded_reads: Sequence[BoundedRead], context: CheckContext) -> frozenset[int]:
     """Record in `at_end` the least amount that each node's last final read is missing: the part that all nodes miss, and the rest.
 
     Return the invocation indices of these reads. Replicas have had time to catch up before them, so no model allows them to be wrong.
     """
     start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
-    last = {one.read.node: one for one in found if start is not None and one.read.began >= start and one.read.node is not None}
-    if not last:
+    last_by_node = {
+        bounded.read.node: bounded
+        for bounded in bounded_reads
+        if start is not None and bounded.read.began >= start and bounded.read.node is not None
+    }
+    if not last_by_node:
         return frozenset()
-    shortfall = {node: max(0, one.low - one.read.given) for node, one in sorted(last.items())}
+    shortfall = {node: max(0, bounded.low - bounded.read.given) for node, bounded in sorted(last_by_node.items())}
     everywhere = min(shortfall.values())
-    at_end.acknowledged += max(0, min(one.low for one in last.values()))
+    at_end.acknowledged += max(0, min(bounded.low for bounded in last_by_node.values()))
     at_end.on_no_node += everywhere
     at_end.on_some_nodes += max(shortfall.values()) - everywhere
     for node, amount in shortfall.items():
         if amount > everywhere:
             at_end.not_on[node] = at_end.not_on.get(node, 0) + amount - everywhere
-    at_end.nodes = sorted({*at_end.nodes, *last})
-    at_end.unread = sorted({*at_end.unread, *(node for node in context.nodes if node not in last)})
-    return frozenset(one.read.call for one in last.values())
+    at_end.nodes = sorted({*at_end.nodes, *last_by_node})
+    at_end.unread = sorted({*at_end.unread, *(node for node in context.nodes if node not in last_by_node)})
+    return frozenset(bounded.read.call for bounded in last_by_node.values())
 
 
-def _find_file_final_reads(history: History, adds: Adds, found: Sequence[BoundedRead], context: CheckContext) -> tuple[frozenset[int], str]:
+def _find_file_final_reads(
+    history: History, adds: Adds, bounded_reads: Sequence[BoundedRead], context: CheckContext
+) -> tuple[frozenset[int], str]:
     """Return the invocation indices of a file's final reads and, if it is undecided whether the counter converged, the reason."""
     written = [act.ops[-1] for act, _ in adds]
-    if final := find_final_reads(history, [one.read for one in found], written, context.expected):
+    if final := find_final_reads(history, [bounded.read for bounded in bounded_reads], written, context.expected):
         return frozenset(read.call for read in final), ""
-    if not found or not is_eventual(context.expected):
+    if not bounded_reads or not is_eventual(context.expected):
         return frozenset(), ""
     # Eventual consistency has no deadline, so a wrong last read that is not a final read neither refutes nor confirms it.
-    last = found[-1].read
-    if any(one.low <= one.read.given <= one.high and one.read.ret > last.call for one in found):
+    last = bounded_reads[-1].read
+    if any(bounded.low <= bounded.read.given <= bounded.high and bounded.read.ret > last.call for bounded in bounded_reads):
         return frozenset(), ""
     hint = f"mark final reads with `:final? true`, or pause for {PAUSE_NS // 10**9} s before them"
     return frozenset(), f"the last read (#{last.call}) is out of bounds, but may only be stale: a final read is missing ({hint})"
@@ -212,7 +223,7 @@ def _format_read(read: Act, start: int) -> str:
     return f"null (counted as {start})" if read.asked is NIL else str(read.given + start)
 
 
-def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[int, SessionCheck]:
+def check_sessions(adds: Adds, reads: Sequence[Act], overall_bounds: tuple[int, int]) -> dict[int, SessionCheck]:
     """Compare each read with its own process's ops, in O(n log n). Return the results by invocation index.
 
     `overall_bounds` is (the sum of all subtractions, the sum of all additions), outside which the counter can never be.
@@ -220,30 +231,36 @@ def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> d
     sessions: dict[int | str, list[tuple[Act, int | None]]] = {}
     for act, amount in sorted([*adds, *((read, None) for read in reads)], key=lambda entry: entry[0].call):
         sessions.setdefault(act.process, []).append((act, amount))
-    found: dict[int, SessionCheck] = {}
+    checks: dict[int, SessionCheck] = {}
     for session in sessions.values():
         # The process's subtractions and additions that are still to come.
-        later = [sum(n for _, n in session if n is not None and n < 0), sum(n for _, n in session if n is not None and n > 0)]
-        done = [0, 0]  # certain subtractions, certain additions
+        own_later = [sum(n for _, n in session if n is not None and n < 0), sum(n for _, n in session if n is not None and n > 0)]
+        own_done = [0, 0]  # certain subtractions, certain additions
         highest: Act | None = None
         demand: tuple[Act, int] | None = None  # the earlier read that implies the highest minimum, and the adds since
         for act, amount in session:
             if amount is not None:
                 # Index 0 holds the subtractions and index 1 the additions.
-                later[amount > 0] -= amount
+                own_later[amount > 0] -= amount
                 if act.ok:
-                    done[amount > 0] += amount
+                    own_done[amount > 0] += amount
                     demand = None if demand is None else (demand[0], demand[1] + amount)
                 continue
-            found[act.call] = _check_against_session(act, ever, done, later, (highest, demand) if ever[0] == 0 else (None, None))
+            checks[act.call] = _check_against_session(
+                act, overall_bounds, own_done, own_later, (highest, demand) if overall_bounds[0] == 0 else (None, None)
+            )
             highest = act if highest is None or act.given > highest.given else highest
             # Later adds raise the minimum of all earlier reads alike, so only the read with the highest minimum is kept.
             demand = (act, 0) if demand is None or act.given >= demand[0].given + demand[1] else demand
-    return found
+    return checks
 
 
 def _check_against_session(
-    read: Act, ever: tuple[int, int], done: list[int], later: list[int], before: tuple[Act | None, tuple[Act, int] | None]
+    read: Act,
+    overall_bounds: tuple[int, int],
+    own_done: list[int],
+    own_later: list[int],
+    earlier_reads: tuple[Act | None, tuple[Act, int] | None],
 ) -> SessionCheck:
     """Check one read against the ops of its own process.
 
@@ -252,7 +269,7 @@ def _check_against_session(
     own_later       [subtractions, additions] that the process begins after the read
     earlier_reads   (its highest earlier read, (the earlier read that implies the highest minimum, its adds since)); each may be None
     """
-    highest, demand = before
+    highest, demand = earlier_reads
     back: tuple[str, ...] = ()
     # Reading less than before violates monotonic reads. Reading less than an earlier read plus the process's own adds
     # since then violates only PRAM, which is stronger.
@@ -261,11 +278,11 @@ def _check_against_session(
     elif demand is not None and read.given < demand[0].given + demand[1]:
         back = ("PRAM",)
     # Read your writes: the process's completed adds are included, and any other add may or may not be.
-    low, high = ever[0] + done[1], ever[1] + done[0]
+    low, high = overall_bounds[0] + own_done[1], overall_bounds[1] + own_done[0]
     if not low <= read.given <= high:
         return SessionCheck(("read-your-writes",), low, high, back, demand)
     # PRAM also excludes the adds that the process has yet to make.
-    low, high = low - later[0], high - later[1]
+    low, high = low - own_later[0], high - own_later[1]
     return SessionCheck(() if low <= read.given <= high else ("PRAM",), low, high, back, demand)
 
 
@@ -292,16 +309,16 @@ def find_decreasing_reads(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, A
     events += [(read.ret, 1, read) for read in reads]
     events += [(read.call, 2, read) for read in reads]
     tracker = _MinimumTracker()
-    found = []
-    for _, kind, what in sorted(events, key=lambda event: event[0]):
+    decreases = []
+    for _, kind, payload in sorted(events, key=lambda event: event[0]):
         if kind == 0:
-            tracker.record_add(*what)
+            tracker.record_add(*payload)
         elif kind == 1:
-            tracker.record_read(what)
-        elif tracker.earlier and what.given < tracker.top:
+            tracker.record_read(payload)
+        elif tracker.earlier and payload.given < tracker.top:
             earlier = tracker.earlier[tracker.last]
-            found.append((earlier, what, tracker.top - earlier.given))
-    return found
+            decreases.append((earlier, payload, tracker.top - earlier.given))
+    return decreases
 
 
 class _MinimumTracker:
@@ -347,33 +364,33 @@ class _MinimumTracker:
     def record_add(self, began: int, amount: int) -> None:
         """Record a completed add that began at this position."""
         # Find the newest read in the chain that completed before the add began.
-        at = self._find_in_chain(bisect_left(self.ends, began) - 1)
-        if at < 0:
+        preceding = self._find_in_chain(bisect_left(self.ends, began) - 1)
+        if preceding < 0:
             return
-        if at == self.last:
+        if preceding == self.last:
             self.top += amount
             return
         # The add raises the minimum of `at` and all older reads. Newer ones that they catch up with leave the chain.
-        after = self.newer[at]
-        self.gaps[after] -= amount
-        while self.gaps[after] <= 0:
+        successor = self.newer[preceding]
+        self.gaps[successor] -= amount
+        while self.gaps[successor] <= 0:
             # Unlink the successor, and carry its gap over to the next read, or to `top` if it was the last.
-            gap, beyond = self.gaps[after], self.newer[after]
-            self.older[after], self.newer[at] = at, beyond
+            gap, beyond = self.gaps[successor], self.newer[successor]
+            self.older[successor], self.newer[preceding] = preceding, beyond
             if beyond < 0:
-                self.last, self.top = at, self.top - gap
+                self.last, self.top = preceding, self.top - gap
                 return
             self.gaps[beyond] += gap
-            after = beyond
+            successor = beyond
 
-    def _find_in_chain(self, at: int) -> int:
+    def _find_in_chain(self, read_index: int) -> int:
         """Return the newest read in the chain that is no newer than this one, or -1. Compress the path to it."""
-        start = at
-        while at >= 0 and self.older[at] != at:
-            at = self.older[at]
-        while start >= 0 and self.older[start] != at:
-            self.older[start], start = at, self.older[start]
-        return at
+        start = read_index
+        while read_index >= 0 and self.older[read_index] != read_index:
+            read_index = self.older[read_index]
+        while start >= 0 and self.older[start] != read_index:
+            self.older[start], start = read_index, self.older[start]
+        return read_index
 
 
 def _explain_bounds(type_: str, key: Hashable, bounded: BoundedRead, own: SessionCheck | None = None, start: int = 0) -> Anomaly:
@@ -383,8 +400,8 @@ def _explain_bounds(type_: str, key: Hashable, bounded: BoundedRead, own: Sessio
     when = "reached at any time, even counting all ops with unknown outcome" if type_ == IMPOSSIBLE else "there by then"
     message = f"{format_key_prefix(key)}read #{read.call}{read.place} gave {_format_read(read, start)}, but {side} {when}"
     if own is not None and own.models:
-        least = f"at most {own.high + start}" if value > own.high + start else f"at least {own.low + start}"
-        message += f"; by its own earlier ops process {read.process} must read {least}, whenever others' ops take effect"
+        own_bound = f"at most {own.high + start}" if value > own.high + start else f"at least {own.low + start}"
+        message += f"; by its own earlier ops process {read.process} must read {own_bound}, whenever others' ops take effect"
     return Anomaly(
         type_,
         message,
@@ -422,9 +439,14 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         earlier, later = reads[witness["earlier"]], reads[witness["later"]]
         inside = [act for act in adds if act.call > earlier.ret and act.ret < later.call]
         if anomaly.kind == "process":
-            of_one = earlier.process == later.process
-            own = 0 if anomaly.rules_out == ["monotonic-reads"] else sum(act.asked for act in inside if act.process == later.process)
-            return of_one and earlier.ret < later.call and later.given < earlier.given + own and all(act.asked >= 0 for act in adds)
+            same_process = earlier.process == later.process
+            own_added = 0 if anomaly.rules_out == ["monotonic-reads"] else sum(act.asked for act in inside if act.process == later.process)
+            return (
+                same_process
+                and earlier.ret < later.call
+                and later.given < earlier.given + own_added
+                and all(act.asked >= 0 for act in adds)
+            )
         between = sum(act.asked for act in inside)
         return earlier.ret < later.call and later.given < earlier.given + between and all(act.asked >= 0 for act in adds)
     read = reads[witness["read"]]
@@ -432,10 +454,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     if anomaly.type == IMPOSSIBLE:
         return not sum(min(act.asked, 0) for act in adds) <= read.given <= sum(max(act.asked, 0) for act in adds)
     begun = adds[: bisect_left(adds, read.ret, key=lambda act: act.call)]
-    unsure = [act.asked for act in begun if act.ret >= read.call]
+    concurrent_amounts = [act.asked for act in begun if act.ret >= read.call]
     total = sum([act.asked for act in begun])
     # Of the adds that had begun, only those that had not completed before the read began may be missing from it.
-    low, high = total - sum(n for n in unsure if n > 0), total - sum(n for n in unsure if n < 0)
+    low, high = total - sum(n for n in concurrent_amounts if n > 0), total - sum(n for n in concurrent_amounts if n < 0)
     return not low <= read.given <= high and (anomaly.rules_out == list(LINEARIZABLE) or _violates_own_adds(anomaly, read, adds))
 
 
@@ -450,8 +472,12 @@ def _split_acts(history: History, key: Any, initial: int) -> tuple[dict[int, Act
 def _violates_own_adds(anomaly: Anomaly, read: Act, adds: Sequence[Act]) -> bool:
     """Return whether the read contradicts its own process's adds, counted one by one, under the models that the anomaly rules out."""
     own = [act for act in adds if act.process == read.process]
-    must = [act for act in own if act.ret < read.call]
+    included = [act for act in own if act.ret < read.call]
     decided = {act.call for act in own if act.ret < read.call or (act.call > read.ret and anomaly.rules_out == ["PRAM"])}
-    may = [act for act in adds if act.call not in decided]
-    sure = sum(act.asked for act in must)
-    return not sure + sum(min(act.asked, 0) for act in may) <= read.given <= sure + sum(max(act.asked, 0) for act in may)
+    optional = [act for act in adds if act.call not in decided]
+    included_total = sum(act.asked for act in included)
+    return (
+        not included_total + sum(min(act.asked, 0) for act in optional)
+        <= read.given
+        <= included_total + sum(max(act.asked, 0) for act in optional)
+    )

@@ -43,11 +43,11 @@ class Arrays(NamedTuple):
 def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int) -> tuple[bool, Stuck | None]:
     """Return (whether the compiled search is usable, the result as in search.py). Raise OutOfBudget after SPEEDUP times the budget."""
     _, kinds, events = prepared
-    crashed = [-at - 1 for _, _, at in events if at < 0]
+    crashed_kinds = [-op_number - 1 for _, _, op_number in events if op_number < 0]
     # The counters of all kinds of crashed ops share one integer. shift[kind] is the bit at which a kind's counter begins.
     shift = [0]
     for kind in range(len(kinds)):  # each count gets the bits it needs, plus a guard bit for comparisons
-        shift.append(shift[-1] + crashed.count(kind).bit_length() + 1)
+        shift.append(shift[-1] + crashed_kinds.count(kind).bit_length() + 1)
     if any(op.f == APPEND for op in operations) or shift[-1] > MAX_COUNTER_BITS:
         return False, None
     arrays = _build_arrays(operations, prepared, initial)
@@ -71,7 +71,7 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
     def stuck_at(event: int, states: Any) -> Stuck:
         return _build_stuck(prepared, event, [*arrays.values, UNNEEDED], states)
 
-    if len(crashed) > MAX_CRASHED_FOR_DIRECT_SEARCH:
+    if len(crashed_kinds) > MAX_CRASHED_FOR_DIRECT_SEARCH:
         # Without counter fields, crashed ops are never used up. If even that gets stuck, there is no linearization.
         answer, event, _, states = run([0] * len(shift), 0)
         if answer == STUCK:
@@ -87,16 +87,16 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
 
 def _build_stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> Stuck:
     """Return the `Stuck` record for an event. The pending operations are recovered by replaying the events before it."""
-    live, kinds, events = prepared
+    completed, kinds, events = prepared
     pending: dict[int, Operation] = {}
     crashed_kinds: dict[int, Operation] = {}
-    for _, is_return, at in events[:event]:
-        if at < 0:
-            crashed_kinds[-at - 1] = kinds[-at - 1]
+    for _, is_return, op_number in events[:event]:
+        if op_number < 0:
+            crashed_kinds[-op_number - 1] = kinds[-op_number - 1]
         elif is_return:
-            del pending[at]
+            del pending[op_number]
         else:
-            pending[at] = live[at]
+            pending[op_number] = completed[op_number]
     op = pending.pop(events[event][2])
     possible = sorted((value for value, is_possible in zip(values, states, strict=True) if is_possible), key=repr)
     return Stuck(op, possible[:10], [*pending.values(), *(crashed_kinds[kind] for kind in sorted(crashed_kinds))])
@@ -108,38 +108,45 @@ def _build_arrays(operations: Sequence[Operation], prepared: Prepared, initial: 
 
     from splitbrain.checkers.linearizable.frontier import CALL, CRASH, MAX_PENDING, RETURN
 
-    live, kinds, events = prepared
+    completed, kinds, events = prepared
     # Number the values, so that they can index arrays. The initial value is 0.
-    numbers: dict[Any, int] = {initial: 0}
-    for op in (*live, *kinds):
-        numbers.setdefault(op.a, len(numbers))
+    value_numbers: dict[Any, int] = {initial: 0}
+    for op in (*completed, *kinds):
+        value_numbers.setdefault(op.a, len(value_numbers))
         if op.f == CAS:
-            numbers.setdefault(op.b, len(numbers))
-    last = np.full(len(numbers), -1, np.int64)
+            value_numbers.setdefault(op.b, len(value_numbers))
+    last = np.full(len(value_numbers), -1, np.int64)
     for value, until in find_last_needed(operations).items():
-        if value in numbers:
-            last[numbers[value]] = until
+        if value in value_numbers:
+            last[value_numbers[value]] = until
     # Ops with equal function and arguments share a class, so that the search can treat them as interchangeable.
     classes: dict[tuple[str, Any, Any], int] = {}
-    rows = np.zeros((len(live), 6), np.int64)
-    lines = np.zeros((len(events), 3), np.int64)
+    op_rows = np.zeros((len(completed), 6), np.int64)
+    event_rows = np.zeros((len(events), 3), np.int64)
     # Each pending op holds a slot, its bit in the masks, from its call to its return.
-    free, slot = list(range(MAX_PENDING))[::-1], 0
-    for line, (now, is_return, at) in enumerate(events):
-        if at < 0:
-            lines[line] = CRASH, -at - 1, now
+    free_slots, slot = list(range(MAX_PENDING))[::-1], 0
+    for event, (now, is_return, op_number) in enumerate(events):
+        if op_number < 0:
+            event_rows[event] = CRASH, -op_number - 1, now
             continue
-        op = live[at]
-        lines[line] = RETURN if is_return else CALL, at, now
+        op = completed[op_number]
+        event_rows[event] = RETURN if is_return else CALL, op_number, now
         if is_return:
-            free.append(int(rows[at, 3]))  # column 3 is SLOT
+            free_slots.append(int(op_rows[op_number, 3]))  # column 3 is SLOT
             continue
-        if not free:
+        if not free_slots:
             return None
-        slot = free.pop()
-        b = numbers[op.b] if op.f == CAS else 0
-        rows[at] = FUNCTION_CODES[op.f], numbers[op.a], b, slot, classes.setdefault((op.f, op.a, op.b), len(classes)), op.ret
-    crashed = np.zeros((len(kinds), 3), np.int64)
+        slot = free_slots.pop()
+        b = value_numbers[op.b] if op.f == CAS else 0
+        op_rows[op_number] = (
+            FUNCTION_CODES[op.f],
+            value_numbers[op.a],
+            b,
+            slot,
+            classes.setdefault((op.f, op.a, op.b), len(classes)),
+            op.ret,
+        )
+    crashed_rows = np.zeros((len(kinds), 3), np.int64)
     for kind, op in enumerate(kinds):
-        crashed[kind] = FUNCTION_CODES[op.f], numbers[op.a], numbers[op.b] if op.f == CAS else 0
-    return Arrays(lines, rows, last, crashed, 0, list(numbers))
+        crashed_rows[kind] = FUNCTION_CODES[op.f], value_numbers[op.a], value_numbers[op.b] if op.f == CAS else 0
+    return Arrays(event_rows, op_rows, last, crashed_rows, 0, list(value_numbers))

@@ -44,7 +44,7 @@ class CrashedOps:
     truncated     whether the beam limit dropped a configuration
     """
 
-    def __init__(self, kinds: Sequence[Operation], most: int, *, boundless: bool = False, beam: int = 0) -> None:
+    def __init__(self, kinds: Sequence[Operation], crashed_count: int, *, boundless: bool = False, beam: int = 0) -> None:
         """Lay out the counters for `crashed_count` crashed operations in all.
 
         If `boundless`, operations are never used up. `beam`, unless 0, limits the number of configurations kept per state.
@@ -57,7 +57,7 @@ class CrashedOps:
             if op.f == CAS:
                 self.cas.setdefault(op.a, []).append((op.b, kind))
         self.write_of, self.cas_of = dict(self.writes), {(op.a, op.b): kind for kind, op in enumerate(kinds) if op.f == CAS}
-        self.width = most.bit_length() + 1
+        self.width = crashed_count.bit_length() + 1
         compared = self._list_compared_sets()
         self.counts_shift = len(compared) * self.width
         self.increment = [1 << self.counts_shift + kind * self.width for kind in range(len(kinds))]
@@ -101,32 +101,32 @@ class CrashedOps:
         A chain is a cas or a write, followed by any number of cas. `unseen` means that a pending write could take effect unobserved right
         before a write, so that even a chain back to the same state is useful.
         """
-        left = self.find_remaining(used)
+        remaining = self.find_remaining(used)
 
         def is_available(kind: int | None) -> bool:
-            return kind is not None and left[kind]
+            return kind is not None and remaining[kind]
 
-        found: list[tuple[Any, Uses, bool]] = []
+        chains: list[tuple[Any, Uses, bool]] = []
         paths: deque[tuple[tuple[Any, ...], Uses, bool]] = deque()  # short chains first
         # A path lists the values that the register goes through. It starts with a cas from the state, or with any write.
         for value, kind in self.cas.get(state, ()):
-            if value != state and left[kind]:
+            if value != state and remaining[kind]:
                 paths.append(((state, value), used + self.increment[kind], False))
         for value, kind in self.writes:
-            if (unseen or value != state) and left[kind]:
+            if (unseen or value != state) and remaining[kind]:
                 paths.append(((state, value), used + self.increment[kind], True))
         # Report each path, then extend it by one cas. It is never extended by a write, which could as well start the chain.
         while paths:
             path, after, wrote = paths.popleft()
-            found.append((path[-1], after, wrote))
+            chains.append((path[-1], after, wrote))
             for value, kind in self.cas.get(path[-1], ()):
                 # Skip a cas that revisits a value, is used up, or leads to a value that a single write could have set.
-                if value in path[wrote and unseen :] or not left[kind] or (wrote and is_available(self.write_of.get(value))):
+                if value in path[wrote and unseen :] or not remaining[kind] or (wrote and is_available(self.write_of.get(value))):
                     continue
                 # Skip it also if a cas from an earlier value of the chain is a shortcut.
                 if not any(is_available(self.cas_of.get((earlier, value))) for earlier in path[wrote:-1]):
                     paths.append(((*path, value), after + self.increment[kind], wrote))
-        return found
+        return chains
 
 
 class ConfigTable:
@@ -142,21 +142,21 @@ class ConfigTable:
         A configuration subsumes another if its satisfied ops are a superset, its applied ops a subset, and it used no more crashed ops.
         """
         _, applied, satisfied, used = config
-        chain = self.by_state.setdefault(config[0], [])
+        same_state = self.by_state.setdefault(config[0], [])
         guard = self.crashed.guard
         guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
         # Is the new configuration subsumed? `not a & ~b` says that mask a is a subset of mask b.
-        for _, other_applied, other_satisfied, other_used in chain:
+        for _, other_applied, other_satisfied, other_used in same_state:
             if not satisfied & ~other_satisfied and not other_applied & ~applied and (guarded - other_used) & guard == guard:
                 return False
-        if self.crashed.beam and len(chain) >= self.crashed.beam:
+        if self.crashed.beam and len(same_state) >= self.crashed.beam:
             self.crashed.truncated = True
             return False
         # The same test in the other direction: keep only the configurations that the new one does not subsume.
-        chain[:] = [
-            other for other in chain if other[2] & ~satisfied or applied & ~other[1] or ((other[3] | guard) - used) & guard != guard
+        same_state[:] = [
+            other for other in same_state if other[2] & ~satisfied or applied & ~other[1] or ((other[3] | guard) - used) & guard != guard
         ]
-        chain.append(config)
+        same_state.append(config)
         return True
 
     def contains(self, config: tuple[Any, int, int, Uses]) -> bool:

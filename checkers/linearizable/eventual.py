@@ -31,19 +31,19 @@ class EventualRegister:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return a valid verdict, or `unknown` with the first read that prevents one."""
-        start = next((phase.start for phase in context.phases if phase.name == "final"), None)
-        if start is None or self.options["register"] == "kv":
+        final_start = next((phase.start for phase in context.phases if phase.name == "final"), None)
+        if final_start is None or self.options["register"] == "kv":
             return Verdict("unknown", reason=f"it is not shown to be linearizable, and without a run's final reads {UNDECIDED}")
         history = apply_nil_option(history, self.options["nil"])
-        final_calls = {op.index: op.node for op in history.ops if op.time >= start}
-        converged = 0
+        final_calls = {op.index: op.node for op in history.ops if op.time >= final_start}
+        converged_keys = 0
         for key, operations in operations_by_key(history, self.options["keyed"], "nothing", self.options["register"]).items():
             # Operations are in order of invocation, so each node's last final read remains.
             final = list({final_calls[op.call]: op for op in operations if op.f == READ and op.call in final_calls}.values())
             if obstacle := self._find_unwritten(operations) or self._find_unconverged(operations, final):
                 return Verdict("unknown", reason=f"key {show(key)}: {obstacle}; {UNDECIDED}; --consistency linearizable shows a proof")
-            converged += bool(final)
-        if not converged:
+            converged_keys += bool(final)
+        if not converged_keys:
             return Verdict("unknown", reason=f"no final read succeeded, so {UNDECIDED}")
         return Verdict(True)
 

@@ -17,30 +17,30 @@ from splitbrain.checkers.linearizable.zones import Conflict
 MAX_OPS_IN_MESSAGE = 14  # maximum number of operations in a sentence; the witness has them all
 
 
-def explain_conflict(found: Conflict, operations: Sequence[Operation]) -> tuple[str, str | None]:
+def explain_conflict(conflict: Conflict, operations: Sequence[Operation]) -> tuple[str, str | None]:
     """Return the message and the kind of anomaly for a conflict between zones."""
-    ops = found.ops
-    if found.rule == "unwritten":
+    ops = conflict.ops
+    if conflict.rule == "unwritten":
         never = f"{show(ops[0].a)} was never written (or only by a write that certainly failed)"
         return f"{ops[0].text()}, but {never}{_format_evidence(ops, 1)}.", "unwritten-value"
-    if found.rule == "early-read":
+    if conflict.rule == "early-read":
         return f"{ops[1].text()} before the write of that value was even invoked: {ops[0].text()}.", "future-read"
-    if found.rule == "two-cas":
+    if conflict.rule == "two-cas":
         return (
             f"{ops[1].text()} and {ops[2].text()}: both found {show(ops[1].a)}, which was written once; "
             f"only one can have{_format_evidence(ops, 3)}.",
             "lost-update",
         )
-    if found.rule == "cycle":
+    if conflict.rule == "cycle":
         return "these changes form a cycle: " + "; ".join(op.text() for op in ops) + ".", None
-    if found.rule == "order":
+    if conflict.rule == "order":
         descriptions = "; ".join(op.text() for op in ops if op.call >= 0)
         return (
             "the changes fix the order of these values, but an operation on a later value had returned before one on an earlier value "
             f"began: {descriptions}.",
             _classify(ops),
         )
-    return _explain_zones(found), _classify([op for op in ops if op.call >= 0])
+    return _explain_zones(conflict), _classify([op for op in ops if op.call >= 0])
 
 
 def _format_evidence(ops: Sequence[Operation], start: int) -> str:
@@ -48,48 +48,51 @@ def _format_evidence(ops: Sequence[Operation], start: int) -> str:
     return "".join(f"; {op.text()}, so that change did happen" for op in ops[start:])
 
 
-def _explain_zones(found: Conflict) -> str:
-    stale = _explain_stale_read(found)
+def _explain_zones(conflict: Conflict) -> str:
+    stale = _explain_stale_read(conflict)
     if stale is not None:
         return stale
-    first, second = found.first, found.second
-    one, two = _format_value(first[0]), _format_value(second[0])
-    if found.rule == "inside":
+    first, second = conflict.first, conflict.second
+    first_value, second_value = _format_value(first[0]), _format_value(second[0])
+    if conflict.rule == "inside":
         return (
-            f"the register held {one} from the return of {first[0].text()} at least until the call of {first[1].text()}; but all of {two} "
-            f"lies within: {second[1].text()} and {second[0].text()}. No order puts {two} between without losing {one} for good."
+            f"the register held {first_value} from the return of {first[0].text()} at least until the call of {first[1].text()}; but "
+            f"all of {second_value} "
+            f"lies within: {second[1].text()} and {second[0].text()}. No order puts {second_value} between without losing "
+            f"{first_value} for good."
         )
     return (
-        f"the register held {one} from the return of {first[0].text()} at least until the call of {first[1].text()}, and {two} from the "
+        f"the register held {first_value} from the return of {first[0].text()} at least until the call of {first[1].text()}, and "
+        f"{second_value} from the "
         f"return of {second[0].text()} at least until the call of {second[1].text()}. "
         f"These spans overlap, and a register holds one value at a time."
     )
 
 
-def _explain_stale_read(found: Conflict) -> str | None:
+def _explain_stale_read(conflict: Conflict) -> str | None:
     """Return a short message for the most common case, or None: a read returned an old value after a newer one was seen or acknowledged."""
-    reads = [op for op in found.ops if op.f == READ]
-    writes: dict[Any, Operation] = {op.written: op for op in found.ops if op.f != READ}
+    reads = [op for op in conflict.ops if op.f == READ]
+    writes: dict[Any, Operation] = {op.written: op for op in conflict.ops if op.f != READ}
     for read in sorted(reads, key=lambda op: op.call):
-        old = writes.get(read.a)
-        if old is None:
+        old_write = writes.get(read.a)
+        if old_write is None:
             continue
         # Look for an op on another value that returned before the read began, and whose write began after the old write had
         # returned. That value came strictly between the old write and the read.
-        for newer in sorted(found.ops, key=lambda op: op.ret):
+        for newer in sorted(conflict.ops, key=lambda op: op.ret):
             value = newer.a if newer.f == READ else newer.written
-            new = writes.get(value)
-            if value == read.a or new is None or newer.ret >= read.call:
+            new_write = writes.get(value)
+            if value == read.a or new_write is None or newer.ret >= read.call:
                 continue
-            if old.ret < new.call:
-                known = (
+            if old_write.ret < new_write.call:
+                old_value_clause = (
                     "was there from the start"
-                    if old.call < 0
-                    else f"had been acknowledged (#{old.done}) before the write of {show(value)} was invoked (#{new.index})"
+                    if old_write.call < 0
+                    else f"had been acknowledged (#{old_write.done}) before the write of {show(value)} was invoked (#{new_write.index})"
                 )
-                seen = newer.text() if newer is not new else f"{newer.text()}, acknowledged"
-                again = f"no order brings {show(read.a)} back after {show(value)}"
-                return f"{seen}; after that {read.text()}, though {show(read.a)} {known}: {again}."
+                seen = newer.text() if newer is not new_write else f"{newer.text()}, acknowledged"
+                conclusion = f"no order brings {show(read.a)} back after {show(value)}"
+                return f"{seen}; after that {read.text()}, though {show(read.a)} {old_value_clause}: {conclusion}."
     return None
 
 
@@ -99,11 +102,16 @@ def _classify(ops: Sequence[Operation]) -> str | None:
     for read in ops:
         if read.f != READ:
             continue
-        old = writes.get(read.a)
+        old_write = writes.get(read.a)
         for other in ops:
             value = other.a if other.f == READ else other.written
-            new = writes.get(value)
-            if value != read.a and new is not None and other.ret < read.call and (old is None or old.ret < new.call):
+            new_write = writes.get(value)
+            if (
+                value != read.a
+                and new_write is not None
+                and other.ret < read.call
+                and (old_write is None or old_write.ret < new_write.call)
+            ):
                 return "stale-read"
     return None
 
@@ -140,8 +148,8 @@ def describe_next_ops(stuck: Stuck) -> list[dict[str, Any]]:
 
 def _format_reason(stuck: Stuck) -> str:
     """Return a clause on why neither the stuck operation nor any pending one can take effect."""
-    needs = [op for op in stuck.pending if op.f == CAS and not any(step(state, op)[0] for state in stuck.states)]
-    blocked_cas = "".join(f", and {op.text()} needs {show(op.a)}" for op in needs[:2])
+    blocked = [op for op in stuck.pending if op.f == CAS and not any(step(state, op)[0] for state in stuck.states)]
+    blocked_cas = "".join(f", and {op.text()} needs {show(op.a)}" for op in blocked[:2])
     if stuck.op.f == FAILED_CAS:
         return f"which it asked for{blocked_cas}"
     return f"but it needs {show(stuck.op.a)}{blocked_cas}"
@@ -154,14 +162,14 @@ def _classify_stuck(stuck: Stuck, operations: Sequence[Operation], initial: Any)
         return None
     if read.a == initial:
         return "stale-read"
-    strings = any(op.f == APPEND for op in operations)
-    seen = [op for op in operations if (op.f == READ and op.a == read.a) or (op.f in (WRITE, CAS) and op.written == read.a)]
+    has_appends = any(op.f == APPEND for op in operations)
+    same_value_ops = [op for op in operations if (op.f == READ and op.a == read.a) or (op.f in (WRITE, CAS) and op.written == read.a)]
     # The register had held the value before the read began, so the read returned an old value.
-    if any(op.ret < read.call for op in seen):
+    if any(op.ret < read.call for op in same_value_ops):
         return "stale-read"
-    if strings:
+    if has_appends:
         return "stale-read" if all(isinstance(state, str) and state.startswith(read.a) for state in stuck.states) else None
-    writes = [op for op in seen if op.f != READ]
+    writes = [op for op in same_value_ops if op.f != READ]
     # A write of the value was in progress, so the read is neither clearly stale nor clearly too early.
     if any(op.call < read.ret for op in writes):
         return None

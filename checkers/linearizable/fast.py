@@ -54,36 +54,36 @@ def prefilter_registers(columns: Columns, keyed: str = "auto") -> Prefiltered | 
 
     from splitbrain.checkers.linearizable.kernels import count_calls, gather
 
-    count = len(columns.kind)
-    if count >= MAX_LINES or not set(columns.fs) <= {"read", "write"} or columns.result.any() or not _has_plain_keys(columns, keyed):
+    line_count = len(columns.kind)
+    if line_count >= MAX_LINES or not set(columns.fs) <= {"read", "write"} or columns.result.any() or not _has_plain_keys(columns, keyed):
         return None
     # There are 2**bits groups, and the low bits of a key's number select its group.
-    bits = max(1, min(columns.keys, count // GROUP_LINES)).bit_length() - 1
-    calls = np.zeros(1 << bits, np.int64)
-    partner, _ = run_both(columns.pair, lambda: count_calls(columns.kind, columns.key, calls), count)
+    group_bits = max(1, min(columns.keys, line_count // GROUP_LINES)).bit_length() - 1
+    calls_per_group = np.zeros(1 << group_bits, np.int64)
+    partner, _ = run_both(columns.pair, lambda: count_calls(columns.kind, columns.key, calls_per_group), line_count)
     if partner is None:
         return None
     # `ops` has one array per field (call, ret, key, value, null, write). Group n occupies begins[n]:ends[n] of each.
-    begins = np.cumsum(calls) - calls
-    ends, ops = begins.copy(), [np.empty(calls.sum(), dtype) for dtype in ("i8", "i8", "i8", "i8", "?", "?")]
-    writing = columns.fs.index("write") if "write" in columns.fs else -1
-    gather(columns.kind, columns.f, writing, columns.key, columns.value, columns.null, partner, bits, ends, *ops)
+    begins = np.cumsum(calls_per_group) - calls_per_group
+    ends, ops = begins.copy(), [np.empty(calls_per_group.sum(), dtype) for dtype in ("i8", "i8", "i8", "i8", "?", "?")]
+    write_code = columns.fs.index("write") if "write" in columns.fs else -1
+    gather(columns.kind, columns.f, write_code, columns.key, columns.value, columns.null, partner, group_bits, ends, *ops)
 
     def check_groups(low: int, high: int) -> list[_GroupResult | None]:
         # Each thread gets a range of positions in `ops`, and checks the groups that begin in that range.
         groups = range(*np.searchsorted(begins, (low, high)))
-        return [_check_group((columns.keys >> bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
+        return [_check_group((columns.keys >> group_bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
 
-    results = [group for part in run_in_parts(check_groups, int(calls.sum())) for group in part]
-    found = [group for group in results if group is not None]
+    results = [group for part in run_in_parts(check_groups, int(calls_per_group.sum())) for group in part]
+    checked = [group for group in results if group is not None]
     # One unusual group sends the whole history to the plain checker.
-    if len(found) < len(results) or not found:
+    if len(checked) < len(results) or not checked:
         return None
-    begun = np.concatenate([group.begun for group in found])
+    begun = np.concatenate([group.begun for group in checked])
     done = partner[begun]
     witness_ops = np.sort(np.concatenate((begun, done[done >= 0])))
     bad = np.flatnonzero(np.bincount(columns.key[begun]))
-    return Prefiltered(sum(group.keys for group in found), bad, any(group.observed for group in found), witness_ops)
+    return Prefiltered(sum(group.keys for group in checked), bad, any(group.observed for group in checked), witness_ops)
 
 
 def _check_group(
@@ -95,28 +95,32 @@ def _check_group(
 
     from splitbrain.checkers.linearizable.kernels import compute_zones
 
-    writes = int(np.count_nonzero(write))
+    write_count = int(np.count_nonzero(write))
     # There is one cluster per write, and one for the initial value of each key.
-    max_zones = writes + keys
-    low, high, of_key = np.empty(max_zones, np.int64), np.empty(max_zones, np.int64), np.empty(max_zones, np.int64)
+    max_zones = write_count + keys
+    low, high, zone_key = np.empty(max_zones, np.int64), np.empty(max_zones, np.int64), np.empty(max_zones, np.int64)
     forward = np.empty(max_zones, np.bool_)
     # A hash table from (key, value) to cluster, at most half full.
-    table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int32)
-    of_zone, of_op, wrong = np.empty(max_zones, np.int64), np.empty(len(call), np.int64), np.zeros(max_zones + 1, np.bool_)
-    zones = compute_zones(call, ret, key, value, null, write, writes, table, keys, low, high, forward, of_key, of_zone, of_op, wrong)
-    if zones < 0:
+    table = np.full(1 << max(4, (2 * write_count).bit_length()), -1, np.int32)
+    zone_cluster, op_cluster, is_violating = np.empty(max_zones, np.int64), np.empty(len(call), np.int64), np.zeros(max_zones + 1, np.bool_)
+    zone_count = compute_zones(
+        call, ret, key, value, null, write, write_count, table, keys, low, high, forward, zone_key, zone_cluster, op_cluster, is_violating
+    )
+    if zone_count < 0:
         return None
-    wrong[of_zone[_find_conflicting_zones(low[:zones], high[:zones], forward[:zones], of_key[:zones])]] = True
-    wrong[-1] = True  # reads of values that were never written have cluster -1
-    return _GroupResult(int(np.count_nonzero(np.bincount(key))), writes < len(call), call[wrong[of_op]])
+    is_violating[
+        zone_cluster[_find_conflicting_zones(low[:zone_count], high[:zone_count], forward[:zone_count], zone_key[:zone_count])]
+    ] = True
+    is_violating[-1] = True  # reads of values that were never written have cluster -1
+    return _GroupResult(int(np.count_nonzero(np.bincount(key))), write_count < len(call), call[is_violating[op_cluster]])
 
 
 def _has_plain_keys(columns: Columns, keyed: str) -> bool:
     """Return whether the columns have the same keys as the general reader would find."""
     if not columns.pairs:
         return keyed == "auto"
-    reads = columns.fs.index("read") if "read" in columns.fs else -1
-    read_calls = (columns.kind == 0) & (columns.f == reads)
+    read_code = columns.fs.index("read") if "read" in columns.fs else -1
+    read_calls = (columns.kind == 0) & (columns.f == read_code)
     return bool(read_calls.any() and columns.null[read_calls].all())
 
 
@@ -127,15 +131,15 @@ def _find_conflicting_zones(
     import numpy as np
 
     # One sort key orders the zones by key, then by start. The + 1 is for the initial value, whose zone starts at -1.
-    at = (key << 32) + low + 1
-    first = np.flatnonzero(forward)
-    first = first[np.argsort(at[first])]
-    starts, ends, keys = at[first], high[first], key[first]
+    sort_key = (key << 32) + low + 1
+    forward_zones = np.flatnonzero(forward)
+    forward_zones = forward_zones[np.argsort(sort_key[forward_zones])]
+    starts, ends, keys = sort_key[forward_zones], high[forward_zones], key[forward_zones]
     # If any two forward zones of a key overlap, then so do two that are adjacent in this order.
-    overlap = np.flatnonzero((keys[1:] == keys[:-1]) & (low[first][1:] < ends[:-1]))
-    back = np.flatnonzero(~forward)
+    overlap = np.flatnonzero((keys[1:] == keys[:-1]) & (low[forward_zones][1:] < ends[:-1]))
+    backward_zones = np.flatnonzero(~forward)
     # Compare each backward zone with the last forward zone that starts before it.
-    outer = np.searchsorted(starts, at[back], side="right") - 1
-    back, outer = back[outer >= 0], outer[outer >= 0]
-    inside = (keys[outer] == key[back]) & (high[back] < ends[outer])
-    return np.concatenate((first[overlap], first[overlap + 1], back[inside], first[outer[inside]]))
+    outer = np.searchsorted(starts, sort_key[backward_zones], side="right") - 1
+    backward_zones, outer = backward_zones[outer >= 0], outer[outer >= 0]
+    inside = (keys[outer] == key[backward_zones]) & (high[backward_zones] < ends[outer])
+    return np.concatenate((forward_zones[overlap], forward_zones[overlap + 1], backward_zones[inside], forward_zones[outer[inside]]))

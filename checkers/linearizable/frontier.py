@@ -59,28 +59,28 @@ SIZE, TRUNCATED = 0, 1  # entries of a table's `meta`: the number of rows, and w
 @njit(cache=True, nogil=True)
 def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # type: ignore[no-untyped-def]
     """Add a configuration to a table and unlink those that it subsumes, unless it is subsumed itself or the beam is full."""
-    kept, before = 0, -1
+    survivors, previous = 0, -1
     # Walk the list of this state once, testing subsumption in both directions. `a & ~b == 0`: mask a is a subset of mask
     # b.
-    at = heads[state]
-    while at >= 0:
-        following = rows[at, NEXT]
-        row_satisfied, row_applied, row_used = rows[at, SATISFIED], rows[at, APPLIED], rows[at, USED]
+    row = heads[state]
+    while row >= 0:
+        following = rows[row, NEXT]
+        row_satisfied, row_applied, row_used = rows[row, SATISFIED], rows[row, APPLIED], rows[row, USED]
         # `guard` has the top bit of each counter. All survive the subtraction exactly if no subtracted counter is larger.
         if satisfied & ~row_satisfied == 0 and row_applied & ~applied == 0 and ((used | guard) - row_used) & guard == guard:
             return
         if row_satisfied & ~satisfied == 0 and applied & ~row_applied == 0 and ((row_used | guard) - used) & guard == guard:
             # The row is only marked, not reused, because `explore` is iterating over the rows as its work queue.
-            rows[at, ALIVE] = 0
-            if before < 0:
+            rows[row, ALIVE] = 0
+            if previous < 0:
                 heads[state] = following
             else:
-                rows[before, NEXT] = following
+                rows[previous, NEXT] = following
         else:
-            kept += 1
-            before = at
-        at = following
-    if beam > 0 and kept >= beam:
+            survivors += 1
+            previous = row
+        row = following
+    if beam > 0 and survivors >= beam:
         meta[TRUNCATED] = 1
         return
     size = meta[SIZE]
@@ -107,50 +107,50 @@ def _reserve(rows, meta, more):  # type: ignore[no-untyped-def]
 @njit(cache=True, nogil=True)
 def _clear(heads, rows, meta):  # type: ignore[no-untyped-def]
     """Empty a table. Only the heads of states that have rows are reset, so the cost does not depend on the number of values."""
-    for at in range(meta[SIZE]):
-        heads[rows[at, STATE]] = -1
+    for row in range(meta[SIZE]):
+        heads[rows[row, STATE]] = -1
     meta[SIZE] = 0
 
 
 @njit(cache=True, nogil=True)
-def _mark_pending(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
+def _mark_pending(ops, op, bit, readers, cas_from, writers, pending, count):  # type: ignore[no-untyped-def]
     """Mark an operation as pending. Return the new number of pending writes and cas."""
-    f, a = ops[at, F], ops[at, A]
+    f, a = ops[op, F], ops[op, A]
     if f == READ:
-        match[a] |= bit
+        readers[a] |= bit
     elif f == NOT:
-        for v in range(len(match)):
+        for v in range(len(readers)):
             if v != a:
-                match[v] |= bit
+                readers[v] |= bit
     else:
         if f == CAS:
-            waits[a] |= bit
+            cas_from[a] |= bit
         else:
-            same[a] |= bit
+            writers[a] |= bit
         # Insert it so that `pending` stays in order of return.
         place = count
-        while place > 0 and ops[pending[place - 1], RET] > ops[at, RET]:
+        while place > 0 and ops[pending[place - 1], RET] > ops[op, RET]:
             pending[place] = pending[place - 1]
             place -= 1
-        pending[place] = at
+        pending[place] = op
         count += 1
     return count
 
 
 @njit(cache=True, nogil=True)
-def _mark_returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
+def _mark_returned(ops, op, bit, readers, cas_from, writers, pending, count):  # type: ignore[no-untyped-def]
     """Mark an operation as returned. Return the new number of pending writes and cas."""
-    f, a = ops[at, F], ops[at, A]
+    f, a = ops[op, F], ops[op, A]
     if f == READ:
-        match[a] &= ~bit
+        readers[a] &= ~bit
     elif f == NOT:
-        for v in range(len(match)):
-            match[v] &= ~bit
+        for v in range(len(readers)):
+            readers[v] &= ~bit
     else:
-        waits[a] &= ~bit
-        same[a] &= ~bit
+        cas_from[a] &= ~bit
+        writers[a] &= ~bit
         place = 0
-        while pending[place] != at:
+        while pending[place] != op:
             place += 1
         for p in range(place, count - 1):
             pending[p] = pending[p + 1]
@@ -159,7 +159,7 @@ def _mark_returned(ops, at, bit, match, waits, same, pending, count):  # type: i
 
 
 @njit(cache=True, nogil=True)
-def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam, last, match, same,  # type: ignore[no-untyped-def]
+def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam, last, readers, writers,  # type: ignore[no-untyped-def]
            heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
     """Mark every operation that the state satisfies, then add the configuration to the reached table, the arrived table, or both.
 
@@ -171,7 +171,7 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
     if state < len(last) and last[state] < now:
         state = len(last)
     # The state satisfies the reads that are legal in it, and the unapplied writes that would not change it.
-    satisfied |= match[state] | (same[state] & ~applied)
+    satisfied |= readers[state] | (writers[state] & ~applied)
     if satisfied & bit:
         if not was_satisfied or applied & bit:
             # The returning op stops being pending, so its bit is cleared for the next op that gets its slot.
@@ -182,7 +182,7 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
 
 
 @njit(cache=True, nogil=True)
-def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
+def _apply_crashed(state, applied, satisfied, used, k, writes, shift, crashed, available, readers, cas_from, cas_source):  # type: ignore[no-untyped-def]
     """Return the state after a crashed operation of kind `k`, or -1 if it cannot be applied or no operation could observe the result.
 
     A write of the current value is useful only because pending writes (`writes`) may go unobserved right before it.
@@ -192,53 +192,53 @@ def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, a
     # Has this configuration used up all that have been invoked?
     if shift[k + 1] > shift[k] and ((used >> shift[k]) & ((np.int64(1) << (shift[k + 1] - shift[k])) - 1)) >= available[k]:
         return np.int64(-1)
-    to = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
-    if to == state and (crashed[k, F] == CAS or unseen & ~satisfied == 0):
+    next_state = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
+    if next_state == state and (crashed[k, F] == CAS or writes & ~satisfied == 0):
         return np.int64(-1)
     # The new state is useful only to an unsatisfied read, an unapplied pending cas or a crashed cas.
-    if not (match[to] & ~satisfied or waits[to] & ~applied or leads[to]):
+    if not (readers[next_state] & ~satisfied or cas_from[next_state] & ~applied or cas_source[next_state]):
         return np.int64(-1)
-    return to
+    return next_state
 
 
 @njit(cache=True, nogil=True)
-def _expand(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
-            leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
+def _expand(row, turn, target, now, bit, writes, guard, beam, shift, last, readers, cas_from, writers,  # type: ignore[no-untyped-def]
+            cas_source, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
     """Add all successors of reached row `row`: each applies one more pending or crashed operation.
 
     `target` is the returning operation. `writes` is the mask of all pending writes, which may take effect unobserved right before another
     write.
     """
-    state, applied, satisfied, used = rows_r[done, STATE], rows_r[done, APPLIED], rows_r[done, SATISFIED], rows_r[done, USED]
+    state, applied, satisfied, used = rows_r[row, STATE], rows_r[row, APPLIED], rows_r[row, SATISFIED], rows_r[row, USED]
     was_satisfied = satisfied & bit != 0
     for p in range(count):
-        at = pending[p]
-        op_bit, f = np.int64(1) << ops[at, SLOT], ops[at, F]
+        op = pending[p]
+        op_bit, f = np.int64(1) << ops[op, SLOT], ops[op, F]
         # Of equal, equally satisfied ops only the first is tried. `pending` is sorted, so that is the one that returns
         # first.
-        kind = 2 * ops[at, CLASS] + (f == WRITE and satisfied & op_bit != 0)
-        if applied & op_bit or tried[kind] == turn:
+        op_class = 2 * ops[op, CLASS] + (f == WRITE and satisfied & op_bit != 0)
+        if applied & op_bit or tried[op_class] == turn:
             continue
-        tried[kind] = turn
+        tried[op_class] = turn
         # A cas can be applied only in the state that it expects.
         if f == CAS:
-            if ops[at, A] == state:
-                _enter(ops[at, B], applied | op_bit, satisfied | op_bit, used, was_satisfied, now, bit, guard, beam, last, match, same,
+            if ops[op, A] == state:
+                _enter(ops[op, B], applied | op_bit, satisfied | op_bit, used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                        heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
             continue
-        to = ops[at, A]
+        next_state = ops[op, A]
         # Apply a write only at its own return, or if another op needs its value.
-        if at == target or match[to] & ~satisfied or waits[to] & ~applied or leads[to]:
-            _enter(to, applied | op_bit, satisfied | unseen, used, was_satisfied, now, bit, guard, beam, last, match, same,
+        if op == target or readers[next_state] & ~satisfied or cas_from[next_state] & ~applied or cas_source[next_state]:
+            _enter(next_state, applied | op_bit, satisfied | writes, used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
     # Then try one crashed op of each kind, and add 1 to that kind's counter. A crashed write also hides the pending
     # writes.
     for k in range(len(crashed)):
-        to = _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads)
-        if to >= 0:
+        next_state = _apply_crashed(state, applied, satisfied, used, k, writes, shift, crashed, available, readers, cas_from, cas_source)
+        if next_state >= 0:
             new_used = used + (np.int64(1) << shift[k]) if shift[k + 1] > shift[k] else used
-            new_satisfied = satisfied | unseen if crashed[k, F] == WRITE else satisfied
-            _enter(to, applied, new_satisfied, new_used, was_satisfied, now, bit, guard, beam, last, match, same,
+            new_satisfied = satisfied | writes if crashed[k, F] == WRITE else satisfied
+            _enter(next_state, applied, new_satisfied, new_used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
 
 
@@ -249,66 +249,71 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
     Return (FOUND, STUCK or SPENT; the event; configurations expanded; whether the beam dropped any; if STUCK, the states possible before
     it).
     """
-    values, kinds = len(last), len(crashed)
+    value_count, kinds = len(last), len(crashed)
     guard = np.int64(0)
-    leads, states = np.zeros(values + 1, np.bool_), np.zeros(values + 1, np.bool_)
+    cas_source, states = np.zeros(value_count + 1, np.bool_), np.zeros(value_count + 1, np.bool_)
     # Collect the top bit of each counter (see `_keep`), and mark the values that a crashed cas expects.
     for k in range(kinds):
         guard |= (np.int64(1) << (shift[k + 1] - 1)) if shift[k + 1] > shift[k] else np.int64(0)
-        leads[crashed[k, A]] |= crashed[k, F] == CAS
+        cas_source[crashed[k, A]] |= crashed[k, F] == CAS
     available, tried = np.zeros(kinds, np.int64), np.full(2 * len(ops) + 2, -1, np.int64)
-    match, waits, same = np.zeros(values + 1, np.int64), np.zeros(values + 1, np.int64), np.zeros(values + 1, np.int64)
+    readers, cas_from, writers = (
+        np.zeros(value_count + 1, np.int64),
+        np.zeros(value_count + 1, np.int64),
+        np.zeros(value_count + 1, np.int64),
+    )
     pending, count = np.empty(64, np.int64), 0
-    heads_r, rows_r, meta_r = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
-    heads_a, rows_a, meta_a = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    heads_r, rows_r, meta_r = np.full(value_count + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    heads_a, rows_a, meta_a = np.full(value_count + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
     # The first frontier is the initial state, with nothing applied, satisfied or used.
-    front, width = np.zeros((1, 6), np.int64), 1
+    front, front_size = np.zeros((1, 6), np.int64), 1
     front[0, STATE], front[0, ALIVE] = initial, 1
     spent = 0
     for e in range(len(events)):
-        at, now = events[e, 1], events[e, 2]
+        op, now = events[e, 1], events[e, 2]
         # Invocations only update the bookkeeping. No op is applied until a return requires it.
         if events[e, 0] == CRASH:
-            available[at] += 1
+            available[op] += 1
             continue
-        bit = np.int64(1) << ops[at, SLOT]
+        bit = np.int64(1) << ops[op, SLOT]
         if events[e, 0] == CALL:
-            count = _mark_pending(ops, at, bit, match, waits, same, pending, count)
+            count = _mark_pending(ops, op, bit, readers, cas_from, writers, pending, count)
             continue
         # An op returns. Collect the pending writes: applying any write satisfies them all, as they may have come right
         # before it.
-        unseen = np.int64(0)
+        writes = np.int64(0)
         for p in range(count):
             if ops[pending[p], F] == WRITE:
-                unseen |= np.int64(1) << ops[pending[p], SLOT]
+                writes |= np.int64(1) << ops[pending[p], SLOT]
         # Seed both tables with the frontier. Ops invoked since the last return may be satisfied without any step.
-        rows_r, rows_a = _reserve(rows_r, meta_r, width), _reserve(rows_a, meta_a, width)
-        for i in range(width):
+        rows_r, rows_a = _reserve(rows_r, meta_r, front_size), _reserve(rows_a, meta_a, front_size)
+        for i in range(front_size):
             if front[i, ALIVE] == 1:
                 _enter(front[i, STATE], front[i, APPLIED], front[i, SATISFIED], front[i, USED], False, now, bit, guard, beam,
-                       last, match, same, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
+                       last, readers, writers, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
         # The reached table is also the work queue: expanding a row appends its successors.
-        done = 0
-        while done < meta_r[SIZE]:
+        row = 0
+        while row < meta_r[SIZE]:
             # A returning read that is satisfied needs no further step. Any other op can still be applied at a later return.
-            read_is_done = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, SATISFIED] & bit
-            if rows_r[done, ALIVE] == 1 and not read_is_done:
+            read_is_done = (ops[op, F] == READ or ops[op, F] == NOT) and rows_r[row, SATISFIED] & bit
+            if rows_r[row, ALIVE] == 1 and not read_is_done:
                 rows_r, rows_a = _reserve(rows_r, meta_r, count + kinds), _reserve(rows_a, meta_a, count + kinds)
                 spent += 1
                 if spent > budget:
                     return SPENT, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
-                _expand(done, spent, at, now, bit, unseen, guard, beam, shift, last, match, waits, same, leads, ops, pending, count,
+                _expand(row, spent, op, now, bit, writes, guard, beam, shift, last, readers, cas_from, writers, cas_source, ops, pending,
+                    count,
                         tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
-            done += 1
+            row += 1
         # No order satisfies the returning op. Report the states that were possible before it.
         if meta_a[SIZE] == 0:
-            for i in range(width):
+            for i in range(front_size):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1
             return STUCK, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
         # The arrived configurations are the new frontier.
-        width = meta_a[SIZE]
-        front = rows_a[:width].copy()
+        front_size = meta_a[SIZE]
+        front = rows_a[:front_size].copy()
         _clear(heads_r, rows_r, meta_r)
         _clear(heads_a, rows_a, meta_a)
-        count = _mark_returned(ops, at, bit, match, waits, same, pending, count)
+        count = _mark_returned(ops, op, bit, readers, cas_from, writers, pending, count)
     return FOUND, len(events), spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states

@@ -24,7 +24,7 @@ def count_calls(kind, key, calls):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys, values, nulls, write):  # type: ignore[no-untyped-def]
+def gather(kind, f, write_code, key, value, null, partner, bits, cursor, call, ret, keys, values, nulls, is_write):  # type: ignore[no-untyped-def]
     """Copy the relevant operations of each group into the output arrays, in order of invocation.
 
     `write_code` is the code of the write function. `cursor` has the start of each group in the output, and is advanced to its end. The
@@ -34,21 +34,21 @@ def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys
     for i in range(len(kind)):
         if kind[i] != 0:
             continue
-        done, writing = partner[i], f[i] == writes
-        outcome = kind[done] if done >= 0 else 3
+        completion, writing = partner[i], f[i] == write_code
+        outcome = kind[completion] if completion >= 0 else 3
         # Failed ops and crashed reads neither change nor observe anything.
         if outcome == 2 or (outcome == 3 and not writing):
             continue
         # A write has its value on the invocation, and a read on the completion.
-        seen, group = i if writing else done, key[i] & (len(at) - 1)
-        to = at[group]
-        call[to], keys[to], values[to], nulls[to], write[to] = i, key[i] >> bits, value[seen], null[seen], writing
-        ret[to] = done if outcome == 1 else NEVER
-        at[group] = to + 1
+        value_line, group = i if writing else completion, key[i] & (len(cursor) - 1)
+        row = cursor[group]
+        call[row], keys[row], values[row], nulls[row], is_write[row] = i, key[i] >> bits, value[value_line], null[value_line], writing
+        ret[row] = completion if outcome == 1 else NEVER
+        cursor[group] = row + 1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def find_slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
+def find_slot(table, key, value, row_key, row_value):  # type: ignore[no-untyped-def]
     """Return the slot of (key, value) in an open-addressing hash table, or the free slot where it belongs.
 
     `table` holds row numbers of `row_key` and `row_value`, or -1 in a free slot. Its size is a power of two.
@@ -58,13 +58,15 @@ def find_slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-d
     # slots.
     hashed = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 3) * np.uint64(0xC2B2AE3D27D4EB4F))
     slot = (np.int64((hashed ^ (hashed >> np.uint64(29))) & np.uint64(mask)) + (value & 7)) & mask  # neighbours share a cache line
-    while table[slot] >= 0 and (of_key[table[slot]] != key or of_value[table[slot]] != value):
+    while table[slot] >= 0 and (row_key[table[slot]] != key or row_value[table[slot]] != value):
         slot = (slot + 1) & mask
     return slot
 
 
 @njit(cache=True, nogil=True)
-def compute_zones(call, ret, key, value, null, write, writes, table, keys, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
+def compute_zones(  # type: ignore[no-untyped-def]
+    call, ret, key, value, null, is_write, write_count, table, key_count, low, high, forward, zone_key, zone_cluster, op_cluster, early_read
+):
     """Compute the zones of all values that were observed or acknowledged. Return their number, or -1 if a write is null or a duplicate.
 
     The first six arguments are the output of `gather`. Clusters are numbered in the order of their writes, followed by one cluster
@@ -76,43 +78,43 @@ def compute_zones(call, ret, key, value, null, write, writes, table, keys, low, 
         early_read                    cluster -> whether one of its reads returned before its write was invoked
     """
     # For each cluster: the earliest return, the latest call, and the call of its write.
-    min_ret, max_call = np.full(writes + keys, NEVER, np.int64), np.full(writes + keys, -1, np.int64)
-    begin = np.full(writes + keys, -1, np.int64)
-    of_key, of_value = np.empty(writes + keys, np.int64), np.zeros(writes + keys, np.int64)
-    for k in range(keys):  # the initial value's cluster: written before everything
-        of_key[writes + k], min_ret[writes + k] = k, -1
+    min_ret, max_call = np.full(write_count + key_count, NEVER, np.int64), np.full(write_count + key_count, -1, np.int64)
+    write_call = np.full(write_count + key_count, -1, np.int64)
+    cluster_key, cluster_value = np.empty(write_count + key_count, np.int64), np.zeros(write_count + key_count, np.int64)
+    for k in range(key_count):  # the initial value's cluster: written before everything
+        cluster_key[write_count + k], min_ret[write_count + k] = k, -1
     c = 0
     for i in range(len(call)):
         # First pass: each write opens a cluster, which is entered in the hash table under its key and value.
-        if write[i]:
-            of_key[c], of_value[c] = key[i], value[i]
-            place = find_slot(table, key[i], value[i], of_key, of_value)
-            if null[i] or table[place] >= 0:
+        if is_write[i]:
+            cluster_key[c], cluster_value[c] = key[i], value[i]
+            slot = find_slot(table, key[i], value[i], cluster_key, cluster_value)
+            if null[i] or table[slot] >= 0:
                 return -1
-            table[place] = c
-            begin[c], min_ret[c], max_call[c] = call[i], ret[i], call[i]
-            of_op[i] = c
+            table[slot] = c
+            write_call[c], min_ret[c], max_call[c] = call[i], ret[i], call[i]
+            op_cluster[i] = c
             c += 1
     for i in range(len(call)):
         # Second pass: each read joins the cluster of its value. A read of null belongs to the key's initial value.
-        if not write[i]:
-            c = writes + key[i]
+        if not is_write[i]:
+            c = write_count + key[i]
             if not null[i]:
-                c = table[find_slot(table, key[i], value[i], of_key, of_value)]
-            of_op[i] = c
+                c = table[find_slot(table, key[i], value[i], cluster_key, cluster_value)]
+            op_cluster[i] = c
             # A read of an unwritten value, or one that returned before its write began, is a violation by itself.
-            if c < 0 or ret[i] < begin[c]:
+            if c < 0 or ret[i] < write_call[c]:
                 if c >= 0:
-                    wrong[c] = True
+                    early_read[c] = True
                 continue
             min_ret[c] = min(min_ret[c], ret[i])
             max_call[c] = max(max_call[c], call[i])
     # A zone lies between the earliest return and the latest call of its cluster. It is forward if that return comes
     # first.
-    count = 0
-    for c in range(writes + keys):
+    zone_count = 0
+    for c in range(write_count + key_count):
         if min_ret[c] < NEVER:  # otherwise an unobserved write with unknown outcome, which may not have happened
-            low[count], high[count] = min(min_ret[c], max_call[c]), max(min_ret[c], max_call[c])
-            forward[count], zone_key[count], of_zone[count] = min_ret[c] < max_call[c], of_key[c], c
-            count += 1
-    return count
+            low[zone_count], high[zone_count] = min(min_ret[c], max_call[c]), max(min_ret[c], max_call[c])
+            forward[zone_count], zone_key[zone_count], zone_cluster[zone_count] = min_ret[c] < max_call[c], cluster_key[c], c
+            zone_count += 1
+    return zone_count

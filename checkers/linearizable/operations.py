@@ -50,8 +50,8 @@ class Operation(NamedTuple):
         """Return a description such as `process 3 wrote 7 (#12-#15)`."""
         if self.call < 0:
             return f"the register started as {show(self.a)}"
-        where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
-        what = {
+        indices = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
+        action = {
             READ: f"read {show(self.a)}",
             WRITE: f"wrote {show(self.a)}",
             CAS: f"changed {show(self.a)} to {show(self.b)}",
@@ -59,8 +59,8 @@ class Operation(NamedTuple):
             HELD: f"read {show(self.a)}",
             FAILED_CAS: f"failed to change {show(self.a)}",
         }[self.f]
-        until = ", still pending then" if self.ret == AFTER_WINDOW else ", outcome unknown" if self.crashed else ""
-        return f"process {self.process} {what} ({where}{until})"
+        outcome = ", still pending then" if self.ret == AFTER_WINDOW else ", outcome unknown" if self.crashed else ""
+        return f"process {self.process} {action} ({indices}{outcome})"
 
     @property
     def written(self) -> Any:
@@ -101,15 +101,15 @@ def operations_by_key(history: History, keyed: str, failed_cas: str, model: str)
     which had no effect, except for a failed cas if `failed_cas` is "observes". Raises HistoryError for an operation whose value does not
     fit its function.
     """
-    keys: dict[Any, list[Operation]] = {}
+    by_key: dict[Any, list[Operation]] = {}
     tuples = keyed == "tuple" or (keyed == "auto" and is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS))
     for call in history.calls():
         operation = _parse_operation(call, tuples, failed_cas, model)
         if operation is not None:
-            keys.setdefault(operation[0], []).append(operation[1])
+            by_key.setdefault(operation[0], []).append(operation[1])
     if not tuples:
-        check_all_have_keys(history, keys)
-    return keys
+        check_all_have_keys(history, by_key)
+    return by_key
 
 
 def _parse_operation(call: Call, tuples: bool, failed_cas: str, model: str) -> tuple[Any, Operation] | None:
@@ -127,9 +127,9 @@ def _parse_operation(call: Call, tuples: bool, failed_cas: str, model: str) -> t
     if call.outcome == OK and f == READ and done is not None:
         answered = done.value
         if tuples or (isinstance(answered, dict) and "key" in answered):
-            same, value = split_key(done, answered, tuples)
-            if freeze(same) != freeze(key):
-                raise HistoryError(f"op {done.index}: it reads key {same!r}, but {key!r} was asked for at op {op.index}")
+            answered_key, value = split_key(done, answered, tuples)
+            if freeze(answered_key) != freeze(key):
+                raise HistoryError(f"op {done.index}: it reads key {answered_key!r}, but {key!r} was asked for at op {op.index}")
         else:
             value = answered
     if call.outcome != OK and f == READ:
@@ -144,7 +144,7 @@ def _parse_operation(call: Call, tuples: bool, failed_cas: str, model: str) -> t
     if f in (CAS, FAILED_CAS):
         if not (isinstance(value, list) and len(value) == 2):
             raise HistoryError(f"op {op.index}: cas of {value!r}", way_out="a cas has [old, new]")
-        a, b = ("" if one is None and model == "kv" else freeze(one) for one in value)
+        a, b = ("" if item is None and model == "kv" else freeze(item) for item in value)
     ret = done.index if done is not None and call.outcome in (OK, FAIL) else INFINITY
     return freeze(key), Operation(f, a, b, op.index, ret, op.index, done.index if done is not None else -1, _describe_process(op))
 

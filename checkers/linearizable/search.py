@@ -82,24 +82,24 @@ def search(operations: Sequence[Operation], initial: Any, budget: int = 2_000_00
 def _search_in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int, exact: bool) -> Stuck | None:
     """Run the cheap passes, if there are many crashed operations, and then the complete search. All passes share the budget."""
     _, kinds, events = prepared
-    crashed = sum(at < 0 for _, _, at in events)
-    strings = any(op.f == APPEND for op in operations)
+    crashed_count = sum(op_number < 0 for _, _, op_number in events)
+    has_appends = any(op.f == APPEND for op in operations)
     liveness = None if exact else _Liveness(operations)
-    if crashed > MAX_CRASHED_FOR_DIRECT_SEARCH and not exact and not strings:
+    if crashed_count > MAX_CRASHED_FOR_DIRECT_SEARCH and not exact and not has_appends:
         # An unlimited supply of crashed ops only adds orders, so a failure of this pass is final. A success proves nothing.
-        boundless = _Search(CrashedOps(kinds, crashed, boundless=True), liveness, strings, budget)
-        stuck = _run_pass(prepared, boundless, initial)
+        unlimited_pass = _Search(CrashedOps(kinds, crashed_count, boundless=True), liveness, has_appends, budget)
+        stuck = _run_pass(prepared, unlimited_pass, initial)
         if stuck is not None:
             return stuck
-        budget = boundless.budget
+        budget = unlimited_pass.budget
         for beam in BEAM_WIDTHS:
-            narrow = _Search(CrashedOps(kinds, crashed, beam=beam), liveness, strings, budget)
-            stuck = _run_pass(prepared, narrow, initial)
+            beam_pass = _Search(CrashedOps(kinds, crashed_count, beam=beam), liveness, has_appends, budget)
+            stuck = _run_pass(prepared, beam_pass, initial)
             # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
-            if stuck is None or not narrow.crashed.truncated:
+            if stuck is None or not beam_pass.crashed.truncated:
                 return stuck
-            budget = narrow.budget
-    return _run_pass(prepared, _Search(CrashedOps(kinds, crashed), liveness, strings, budget), initial)
+            budget = beam_pass.budget
+    return _run_pass(prepared, _Search(CrashedOps(kinds, crashed_count), liveness, has_appends, budget), initial)
 
 
 def _run_pass(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck | None:
@@ -107,23 +107,23 @@ def _run_pass(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck |
     completed, kinds, events = prepared
     bit_of: dict[int, int] = {}
     free_bits: list[int] = []
-    bits = 0
+    bits_in_use = 0
     frontier: list[Config] = [(initial, 0, 0, 0)]
-    for now, is_return, at in events:
+    for now, is_return, op_number in events:
         # A crashed op never returns, so it needs no bit: one more of its kind is available from now on.
-        if at < 0:
-            search_pass.crashed.available[-at - 1] += 1
+        if op_number < 0:
+            search_pass.crashed.available[-op_number - 1] += 1
             continue
-        op = completed[at]
+        op = completed[op_number]
         if not is_return:
             # Reuse the bits of returned ops, so that masks are only as wide as the concurrency.
             if free_bits:
                 bit = free_bits.pop()
             else:
-                bit, bits = 1 << bits, bits + 1
-            search_pass.pending[bit], bit_of[at] = op, bit
+                bit, bits_in_use = 1 << bits_in_use, bits_in_use + 1
+            search_pass.pending[bit], bit_of[op_number] = op, bit
             continue
-        bit = bit_of.pop(at)
+        bit = bit_of.pop(op_number)
         before = frontier
         frontier = search_pass.advance(frontier, bit, now)
         # No order accounts for this return. Report the states before it, and the ops that could still have taken effect.
@@ -160,10 +160,10 @@ class _Liveness:
         until = self.last.get(state, -1)
         if self.appends and isinstance(state, str):
             # Appends can extend the state, so it is needed as long as any string that it is a prefix of. Those sort together.
-            at = bisect_left(self.texts, state)
-            while at < len(self.texts) and self.texts[at].startswith(state):
-                until = max(until, self.last[self.texts[at]])
-                at += 1
+            i = bisect_left(self.texts, state)
+            while i < len(self.texts) and self.texts[i].startswith(state):
+                until = max(until, self.last[self.texts[i]])
+                i += 1
         return until
 
 
@@ -179,10 +179,10 @@ class _Search:
         satisfied_cache  state -> (mask of the `read_only` ops that are legal in it, mask of the writes of that value)
     """
 
-    def __init__(self, crashed: CrashedOps, liveness: _Liveness | None, strings: bool, budget: int) -> None:
+    def __init__(self, crashed: CrashedOps, liveness: _Liveness | None, has_appends: bool, budget: int) -> None:
         self.crashed, self.liveness, self.budget = crashed, liveness, budget
         self.pending: dict[int, Operation] = {}  # slot bit -> op
-        self.strings = strings
+        self.strings = has_appends
 
     def advance(self, frontier: list[Config], bit: int, now: int) -> list[Config]:
         """Return the frontier after the operation with this bit returns at `now`. The bit is cleared in all its configurations."""
@@ -233,11 +233,11 @@ class _Search:
 
     def _satisfied_by(self, state: Any, applied: int) -> int:
         """Return the mask of operations that a state satisfies: matching reads and failed cas, and unapplied writes of that value."""
-        found = self.satisfied_cache.get(state)
-        if found is None:
+        masks = self.satisfied_cache.get(state)
+        if masks is None:
             matching = sum(bit for bit, op in self.read_only if step(state, op)[0])
-            found = self.satisfied_cache[state] = matching, sum(bit for bit, op in self.changing if op.f in OVERWRITING and op.a == state)
-        return found[0] | (found[1] & ~applied)
+            masks = self.satisfied_cache[state] = matching, sum(bit for bit, op in self.changing if op.f in OVERWRITING and op.a == state)
+        return masks[0] | (masks[1] & ~applied)
 
     def _is_needed(self, state: Any, applied: int, satisfied: int) -> bool:
         """Return whether a pending operation needs a state: an unsatisfied read or failed cas that matches, a cas from it, an append."""
@@ -249,31 +249,31 @@ class _Search:
     def _successors(self, config: Config, bit: int) -> list[Config]:
         """Return the configurations reached by applying one more pending operation, or a chain of crashed ones."""
         state, applied, satisfied, used = config
-        found: list[Config] = []
+        successors: list[Config] = []
         tried: set[tuple[Any, ...]] = set()
         for op_bit, op in self.changing:
             if applied & op_bit:
                 continue
             # Of identical, equally satisfied ops, try only the one that returns first.
-            kind = (op.f, op.a, op.b, satisfied & op_bit)
-            if kind in tried:
+            signature = (op.f, op.a, op.b, satisfied & op_bit)
+            if signature in tried:
                 continue
-            tried.add(kind)
+            tried.add(signature)
             # A cas or an append is tried wherever it is legal. A write is tried only at its own return, or if its value is
             # needed.
             legal, after = step(state, op)
             if op.f not in OVERWRITING:
                 if legal:
-                    found.append((after, applied | op_bit, satisfied | op_bit, used))
+                    successors.append((after, applied | op_bit, satisfied | op_bit, used))
             elif op_bit == bit or self._is_needed(after, applied, satisfied) or self.crashed.may_need(after, self.strings):
                 # Every other pending write may have taken effect unobserved right before this one, so all become satisfied.
-                found.append((after, applied | op_bit, satisfied | self.writes, used))
+                successors.append((after, applied | op_bit, satisfied | self.writes, used))
         # Crashed ops never have to take effect, so they are used only to reach a needed state. With appends, any state may
         # lead to one.
         for after, new_used, wrote in self._crashed_steps(state, used, unseen=bool(self.writes & ~satisfied)):
             if self.strings or self._is_needed(after, applied, satisfied):
-                found.append((after, applied, satisfied | self.writes if wrote else satisfied, new_used))
-        return found
+                successors.append((after, applied, satisfied | self.writes if wrote else satisfied, new_used))
+        return successors
 
     def _crashed_steps(self, state: Any, used: Uses, *, unseen: bool) -> list[tuple[Any, Uses, bool]]:
         """Return (state, uses, whether a write was used) for each step by crashed operations.

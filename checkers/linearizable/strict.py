@@ -61,9 +61,9 @@ class LinearizabilityCheck:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
         prefiltered = self._prefilter(history)
         if prefiltered is not None:
-            conflicting, total, observed = prefiltered
+            conflicting, key_count, observed = prefiltered
             verdict = self._check(conflicting, observed=observed)
-            verdict.facts |= {"keys": total, "by_zones": total}
+            verdict.facts |= {"keys": key_count, "by_zones": key_count}
             return verdict
         return self._check(apply_nil_option(history, self.nil))
 
@@ -83,21 +83,21 @@ class LinearizabilityCheck:
     def _check(self, history: History, *, observed: bool = False) -> Verdict:
         """Check each key. `observed` says that a read is already known to have succeeded."""
         keys = operations_by_key(history, self.keyed, self.failed_cas, self.model)
-        bad: list[tuple[Any, Anomaly]] = []
+        violations: list[tuple[Any, Anomaly]] = []
         over_budget: list[Any] = []
-        zoned = 0
+        keys_by_zones = 0
         for key, operations in keys.items():
-            zoned += self._can_use_zones(operations)
+            keys_by_zones += self._can_use_zones(operations)
             try:
                 anomaly = self._check_key(key, operations)
             except OutOfBudget:
                 over_budget.append(key)
                 continue
             if anomaly is not None:
-                bad.append((key, anomaly))
-        facts = {"keys": len(keys), "by_zones": zoned, "by_search": len(keys) - zoned}
-        if bad:
-            return self._build_invalid_verdict(bad, facts)
+                violations.append((key, anomaly))
+        facts = {"keys": len(keys), "by_zones": keys_by_zones, "by_search": len(keys) - keys_by_zones}
+        if violations:
+            return self._build_invalid_verdict(violations, facts)
         if over_budget:
             reason = f"{len(over_budget)} of {len(keys)} keys need more than {self.budget} configurations (first: {over_budget[0]!r})"
             return Verdict("unknown", reason=reason, facts=facts)
@@ -105,20 +105,20 @@ class LinearizabilityCheck:
             return Verdict("unknown", reason="no read and no cas succeeded, so nothing was observed", facts=facts)
         return Verdict(True, holds=["linearizable"], facts=facts)
 
-    def _build_invalid_verdict(self, bad: list[tuple[Any, Anomaly]], facts: dict[str, Any]) -> Verdict:
-        anomalies = sorted((anomaly for _, anomaly in bad), key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:MAX_REPORTED]
-        return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
+    def _build_invalid_verdict(self, violations: list[tuple[Any, Anomaly]], facts: dict[str, Any]) -> Verdict:
+        anomalies = sorted((anomaly for _, anomaly in violations), key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:MAX_REPORTED]
+        return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(violations)}, not_models=list(RULED_OUT), facts=facts)
 
     def _can_use_zones(self, operations: Sequence[Operation]) -> bool:
         return has_unique_values(operations, self.initial)
 
     def _check_key(self, key: Any, operations: list[Operation]) -> Anomaly | None:
         if self._can_use_zones(operations):
-            found = find_zone_conflict(operations, self.initial)
-            if found is None:
+            conflict = find_zone_conflict(operations, self.initial)
+            if conflict is None:
                 return None
-            message, kind = explain_conflict(found, operations)
-            return self._build_anomaly(key, message, kind, _relax_cas(found.ops, operations), found.rule)
+            message, kind = explain_conflict(conflict, operations)
+            return self._build_anomaly(key, message, kind, _relax_cas(conflict.ops, operations), conflict.rule)
         stuck = search(operations, self.initial, self.budget)
         if stuck is None:
             return None

@@ -84,19 +84,19 @@ def _are_omissions_safe(recorded: Sequence[Operation], quoted: Sequence[Operatio
     end = max((op.ret for op in quoted if not op.crashed), default=-1)
     calls = {op.call for op in quoted}
     needed = {op.a for op in quoted if op.f in (READ, CAS)}
-    texts = [op.a for op in quoted if op.f == READ]
-    appended = any(op.f == APPEND for op in quoted)
-    strings = any(op.f == APPEND and op.call <= end and op.ret >= begin for op in recorded)
+    read_values = [op.a for op in quoted if op.f == READ]
+    quotes_append = any(op.f == APPEND for op in quoted)
+    has_appends = any(op.f == APPEND and op.call <= end and op.ret >= begin for op in recorded)
     # A failed cas, or a cas on strings with appends, may depend on any change, so then no change may be omitted.
-    strict = any(op.f == FAILED_CAS or (strings and op.f == CAS) for op in quoted)
+    keep_all_changes = any(op.f == FAILED_CAS or (has_appends and op.f == CAS) for op in quoted)
     # Reject the witness if it omits a change that overlaps the window and could have produced a value that a quoted op
     # needs.
     for op in recorded:
         if op.call in calls or op.call > end or op.ret < begin or op.f in (READ, FAILED_CAS):
             continue
-        if strict or (op.f == APPEND and any(op.written in text for text in texts)):
+        if keep_all_changes or (op.f == APPEND and any(op.written in text for text in read_values)):
             return False
-        if op.f != APPEND and (any(text.startswith(op.written) for text in texts) if appended else op.written in needed):
+        if op.f != APPEND and (any(text.startswith(op.written) for text in read_values) if quotes_append else op.written in needed):
             return False
     return True
 
@@ -105,19 +105,19 @@ def _has_legal_order(ops: Sequence[Operation], initial: Any) -> bool:
     """Return whether some order of the operations is legal. Crashed ones need not take effect."""
     dead_ends: set[tuple[frozenset[int], Any]] = set()
 
-    def can_complete(left: frozenset[int], state: Any) -> bool:
+    def can_complete(remaining: frozenset[int], state: Any) -> bool:
         # Only crashed ops may be left over, so the order is complete once no completed op remains.
-        first_return = min((ops[i].ret for i in left if not ops[i].crashed), default=None)
+        first_return = min((ops[i].ret for i in remaining if not ops[i].crashed), default=None)
         if first_return is None:
             return True
-        if (left, state) in dead_ends:
+        if (remaining, state) in dead_ends:
             return False
-        for i in left:
+        for i in remaining:
             if ops[i].call < first_return:  # no remaining op had returned before it was called
                 legal, after = _step(state, ops[i])
-                if legal and can_complete(left - {i}, after):
+                if legal and can_complete(remaining - {i}, after):
                     return True
-        dead_ends.add((left, state))
+        dead_ends.add((remaining, state))
         if len(dead_ends) > MAX_STATES:
             raise TooManyOrders(f"{len(ops)} operations have too many orders to try them all")
         return False

@@ -37,9 +37,9 @@ def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mappin
         return EventualRegister(options)
     if model == CausalRegister.model:
         return CausalRegister(one_order=sessions.get("one_order", False), **options)
-    for memory in (SequentialRegister, PramRegister):
-        if memory.model == model:
-            return memory(**options)
+    for checker_class in (SequentialRegister, PramRegister):
+        if checker_class.model == model:
+            return checker_class(**options)
     for guarantee in (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads):
         if guarantee.name == model:
             return guarantee(**sessions, **options)
@@ -48,19 +48,19 @@ def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mappin
 
 def check_weaker_model(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict:
     """Return the verdict on the weaker model. `strict` is the verdict on linearizability, which is invalid or unknown."""
-    broken = sum(strict.counts.values())
-    facts = {**strict.facts, **({"nonlinearizable": broken} if broken else {})}
-    allowed = f"it is not linearizable ({broken} keys)" if broken else ""
+    nonlinearizable_keys = sum(strict.counts.values())
+    facts = {**strict.facts, **({"nonlinearizable": nonlinearizable_keys} if nonlinearizable_keys else {})}
+    violation_clause = f"it is not linearizable ({nonlinearizable_keys} keys)" if nonlinearizable_keys else ""
     if checker is None:
-        seen = allowed or f"it is unknown whether it is linearizable ({strict.reason})"
-        reason = f"{seen}; this checker cannot decide whether it is {model}"
+        status_clause = violation_clause or f"it is unknown whether it is linearizable ({strict.reason})"
+        reason = f"{status_clause}; this checker cannot decide whether it is {model}"
         return Verdict("unknown", reason=reason, not_models=strict.not_models, facts=facts)
     verdict = checker.check(history, context)
     verdict.facts = {**facts, **verdict.facts}
     # The weaker model was not shown to be violated, so the linearizability anomalies are reported for information.
     if verdict.valid is not False:
-        if verdict.valid is True and allowed:
-            verdict.reason = f"{allowed}, which {model} does not promise"
+        if verdict.valid is True and violation_clause:
+            verdict.reason = f"{violation_clause}, which {model} does not promise"
         verdict.anomalies, verdict.counts = strict.anomalies, dict(strict.counts)
     verdict.not_models = weakest({*verdict.not_models, *strict.not_models})
     return verdict

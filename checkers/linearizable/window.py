@@ -30,10 +30,10 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, initial: object
     searcher = _BudgetedSearch(initial)
     # Two rounds, each with coarse steps first and then single ops. Each step keeps its result only if the violation
     # remains.
-    for anchor in (True, False):
+    for try_anchor in (True, False):
         if len(window) > SMALL_WINDOW_OPS:
             window = _restrict_values(window, stuck, searcher)
-            window = _start_at_anchor(window, stuck.op, searcher) or window if anchor else window
+            window = _start_at_anchor(window, stuck.op, searcher) or window if try_anchor else window
         window = _drop_ops(window, stuck.op, searcher)
     return _drop_ops(_relax_cas(window, stuck.op, searcher), stuck.op, searcher)
 
@@ -60,28 +60,32 @@ class _BudgetedSearch:
 
 def _restrict_values(window: list[Operation], stuck: Stuck, searcher: _BudgetedSearch) -> list[Operation]:
     """Try to keep only the writes and the operations that need one of a few values. A cas from another value is relaxed to a write."""
-    near: list[object] = [stuck.op.a, *stuck.states, *(op.a for op in stuck.pending if op.f in (READ, CAS))]
-    values = list(dict.fromkeys(near))
+    relevant: list[object] = [stuck.op.a, *stuck.states, *(op.a for op in stuck.pending if op.f in (READ, CAS))]
+    values = list(dict.fromkeys(relevant))
     # Try the stuck op's value alone, then two values, then all that were involved when the search got stuck.
     for count in sorted({1, 2, len(values)}):
-        few = set(values[:count])
-        part = [_as_write(op) if op.f == CAS and op.a not in few else op for op in window if op.f not in (READ, FAILED_CAS) or op.a in few]
+        chosen_values = set(values[:count])
+        candidate = [
+            _as_write(op) if op.f == CAS and op.a not in chosen_values else op
+            for op in window
+            if op.f not in (READ, FAILED_CAS) or op.a in chosen_values
+        ]
         # A crashed write whose value no remaining op needs can go too, unless a failed cas or an append could observe it.
-        needed = {op.a for op in part if op.f in (READ, CAS)}
-        strict = any(op.f in (FAILED_CAS, APPEND) for op in part)
-        part = [op for op in part if strict or not op.crashed or op.f in (READ, HELD) or op.written in needed]
-        if part != window and searcher.fails(part):
-            return part
+        needed = {op.a for op in candidate if op.f in (READ, CAS)}
+        keep_all_changes = any(op.f in (FAILED_CAS, APPEND) for op in candidate)
+        candidate = [op for op in candidate if keep_all_changes or not op.crashed or op.f in (READ, HELD) or op.written in needed]
+        if candidate != window and searcher.fails(candidate):
+            return candidate
     return window
 
 
-def _relax_cas(window: list[Operation], keep: Operation, searcher: _BudgetedSearch) -> list[Operation]:
+def _relax_cas(window: list[Operation], stuck_op: Operation, searcher: _BudgetedSearch) -> list[Operation]:
     """Relax each cas to a write where the violation remains, so that the writes that it needed can be dropped."""
     for i, op in enumerate(window):
-        if op.f == CAS and op.index != keep.index:
-            part = [*window[:i], _as_write(op), *window[i + 1 :]]
-            if searcher.fails(part):
-                window = part
+        if op.f == CAS and op.index != stuck_op.index:
+            candidate = [*window[:i], _as_write(op), *window[i + 1 :]]
+            if searcher.fails(candidate):
+                window = candidate
     return window
 
 
@@ -95,20 +99,20 @@ def _start_at_anchor(window: list[Operation], stuck: Operation, searcher: _Budge
     At some moment during that read the register held the value that it returned, so earlier operations do not matter.
     """
     reads = sorted((op for op in window if op.f == READ and op.ret < stuck.call), key=lambda op: -op.call)
-    back = 0
+    reads_back = 0
     for _ in range(MAX_ANCHORS):
-        if back >= len(reads):
+        if reads_back >= len(reads):
             return None
-        anchor = reads[back]
+        anchor = reads[reads_back]
         # Drop what returned before the anchor began, and the reads that may have come before it. Overlapping writes stay.
-        part = [op for op in window if op.ret > anchor.call and (op.f not in (READ, FAILED_CAS) or op.call > anchor.ret)]
+        candidate = [op for op in window if op.ret > anchor.call and (op.f not in (READ, FAILED_CAS) or op.call > anchor.ret)]
         # Try the latest reads one by one, then go back in growing steps.
-        back += 1 + back // 3
-        if any(op.f == CAS and op.call < anchor.ret for op in part):
+        reads_back += 1 + reads_back // 3
+        if any(op.f == CAS and op.call < anchor.ret for op in candidate):
             continue  # the cas may be before or after the anchor, so it can be neither kept nor dropped
-        part = sorted([*part, anchor._replace(f=HELD)], key=lambda op: op.call)
-        if searcher.fails(part):
-            return part
+        candidate = sorted([*candidate, anchor._replace(f=HELD)], key=lambda op: op.call)
+        if searcher.fails(candidate):
+            return candidate
     return None
 
 
@@ -130,16 +134,16 @@ def _may_produce(op: Operation, text: object) -> bool:
     return op.written in text if op.f == APPEND else text.startswith(op.written)
 
 
-def _drop_ops(window: list[Operation], keep: Operation, searcher: _BudgetedSearch) -> list[Operation]:
+def _drop_ops(window: list[Operation], stuck_op: Operation, searcher: _BudgetedSearch) -> list[Operation]:
     """Drop operations while the violation remains, in chunks of halving size. `stuck_op`, where the search got stuck, always stays."""
     chunk = len(window)
     while searcher.left and searcher.tries:
-        droppable = [op for i, op in enumerate(window) if op.index != keep.index and is_removable(op, window[:i] + window[i + 1 :])]
+        droppable = [op for i, op in enumerate(window) if op.index != stuck_op.index and is_removable(op, window[:i] + window[i + 1 :])]
         chunk = max(1, min(chunk, len(droppable)))
         changed = False
         for start in range(0, len(droppable), chunk):
-            without = {op.index for op in droppable[start : start + chunk]}
-            rest = [op for op in window if op.index not in without]
+            dropped = {op.index for op in droppable[start : start + chunk]}
+            rest = [op for op in window if op.index not in dropped]
             if searcher.fails(rest):
                 window, changed = rest, True
         if chunk == 1 and not changed:

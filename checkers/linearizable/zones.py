@@ -66,45 +66,45 @@ class _Zone(NamedTuple):
 
 def find_zone_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
     """Return a few operations that have no linearization, or None if there is one. Written values must be unique (`has_unique_values`)."""
-    found = _find_conflict(operations, initial)
-    return found and found._replace(ops=_add_evidence(found.ops, operations))
+    conflict = _find_conflict(operations, initial)
+    return conflict and conflict._replace(ops=_add_evidence(conflict.ops, operations))
 
 
 def _add_evidence(ops: list[Operation], operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations, adding for each crashed one an operation that saw its value and so shows that it took effect."""
-    needed = list(ops)
-    for op in needed:  # the list grows, because an added cas may have crashed too
-        if op.crashed and op.f != READ and not any(other.f in (READ, CAS) and other.a == op.written for other in needed):
-            seen = [other for other in operations if other.f in (READ, CAS) and other.a == op.written]
-            if seen:
-                needed.append(min(seen, key=lambda other: other.ret))
-    return needed
+    evidence = list(ops)
+    for op in evidence:  # the list grows, because an added cas may have crashed too
+        if op.crashed and op.f != READ and not any(other.f in (READ, CAS) and other.a == op.written for other in evidence):
+            observers = [other for other in operations if other.f in (READ, CAS) and other.a == op.written]
+            if observers:
+                evidence.append(min(observers, key=lambda other: other.ret))
+    return evidence
 
 
 def _find_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
     root = Operation(WRITE, initial, None, START, START, START, START, "initial")
-    writer: dict[Any, Operation] = {initial: root}
+    write_of_value: dict[Any, Operation] = {initial: root}
     for op in operations:
         if op.f != READ:
-            writer[op.written] = op
+            write_of_value[op.written] = op
     # Group the reads and cas by the value that they saw. That value must have been written.
     observers: dict[Any, list[Operation]] = {}
     for op in operations:
         if op.f != WRITE:
-            if op.a not in writer:
+            if op.a not in write_of_value:
                 if op.crashed:
                     continue  # a crashed cas from a value that never existed did not happen
                 return Conflict("unwritten", [op])
             observers.setdefault(op.a, []).append(op)
-    observed = _find_observed_values(observers, writer)
+    observed = _find_observed_values(observers, write_of_value)
     # For each value: its cluster, the write first, and the one cas that replaces it, if any.
     clusters: dict[Any, list[Operation]] = {}
-    following: dict[Any, Operation] = {}
-    for value, write in writer.items():
+    next_cas: dict[Any, Operation] = {}
+    for value, write in write_of_value.items():
         # A crashed write that nobody observed is taken never to have happened.
         if write.crashed and value not in observed:
             continue
-        if write.f == CAS and write.a not in writer:
+        if write.f == CAS and write.a not in write_of_value:
             return Conflict("unwritten", [write])
         clusters[value] = [write, *(op for op in observers.get(value, ()) if op.f == READ)]
         changes = [op for op in observers.get(value, ()) if op.f == CAS and not (op.crashed and op.b not in observed)]
@@ -112,16 +112,16 @@ def _find_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | 
         if len(changes) > 1:
             return Conflict("two-cas", [write, *changes[:2]])
         if changes:
-            following[value] = changes[0]
+            next_cas[value] = changes[0]
     # Nothing can see a value before its write is invoked. The zone rules assume this.
     for value, cluster in clusters.items():
-        for op in (*cluster[1:], *([following[value]] if value in following else ())):
+        for op in (*cluster[1:], *([next_cas[value]] if value in next_cas else ())):
             if op.ret < cluster[0].call:
                 return Conflict("early-read", [cluster[0], op])
-    return _check_chains(clusters, following, writer, initial)
+    return _check_chains(clusters, next_cas, write_of_value, initial)
 
 
-def _find_observed_values(observers: dict[Any, list[Operation]], writer: dict[Any, Operation]) -> set[Any]:
+def _find_observed_values(observers: dict[Any, list[Operation]], write_of_value: dict[Any, Operation]) -> set[Any]:
     """Return the values seen by a read, or by a cas that certainly took effect: it completed, or its own new value was seen."""
     observed: set[Any] = set()
     waiting = [op for ops in observers.values() for op in ops if not op.crashed]
@@ -130,40 +130,40 @@ def _find_observed_values(observers: dict[Any, list[Operation]], writer: dict[An
         op = waiting.pop()
         if op.a not in observed:
             observed.add(op.a)
-            source = writer[op.a]
-            if source.f == CAS and source.crashed and source.a in writer:
+            source = write_of_value[op.a]
+            if source.f == CAS and source.crashed and source.a in write_of_value:
                 waiting.append(source)
     return observed
 
 
 def _check_chains(
-    clusters: dict[Any, list[Operation]], following: dict[Any, Operation], writer: dict[Any, Operation], initial: Any
+    clusters: dict[Any, list[Operation]], next_cas: dict[Any, Operation], write_of_value: dict[Any, Operation], initial: Any
 ) -> Conflict | None:
     """Link the clusters into chains, check the order within each chain, and compare the zones of the chains."""
     zones = []
-    used = 0
+    chained_clusters = 0
     for value, cluster in clusters.items():
         if cluster[0].f == CAS:
             continue  # inside another chain
         # Each plain write starts a chain. No other write can come between its clusters, so the chain has a single zone.
         chain = [cluster]
-        link = following.get(value)
+        link = next_cas.get(value)
         while link is not None:
             chain.append(clusters[link.b])
-            link = following.get(link.b)
-        used += len(chain)
-        if wrong := _check_chain_order(chain):
-            return wrong
+            link = next_cas.get(link.b)
+        chained_clusters += len(chain)
+        if order_conflict := _check_chain_order(chain):
+            return order_conflict
         ops = [op for members in chain for op in members]
         least, most = min(ops, key=lambda op: op.ret), max(ops, key=lambda op: op.call)
         zones.append(_Zone(min(least.ret, most.call), max(least.ret, most.call), ops, least, most))
     # A cluster that no chain reached does not lead back to a write, so there is a cycle of cas.
-    if used < len(clusters):
-        return Conflict("cycle", _find_cas_cycle([cluster[0] for cluster in clusters.values()], writer))
+    if chained_clusters < len(clusters):
+        return Conflict("cycle", _find_cas_cycle([cluster[0] for cluster in clusters.values()], write_of_value))
     return _compare_zones(zones)
 
 
-def _find_cas_cycle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[Operation]:
+def _find_cas_cycle(writes: Sequence[Operation], write_of_value: dict[Any, Operation]) -> list[Operation]:
     """Return cas operations that form a cycle, starting with the earliest call."""
     # Walk back from each cas to the writer of its old value. `rooted` has the values known to lead back to a plain write.
     rooted: set[Any] = set()
@@ -171,7 +171,7 @@ def _find_cas_cycle(writes: Sequence[Operation], writer: dict[Any, Operation]) -
         path: dict[Any, Operation] = {}
         while op.f == CAS and op.b not in path and op.b not in rooted:
             path[op.b] = op
-            op = writer[op.a]
+            op = write_of_value[op.a]
         # The walk met its own path. The cycle is the rest of the path from there, reversed into the order of the changes.
         if op.f == CAS and op.b not in rooted:
             values = list(path)
@@ -197,8 +197,8 @@ def _check_chain_order(chain: list[list[Operation]]) -> Conflict | None:
                 latest = op
         # The cas that starts this cluster must also follow every op of the previous one.
         if i and cluster[0].ret < max(member.call for member in chain[i - 1]):
-            worst = max(chain[i - 1], key=lambda member: member.call)
-            return Conflict("order", _select_with_links(chain[: i + 1], {worst, cluster[0]}))
+            last_invoked = max(chain[i - 1], key=lambda member: member.call)
+            return Conflict("order", _select_with_links(chain[: i + 1], {last_invoked, cluster[0]}))
     return None
 
 
@@ -226,9 +226,9 @@ def _compare_zones(zones: list[_Zone]) -> Conflict | None:
         if zone.least.ret < zone.most.call:
             continue
         # The forward zones are disjoint, so only the last one that starts before this zone can contain it.
-        at = bisect_right(lows, zone.low) - 1
-        if at >= 0 and zone.high < forward[at].high:
-            outer = forward[at]
+        i = bisect_right(lows, zone.low) - 1
+        if i >= 0 and zone.high < forward[i].high:
+            outer = forward[i]
             return Conflict(
                 "inside", [*_select_zone_witness(outer), *_select_zone_witness(zone)], [outer.least, outer.most], [zone.least, zone.most]
             )

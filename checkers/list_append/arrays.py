@@ -112,20 +112,20 @@ def build_list_arrays(history: History) -> ListArrays | None:
             columns.f,
             columns.key,
         )
-        length, names, keys = columns.length.copy(), Decoder(columns), len(columns.key_texts[0])
+        length, decoder, key_count = columns.length.copy(), Decoder(columns), len(columns.key_texts[0])
         value_columns = (columns.value, columns.start, length, columns.elements)
     else:
         try:
             paired = _pair_calls(history)
-            txn_columns, value_columns, names = _flatten_txns(*paired)
+            txn_columns, value_columns, decoder = _flatten_txns(*paired)
         except (KeyError, TypeError, ValueError, OverflowError):
             return None
-        length, keys = value_columns[2], len(names.keys)
-    rank = np.full(keys, -1, np.int64)
+        length, key_count = value_columns[2], len(decoder.keys)
+    key_rank = np.full(key_count, -1, np.int64)
     # The columns passed are outcome, first, size, f and key.
-    if not normalize_reads(txn_columns[3], txn_columns[5], txn_columns[6], txn_columns[7], txn_columns[8], length, rank):
+    if not normalize_reads(txn_columns[3], txn_columns[5], txn_columns[6], txn_columns[7], txn_columns[8], length, key_rank):
         return None
-    return ListArrays(*txn_columns, *value_columns, rank, len(history), names)
+    return ListArrays(*txn_columns, *value_columns, key_rank, len(history), decoder)
 
 
 def _pair_calls(history: History) -> tuple[list[int], list[int], list[int], list[str], list[int], list[bool], list[Any]]:
@@ -136,47 +136,47 @@ def _pair_calls(history: History) -> tuple[list[int], list[int], list[int], list
     """
     call: list[int] = []
     ret: list[int] = []
-    ends: list[int] = []
+    done: list[int] = []
     outcome: list[str] = []
     processes: list[int] = []
-    seen: list[bool] = []
-    values: list[Any] = []
-    open_: dict[int, int] = {}
-    for at, op in enumerate(history.ops):
+    has_results: list[bool] = []
+    txn_mops: list[Any] = []
+    pending_txn_of_process: dict[int, int] = {}
+    for position, op in enumerate(history.ops):
         process = op.process
         if type(process) is not int:
             continue
         if op.type == INVOKE:
-            if process in open_:
+            if process in pending_txn_of_process:
                 raise ValueError(process)
-            open_[process] = len(call)
-            call.append(at)
+            pending_txn_of_process[process] = len(call)
+            call.append(position)
             ret.append(NEVER)
-            ends.append(-1)
+            done.append(-1)
             outcome.append(INFO)
             processes.append(process)
-            seen.append(False)  # reads in an invocation have no results
-            values.append(op.value)
+            has_results.append(False)  # reads in an invocation have no results
+            txn_mops.append(op.value)
             continue
-        txn = open_.pop(process)
+        txn = pending_txn_of_process.pop(process)
         # Leave two unusual cases to the plain rules: a failure that lists its micro-ops only in the completion, and a
         # completion that omits a write.
         if type(op.value) is list and (
-            op.value and not values[txn] if op.type == FAIL else find_missing_write(values[txn], op.value) is not None
+            op.value and not txn_mops[txn] if op.type == FAIL else find_missing_write(txn_mops[txn], op.value) is not None
         ):
             raise ValueError(op.value)
-        outcome[txn], ends[txn] = op.type, at
+        outcome[txn], done[txn] = op.type, position
         if op.type == OK:
-            ret[txn], seen[txn], values[txn] = at, True, op.value
+            ret[txn], has_results[txn], txn_mops[txn] = position, True, op.value
         elif op.type == FAIL:
-            ret[txn] = at
+            ret[txn] = position
         elif isinstance(op.value, list):
-            seen[txn], values[txn] = True, op.value
-    return call, ret, ends, outcome, processes, seen, values
+            has_results[txn], txn_mops[txn] = True, op.value
+    return call, ret, done, outcome, processes, has_results, txn_mops
 
 
 def _flatten_txns(
-    call: list[int], ret: list[int], ends: list[int], outcome: list[str], processes: list[int], seen: list[bool], values: list[Any]
+    call: list[int], ret: list[int], done: list[int], outcome: list[str], processes: list[int], has_results: list[bool], txn_mops: list[Any]
 ) -> tuple[tuple[Any, ...], tuple[Any, ...], Decoder]:
     """Flatten the transactions into the fields of `ListArrays`. A read of null still has length -1.
 
@@ -185,49 +185,57 @@ def _flatten_txns(
     import numpy as np
 
     size: list[int] = []
-    fs: list[int] = []
+    is_append: list[int] = []
     key: list[int] = []
-    value: list[Any] = []
+    appended: list[Any] = []
     length: list[int] = []
-    flat: list[Any] = []
-    keys: dict[Hashable, int] = {}
-    for observed, mops in zip(seen, values, strict=True):
+    read_elements: list[Any] = []
+    key_numbers: dict[Hashable, int] = {}
+    for txn_has_results, mops in zip(has_results, txn_mops, strict=True):
         if type(mops) is not list:
             raise TypeError(mops)
         size.append(len(mops))
         for f, k, v in mops:
             name = k if type(k) is int or type(k) is str else to_hashable(k)
-            key.append(keys.setdefault(name, len(keys)))
-            fs.append(f == APPEND)
+            key.append(key_numbers.setdefault(name, len(key_numbers)))
+            is_append.append(f == APPEND)
             if f == APPEND:
-                value.append(v)
+                appended.append(v)
                 length.append(UNSEEN)
                 continue
-            value.append(0)
-            if f != READ or not (v is None or not observed or type(v) is list):
+            appended.append(0)
+            if f != READ or not (v is None or not txn_has_results or type(v) is list):
                 raise ValueError(f)
-            unseen = v is None or not observed
+            unseen = v is None or not txn_has_results
             length.append(UNSEEN if unseen else len(v))
-            flat += () if unseen else v
-    codes, elements = _encode_elements(value, flat)
+            read_elements += () if unseen else v
+    codes, elements = _encode_elements(appended, read_elements)
     sizes, lengths = np.array(size, np.int64), np.array(length, np.int32)
-    stored = np.maximum(lengths, 0).astype(np.int64)
-    columns = [np.array(column, np.int64) for column in (call, ret, ends, processes)]
-    numbers = np.array([_OUTCOMES.index(one) for one in outcome], np.int8)
+    stored_lengths = np.maximum(lengths, 0).astype(np.int64)
+    columns = [np.array(column, np.int64) for column in (call, ret, done, processes)]
+    outcome_codes = np.array([_OUTCOMES.index(outcome_name) for outcome_name in outcome], np.int8)
     # The slices of all transactions, and those of all reads, are stored back to back, so each starts at the sum of the
     # earlier sizes.
-    txn_columns = (*columns[:3], numbers, columns[3], np.cumsum(sizes) - sizes, sizes, np.array(fs, np.int8), np.array(key, np.int32))
-    value_columns = (codes[: len(value)], np.cumsum(stored) - stored, lengths, codes[len(value) :])
-    return txn_columns, value_columns, Decoder(None, list(keys), elements)
+    txn_columns = (
+        *columns[:3],
+        outcome_codes,
+        columns[3],
+        np.cumsum(sizes) - sizes,
+        sizes,
+        np.array(is_append, np.int8),
+        np.array(key, np.int32),
+    )
+    value_columns = (codes[: len(appended)], np.cumsum(stored_lengths) - stored_lengths, lengths, codes[len(appended) :])
+    return txn_columns, value_columns, Decoder(None, list(key_numbers), elements)
 
 
-def _encode_elements(value: list[Any], flat: list[Any]) -> tuple[Ints, list[Hashable] | None]:
+def _encode_elements(appended: list[Any], read_elements: list[Any]) -> tuple[Ints, list[Hashable] | None]:
     """Encode all elements as numbers. Return the numbers and a decoding table, which is None if the elements are integers already."""
     import numpy as np
 
-    if set(map(type, value)) | set(map(type, flat)) <= {int}:
-        return np.array(value + flat, np.int64), None
-    seen: dict[Hashable, int] = {}
-    numbers = [seen.setdefault(to_hashable(one), len(seen)) for one in value]
-    numbers += [seen.setdefault(to_hashable(one), len(seen)) for one in flat]
-    return np.array(numbers, np.int64), list(seen)
+    if set(map(type, appended)) | set(map(type, read_elements)) <= {int}:
+        return np.array(appended + read_elements, np.int64), None
+    element_numbers: dict[Hashable, int] = {}
+    numbers = [element_numbers.setdefault(to_hashable(element), len(element_numbers)) for element in appended]
+    numbers += [element_numbers.setdefault(to_hashable(element), len(element_numbers)) for element in read_elements]
+    return np.array(numbers, np.int64), list(element_numbers)

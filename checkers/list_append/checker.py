@@ -162,22 +162,22 @@ def check_list_txns(
             "which one it saw"
         )
         return Verdict("unknown", reason=reason, facts=facts)
-    near = has_too_many_pairs(versions)
-    if near and (verdict := crowd()) is not None:
+    nearby_only = has_too_many_pairs(versions)
+    if nearby_only and (verdict := crowd()) is not None:
         return verdict
     findings = find_phenomena(versions)
-    edges = infer_dependencies(versions, near=near)
-    found = find_cycles(versions, edges)
-    counts = Counter(finding.type for finding in findings) + Counter(cycle.type for cycle in found)
+    edges = infer_dependencies(versions, near=nearby_only)
+    cycles = find_cycles(versions, edges)
+    counts = Counter(finding.type for finding in findings) + Counter(cycle.type for cycle in cycles)
     if not counts and not any(reading.txn.outcome == OK for key in versions.keys.values() for reading in key.readings):
         return Verdict("unknown", reason="no transaction with a read succeeded, so nothing was observed", facts=facts)
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
-    anomalies += [explain_cycle(cycle, versions, edges) for cycle in select_cycles(found)]
+    anomalies += [explain_cycle(cycle, versions, edges) for cycle in select_cycles(cycles)]
     # Some rw edges were skipped, so only the models that ignore rw edges are decided.
-    if near:
+    if nearby_only:
         return build_verdict(counts, anomalies, expected, facts, decided & DECIDED_WITHOUT_RW, TOO_MANY_PAIRS_REASON)
     # A snapshot model that allows these cycles may still depend on the order of unread appends.
-    if found and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
+    if cycles and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
         unsettled, refuted = decide_snapshot_models(
             txns, _find_cyclic_groups(versions, edges), group_by_source(edges), find_ties(versions), violated
         )
@@ -191,8 +191,8 @@ def check_list_txns(
 
 def _find_cyclic_groups(versions: Versions, edges: Edges) -> list[list[int]]:
     """Return the cyclic components of dependencies and real time."""
-    nodes = [txn.number for txn in versions.txns if versions.committed[txn.number]]
-    return cyclic_components(with_real_time(versions.txns, nodes, edges), len(versions.txns))
+    committed_numbers = [txn.number for txn in versions.txns if versions.committed[txn.number]]
+    return cyclic_components(with_real_time(versions.txns, committed_numbers, edges), len(versions.txns))
 
 
 def find_cycles(versions: Versions, edges: Edges) -> list[Cycle]:
@@ -201,9 +201,9 @@ def find_cycles(versions: Versions, edges: Edges) -> list[Cycle]:
     groups = _find_cyclic_groups(versions, edges)
     if not groups:
         return []
-    nodes = [txn.number for txn in txns if versions.committed[txn.number]]
+    committed_numbers = [txn.number for txn in txns if versions.committed[txn.number]]
     # The components of the graph without rw edges prune the search for G-single-item.
-    without_rw = with_real_time(txns, nodes, (pair for pair, why in edges.items() if why.kind != RW))
+    without_rw = with_real_time(txns, committed_numbers, (pair for pair, dependency in edges.items() if dependency.kind != RW))
     rank = strong_components(without_rw)
-    following = group_by_source(edges)
-    return [cycle for members in groups for cycle in find_component_cycles(ComponentGraph(txns, members, following, rank))]
+    edges_by_source = group_by_source(edges)
+    return [cycle for members in groups for cycle in find_component_cycles(ComponentGraph(txns, members, edges_by_source, rank))]

@@ -63,8 +63,8 @@ def has_too_many_pairs(versions: Versions) -> bool:
     """Return whether there are too many pairs of readers and unread appends to build an edge for each."""
     pairs = 0
     for key in versions.keys.values():
-        last = sum(len(reading.elements) >= len(key.order) for reading in key.readings)
-        pairs += last * len(versions.unread(key)) if last else 0
+        last_version_readers = sum(len(reading.elements) >= len(key.order) for reading in key.readings)
+        pairs += last_version_readers * len(versions.unread(key)) if last_version_readers else 0
     return pairs > MAX_PAIRS
 
 
@@ -72,11 +72,11 @@ def infer_dependencies(versions: Versions, *, near: bool = False) -> Edges:
     """Return the evidence for each edge (from, to), without self-loops. With `near`, keep only nearby unread appends."""
     edges: Edges = {}
     for key in versions.keys.values():
-        for first, second, evidence in infer_key_edges(versions, key, near=near):
-            if first.number != second.number:
-                known = edges.get((first.number, second.number))
-                if known is None or evidence.kind < known.kind:
-                    edges[first.number, second.number] = evidence
+        for source, target, evidence in infer_key_edges(versions, key, near=near):
+            if source.number != target.number:
+                existing = edges.get((source.number, target.number))
+                if existing is None or evidence.kind < existing.kind:
+                    edges[source.number, target.number] = evidence
     return edges
 
 
@@ -84,18 +84,18 @@ def infer_key_edges(versions: Versions, key: Key, *, near: bool = False) -> Iter
     """Yield one key's edges as (from, to, evidence), in order of priority. Self-loops may be included."""
     name = key.name
     # The committed versions in order, as (last element, writer).
-    placed = [(element, key.appends[element].txn) for element in key.order if element in key.appends]
-    placed = [(element, writer) for element, writer in placed if versions.committed[writer.number]]
+    ordered_appends = [(element, key.appends[element].txn) for element in key.order if element in key.appends]
+    ordered_appends = [(element, writer) for element, writer in ordered_appends if versions.committed[writer.number]]
     unread = versions.unread(key)
     # ww edges: along the version order, and from its last writer to every unread append.
-    for (before, writer), (element, following) in pairwise(placed):
-        yield writer, following, Dependency(WW, name, before, element)
-    if placed:
-        before, writer = placed[-1]
-        for following, element in unread:
-            yield writer, following, Dependency(WW, name, before, element, unread=True)
+    for (before, writer), (element, next_writer) in pairwise(ordered_appends):
+        yield writer, next_writer, Dependency(WW, name, before, element)
+    if ordered_appends:
+        before, writer = ordered_appends[-1]
+        for next_writer, element in unread:
+            yield writer, next_writer, Dependency(WW, name, before, element, unread=True)
     # Each read gets a wr edge from the writer of its last element, and rw edges to the writers of what it missed.
-    successor = _map_successors(key, {element for element, _ in placed})
+    successor = _map_successors(key, {element for element, _ in ordered_appends})
     writer_numbers = [writer.number for writer, _ in unread]
     for reading in key.readings:
         before = reading.elements[-1] if reading.elements else None
@@ -104,24 +104,24 @@ def infer_key_edges(versions: Versions, key: Key, *, near: bool = False) -> Iter
             if append is not None and versions.committed[append.txn.number]:
                 yield append.txn, reading.txn, Dependency(WR, name, None, before)
         # Unread appends are in order of invocation; find the reader's position among them.
-        at = bisect_left(writer_numbers, reading.txn.number)
-        yield from _infer_rw_edges(key, reading, before, successor, unread if not near else select_nearby(unread, at))
+        position = bisect_left(writer_numbers, reading.txn.number)
+        yield from _infer_rw_edges(key, reading, before, successor, unread if not near else select_nearby(unread, position))
 
 
-def select_nearby(unread: Sequence[T], at: int) -> Sequence[T]:
+def select_nearby(unread: Sequence[T], position: int) -> Sequence[T]:
     """Return the first NEARBY_APPENDS items, and as many on each side of `position`."""
-    return [*unread[:NEARBY_APPENDS], *unread[max(NEARBY_APPENDS, at - NEARBY_APPENDS) : at + NEARBY_APPENDS]]
+    return [*unread[:NEARBY_APPENDS], *unread[max(NEARBY_APPENDS, position - NEARBY_APPENDS) : position + NEARBY_APPENDS]]
 
 
-def _map_successors(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
+def _map_successors(key: Key, committed_elements: set[Hashable]) -> dict[Hashable, Hashable]:
     """Map each element to the next committed element in the version order, or to None. The key None stands for the empty list."""
     successor: dict[Hashable, Hashable] = {}
-    following: Hashable = None
+    next_committed: Hashable = None
     for element in reversed(key.order):
-        successor[element] = following
-        if element in committed:
-            following = element
-    successor[None] = following
+        successor[element] = next_committed
+        if element in committed_elements:
+            next_committed = element
+    successor[None] = next_committed
     return successor
 
 
@@ -132,9 +132,9 @@ def _infer_rw_edges(
     # The read contradicts the version order, so its successor is unknown.
     if before not in successor:
         return
-    following = successor[before]
-    if following is not None:
-        yield reading.txn, key.appends[following].txn, Dependency(RW, key.name, before, following)
+    next_element = successor[before]
+    if next_element is not None:
+        yield reading.txn, key.appends[next_element].txn, Dependency(RW, key.name, before, next_element)
     else:
         for writer, element in unread:
             yield reading.txn, writer, Dependency(RW, key.name, before, element, unread=True)

@@ -54,7 +54,7 @@ class EventGraph:
     lines       the refutation, once one is found
     """
 
-    def __init__(self, txns: Sequence[Txn], members: Sequence[int], following: Following, order: str) -> None:
+    def __init__(self, txns: Sequence[Txn], members: Sequence[int], edges_by_source: Following, order: str) -> None:
         self.index_of = {number: i for i, number in enumerate(members)}
         self.numbers, self.kinds, self.order_kind = members, dict[tuple[int, int], int](), PROCESS if order == "process" else REALTIME
         self.lines: list[RefutationLine] = []
@@ -63,7 +63,7 @@ class EventGraph:
         self.priority = [2 * txns[number].call + commits for number in members for commits in (0, 1)]
         for number in members:
             source = 2 * self.index_of[number]
-            for target, kind in following.get(number, ()):
+            for target, kind in edges_by_source.get(number, ()):
                 self.kinds[number, target] = kind
                 if target in self.index_of and kind == RW:
                     self.successors[source].append(2 * self.index_of[target] + 1)
@@ -76,39 +76,39 @@ class EventGraph:
         """Add a chain of helper vertices, or one chain per process, that puts each commit before all later invocations."""
         events = [(txn.call, True, txn) for txn in txns]
         events += [(txn.ret, False, txn) for txn in txns if txn.ret != NEVER]  # without unknown outcomes
-        frontier: dict[int, int] = {}
-        for _, begins, txn in sorted(events, key=lambda event: event[0]):
-            line, place = txn.process if by_process else 0, 2 * self.index_of[txn.number]
+        newest_helper: dict[int, int] = {}
+        for _, is_invocation, txn in sorted(events, key=lambda event: event[0]):
+            timeline, start_event = txn.process if by_process else 0, 2 * self.index_of[txn.number]
             # The newest helper of a timeline follows all its commits so far. An invocation follows that helper, and a
             # completion adds a new one.
-            if begins and line in frontier:
-                self.successors[frontier[line]].append(place)
-            elif not begins:
+            if is_invocation and timeline in newest_helper:
+                self.successors[newest_helper[timeline]].append(start_event)
+            elif not is_invocation:
                 helper = len(self.successors)
                 self.successors.append([])
                 self.priority.append(-1)
-                self.successors[place + 1].append(helper)
-                if line in frontier:
-                    self.successors[frontier[line]].append(helper)
-                frontier[line] = helper
+                self.successors[start_event + 1].append(helper)
+                if timeline in newest_helper:
+                    self.successors[newest_helper[timeline]].append(helper)
+                newest_helper[timeline] = helper
 
     def can_order(self, ties: Sequence[Sequence[int]]) -> bool:
         """Return whether an order was found in which the transactions of each tie do not overlap. False is not a refutation."""
-        tied = [[self.index_of[number] for number in tie] for tie in ties]
+        ties_by_index = [[self.index_of[number] for number in tie] for tie in ties]
         # Try the cheap guess first. If it fails, add the orders that are forced and guess once more.
-        return self._try_commit_order(tied) or (self._add_forced_orders(tied) and self._try_commit_order(tied))
+        return self._try_commit_order(ties_by_index) or (self._add_forced_orders(ties_by_index) and self._try_commit_order(ties_by_index))
 
     def _try_commit_order(self, ties: Sequence[Sequence[int]]) -> bool:
         """Guess that each tie follows the commit order of one topological sort, and return whether that leaves the graph acyclic."""
-        place = self._sort_topologically(self.successors)
-        if place is None:
+        position = self._sort_topologically(self.successors)
+        if position is None:
             return False
-        out = [list(targets) for targets in self.successors]
+        successors = [list(targets) for targets in self.successors]
         for tie in ties:
             # Each transaction of the tie must commit before the next one starts.
-            for first, second in pairwise(sorted(tie, key=lambda one: place[2 * one + 1])):
-                out[2 * first + 1].append(2 * second)
-        return self._sort_topologically(out) is not None
+            for first, second in pairwise(sorted(tie, key=lambda member: position[2 * member + 1])):
+                successors[2 * first + 1].append(2 * second)
+        return self._sort_topologically(successors) is not None
 
     def _add_forced_orders(self, ties: Sequence[Sequence[int]]) -> bool:
         """Add an edge for each pair that has only one possible order, until nothing changes.
@@ -116,26 +116,26 @@ class EventGraph:
         Return False if a pair has no possible order (`lines` then holds the refutation) or if the work limit is reached.
         """
         pairs = sorted({pair for tie in ties for pair in combinations(sorted(tie), 2)})
-        edges = sum(map(len, self.successors))
-        known: list[RefutationLine] = []
+        edge_count = sum(map(len, self.successors))
+        earlier_lines: list[RefutationLine] = []
         changed, work = True, 0
         while changed:
             changed = False
             for pair in list(pairs):
                 # A pair costs two searches, each of which may follow every edge.
-                work += 2 * edges
+                work += 2 * edge_count
                 if work > MAX_EDGE_VISITS:
                     return False
                 # A path from b's start to a's commit rules out "a before b".
                 paths = [(a, b, self._find_path(2 * b, 2 * a + 1)) for a, b in (pair, pair[::-1])]
-                closed = [
+                refuted_orders = [
                     RefutationLine(self.numbers[a], self.numbers[b], self._build_cycle(a, path)) for a, b, path in paths if path is not None
                 ]
-                if len(closed) == 2:
-                    self.lines = _select_needed_lines(known, closed)
+                if len(refuted_orders) == 2:
+                    self.lines = _select_needed_lines(earlier_lines, refuted_orders)
                     return False
-                if closed:
-                    known += closed
+                if refuted_orders:
+                    earlier_lines += refuted_orders
                     ((a, b),) = [(a, b) for a, b, path in paths if path is None]
                     # Only "a before b" remains. The new edge may decide other pairs in the next round.
                     self.successors[2 * a + 1].append(2 * b)
@@ -150,10 +150,10 @@ class EventGraph:
         while frontier and goal not in parent:
             reached = []
             for event in frontier:
-                for following in self.successors[event]:
-                    if following not in parent:
-                        parent[following] = event
-                        reached.append(following)
+                for successor in self.successors[event]:
+                    if successor not in parent:
+                        parent[successor] = event
+                        reached.append(successor)
             frontier = reached
         if goal not in parent:
             return None
@@ -165,50 +165,50 @@ class EventGraph:
     def _build_cycle(self, first: int, path: Sequence[int]) -> list[tuple[int, int, int]]:
         """Return the cycle that results if `first` precedes the transaction at whose start the path begins."""
         steps = [(self.numbers[first], ASSUMED, self.numbers[path[0] // 2])]
-        previous, by_order = path[0], False
+        previous, via_helper = path[0], False
         for event in path[1:]:
             if event >= 2 * len(self.numbers):  # a helper node
-                by_order = True
+                via_helper = True
                 continue
             # Going from a start to its own commit stays within one transaction, and is not a step of the cycle.
             if event // 2 != previous // 2:
                 pair = self.numbers[previous // 2], self.numbers[event // 2]
                 kind = self.kinds.get(pair, ASSUMED)
                 # An rw edge leaves a start, so a step that leaves a commit must be an assumed order instead.
-                if by_order or (kind == RW and previous % 2):
-                    kind = self.order_kind if by_order else ASSUMED
+                if via_helper or (kind == RW and previous % 2):
+                    kind = self.order_kind if via_helper else ASSUMED
                 steps.append((pair[0], kind, pair[1]))
-            previous, by_order = event, False
+            previous, via_helper = event, False
         return steps
 
-    def _sort_topologically(self, out: Sequence[Sequence[int]]) -> list[int] | None:
+    def _sort_topologically(self, successors: Sequence[Sequence[int]]) -> list[int] | None:
         """Return each event's position in a topological sort that prefers invocation order, or None if there is a cycle."""
-        in_degree = [0] * len(out)
-        for targets in out:
+        in_degree = [0] * len(successors)
+        for targets in successors:
             for event in targets:
                 in_degree[event] += 1
         ready = [(self.priority[event], event) for event, count in enumerate(in_degree) if not count]
         heapify(ready)
-        place, count = [0] * len(out), 0
+        position, count = [0] * len(successors), 0
         while ready:
             _, event = heappop(ready)
-            place[event] = count
+            position[event] = count
             count += 1
-            for target in out[event]:
+            for target in successors[event]:
                 in_degree[target] -= 1
                 if not in_degree[target]:
                     heappush(ready, (self.priority[target], target))
-        return place if count == len(out) else None
+        return position if count == len(successors) else None
 
 
-def _select_needed_lines(known: Sequence[RefutationLine], last: Sequence[RefutationLine]) -> list[RefutationLine]:
+def _select_needed_lines(earlier_lines: Sequence[RefutationLine], last_lines: Sequence[RefutationLine]) -> list[RefutationLine]:
     """Return the last lines, preceded by the earlier lines that they depend on."""
-    wanted = {(line.first, line.second) for line in last}
-    kept = list(last)
-    used = {(source, target) for line in last for source, kind, target in line.steps if kind == ASSUMED} - wanted
+    refuted_pairs = {(line.first, line.second) for line in last_lines}
+    needed_lines = list(last_lines)
+    assumed_orders = {(source, target) for line in last_lines for source, kind, target in line.steps if kind == ASSUMED} - refuted_pairs
     # A line relies only on earlier ones, so one backward pass collects all that are needed.
-    for line in reversed(known):
-        if (line.second, line.first) in used:  # this line established that order
-            kept.insert(0, line)
-            used |= {(source, target) for source, kind, target in line.steps if kind == ASSUMED} - {(line.first, line.second)}
-    return kept
+    for line in reversed(earlier_lines):
+        if (line.second, line.first) in assumed_orders:  # this line established that order
+            needed_lines.insert(0, line)
+            assumed_orders |= {(source, target) for source, kind, target in line.steps if kind == ASSUMED} - {(line.first, line.second)}
+    return needed_lines

@@ -64,34 +64,34 @@ def build_witness_edge(step: tuple[int, int, int], names: Mapping[int, str], ver
     edge: dict[str, Any] = {"from": names[source], "to": names[target], "kind": KINDS[kind], "key": None, "value": None}
     if kind >= PROCESS:
         return edge | {"why": explain_order_edge(kind, versions.numbered[source], versions.numbered[target], names[source], names[target])}
-    why = edges[source, target]
-    assert why.kind == kind
-    longest = versions.keys[why.key].longest
+    dependency = edges[source, target]
+    assert dependency.kind == kind
+    longest = versions.keys[dependency.key].longest
     return edge | {
-        "key": to_json_value(why.key),
-        "value": to_json_value(why.element),
-        "why": _explain_dependency(why, names[source], names[target]),
-        "unread": why.unread,
+        "key": to_json_value(dependency.key),
+        "value": to_json_value(dependency.element),
+        "why": _explain_dependency(dependency, names[source], names[target]),
+        "unread": dependency.unread,
         "order": longest.txn.done if longest else None,
     }
 
 
-def _explain_dependency(why: Dependency, first: str, second: str) -> str:
-    key, element = format_value(why.key), format_value(why.element)
-    if why.kind == WR:
-        return f"{second} observed {first}'s append of {element} to {key}"
-    if why.kind == WW and why.unread:
-        last = f"{first} appended {format_value(why.before)}, the last element that anyone read of {key}"
-        return f"{last}, and {second}'s append of {element} was never read, so it came later"
-    if why.kind == WW:
-        return f"{second} appended {element} to {key} after {first} appended {format_value(why.before)}"
-    assert why.kind == RW
-    if why.unread:
-        state = f"{key} empty" if why.before is None else f"{key} ending with {format_value(why.before)}"
-        return f"{first} observed {state}, and {second}'s append of {element} was never read, so it came later"
-    if why.before is None:
-        return f"{first} observed {key} empty, which {second} ended by appending {element}"
-    return f"{first} did not observe {second}'s append of {element} to {key}"
+def _explain_dependency(dependency: Dependency, source_name: str, target_name: str) -> str:
+    key, element = format_value(dependency.key), format_value(dependency.element)
+    if dependency.kind == WR:
+        return f"{target_name} observed {source_name}'s append of {element} to {key}"
+    if dependency.kind == WW and dependency.unread:
+        last = f"{source_name} appended {format_value(dependency.before)}, the last element that anyone read of {key}"
+        return f"{last}, and {target_name}'s append of {element} was never read, so it came later"
+    if dependency.kind == WW:
+        return f"{target_name} appended {element} to {key} after {source_name} appended {format_value(dependency.before)}"
+    assert dependency.kind == RW
+    if dependency.unread:
+        state = f"{key} empty" if dependency.before is None else f"{key} ending with {format_value(dependency.before)}"
+        return f"{source_name} observed {state}, and {target_name}'s append of {element} was never read, so it came later"
+    if dependency.before is None:
+        return f"{source_name} observed {key} empty, which {target_name} ended by appending {element}"
+    return f"{source_name} did not observe {target_name}'s append of {element} to {key}"
 
 
 def explain_finding(finding: Finding) -> Anomaly:
@@ -119,9 +119,9 @@ def _list_to_json(elements: Sequence[Hashable] | None) -> list[Any] | None:
 
 
 def _explain_internal(finding: Finding, names: list[str]) -> str:
-    expected, found = finding.lists
+    expected, actual = finding.lists
     must = f"by its own earlier micro-ops {names[0]} must find {format_value(finding.key)} ending with {format_list(expected)}"
-    return f"{must}, yet it read {format_list(found)}: a contradiction"
+    return f"{must}, yet it read {format_list(actual)}: a contradiction"
 
 
 def _explain_future_read(finding: Finding, names: list[str]) -> str:

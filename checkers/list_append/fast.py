@@ -86,41 +86,47 @@ def infer_version_orders(lists: ListArrays) -> VersionOrders | RepeatedAppend:
 
     from splitbrain.checkers.list_append import kernels
 
-    count, keys = len(lists.f), lists.keys
-    row = (lists.first, lists.size, lists.f, lists.key)
-    owner, final = np.full(count, -1, np.int32), np.zeros(count, np.bool_)
+    mop_count, key_count = len(lists.f), lists.keys
+    mop_arrays = (lists.first, lists.size, lists.f, lists.key)
+    mop_txn, is_final_append = np.full(mop_count, -1, np.int32), np.zeros(mop_count, np.bool_)
     # A hash table from (key, element) to its append, at most half full.
-    table = np.full(1 << max(4, int(2 * np.count_nonzero(lists.f)).bit_length()), -1, np.int32)
-    first, second = kernels.index_appends(*row, lists.value, owner, final, table, np.full(keys, -1, np.int64))
+    append_table = np.full(1 << max(4, int(2 * np.count_nonzero(lists.f)).bit_length()), -1, np.int32)
+    first, second = kernels.index_appends(
+        *mop_arrays, lists.value, mop_txn, is_final_append, append_table, np.full(key_count, -1, np.int64)
+    )
     if first >= 0:
         return first, second
     committed = np.zeros(len(lists.call), np.bool_)
-    reads = (lists.start, lists.length, lists.elements)
-    kernels.mark_committed(lists.outcome, *row, lists.value, *reads, owner, table, committed, keys)
+    read_arrays = (lists.start, lists.length, lists.elements)
+    kernels.mark_committed(lists.outcome, *mop_arrays, lists.value, *read_arrays, mop_txn, append_table, committed, key_count)
     # A key's longest read is its version order, provided that all its other reads are prefixes of that one.
-    best, bad = np.full(keys, -1, np.int64), np.zeros(keys, np.bool_)
-    observed = kernels.find_longest_reads(lists.outcome, *row, lists.length, committed, best)
-    kernels.mark_conflicting_keys(*row, *reads, committed, best, bad)
+    longest_read, is_bad_key = np.full(key_count, -1, np.int64), np.zeros(key_count, np.bool_)
+    observed = kernels.find_longest_reads(lists.outcome, *mop_arrays, lists.length, committed, longest_read)
+    kernels.mark_conflicting_keys(*mop_arrays, *read_arrays, committed, longest_read, is_bad_key)
     # Reserve a slot for each element of each longest read, and look up the append that wrote it.
-    offset = np.zeros(keys + 1, np.int64)
-    np.cumsum(np.where(best >= 0, lists.length[best], 0), out=offset[1:])
-    placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int32)
+    order_offset = np.zeros(key_count + 1, np.int64)
+    np.cumsum(np.where(longest_read >= 0, lists.length[longest_read], 0), out=order_offset[1:])
+    ordered_appends, append_position = np.empty(order_offset[-1], np.int32), np.full(mop_count, -1, np.int32)
 
-    def order(low: int, high: int) -> None:  # safe in parallel: no two keys share an append
+    def fill_key_range(low: int, high: int) -> None:  # safe in parallel: no two keys share an append
         # low..high is a range of slots. Take the keys whose first slot lies in it, so that each key belongs to one part.
-        key_range = slice(*np.searchsorted(offset[:-1], (low, high)))
+        key_range = slice(*np.searchsorted(order_offset[:-1], (low, high)))
         kernels.fill_version_orders(
-            lists.key, lists.value, *reads, owner, committed, table, best[key_range], bad[key_range], offset[key_range], placed, place
-        )
+            lists.key, lists.value, *read_arrays, mop_txn, committed, append_table, longest_read[key_range], is_bad_key[key_range],
+            order_offset[key_range], ordered_appends, append_position,
+        )  # fmt: skip
 
-    run_in_parts(order, len(placed))
+    run_in_parts(fill_key_range, len(ordered_appends))
     # The committed appends that got no slot were never read. Count them per key, then list them.
-    begin = np.zeros(keys + 1, np.int64)
-    kernels.count_unread(*row, committed, bad, place, begin[1:])
-    np.cumsum(begin, out=begin)
-    listed = np.empty(begin[-1], np.int32)
-    kernels.list_unread(*row, committed, bad, place, begin, listed)
-    return VersionOrders(owner, final, committed, best, bad, offset, placed, begin, listed, place, bool(observed))
+    unread_offset = np.zeros(key_count + 1, np.int64)
+    kernels.count_unread(*mop_arrays, committed, is_bad_key, append_position, unread_offset[1:])
+    np.cumsum(unread_offset, out=unread_offset)
+    unread_appends = np.empty(unread_offset[-1], np.int32)
+    kernels.list_unread(*mop_arrays, committed, is_bad_key, append_position, unread_offset, unread_appends)
+    return VersionOrders(
+        mop_txn, is_final_append, committed, longest_read, is_bad_key, order_offset, ordered_appends, unread_offset, unread_appends,
+        append_position, bool(observed),
+    )  # fmt: skip
 
 
 def find_suspects(lists: ListArrays, orders: VersionOrders) -> Suspects:
@@ -130,32 +136,32 @@ def find_suspects(lists: ListArrays, orders: VersionOrders) -> Suspects:
     from splitbrain.checkers.list_append import kernels
 
     suspect, intermediate = np.zeros(len(lists.call), np.bool_), np.empty((len(lists.f), 3), np.int64)
-    recorded = kernels.mark_suspects(
+    row_count = kernels.mark_suspects(
         lists.outcome, orders.committed, lists.first, lists.size, lists.f, lists.key, lists.value, lists.start, lists.length,
         lists.elements, orders.owner, orders.final, orders.bad, orders.offset, orders.placed, orders.place, suspect, intermediate,
     )  # fmt: skip
-    return Suspects(np.flatnonzero(suspect), intermediate[:recorded])
+    return Suspects(np.flatnonzero(suspect), intermediate[:row_count])
 
 
-def build_dependency_graph(lists: ListArrays, orders: VersionOrders, others: Sequence[tuple[int, int, int]]) -> Graph:
+def build_dependency_graph(lists: ListArrays, orders: VersionOrders, bad_key_edges: Sequence[tuple[int, int, int]]) -> Graph:
     """Build the dependency graph. `bad_key_edges` are (from, to, kind), as inferred by the plain rules."""
     import numpy as np
 
     from splitbrain.checkers.list_append import edge_kernels
 
-    capacity = len(orders.placed) + 3 * len(lists.f) + 2 * lists.keys + 4 * len(orders.listed) + len(others)
+    capacity = len(orders.placed) + 3 * len(lists.f) + 2 * lists.keys + 4 * len(orders.listed) + len(bad_key_edges)
     source, target, kind = np.empty(capacity, np.int32), np.empty(capacity, np.int32), np.empty(capacity, np.int8)
-    row = (lists.first, lists.size, lists.f, lists.key, orders.place)
-    edges = edge_kernels.fill_graph(
-        lists.call, lists.ret, row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed,
+    mop_arrays = (lists.first, lists.size, lists.f, lists.key, orders.place)
+    edge_count = edge_kernels.fill_graph(
+        lists.call, lists.ret, mop_arrays, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed,
         orders.begin, orders.listed, source, target, kind,
     )  # fmt: skip
     # Like the kernel, leave out self-loops and edges that real time implies.
-    for s, t, edge_kind in others:
+    for s, t, edge_kind in bad_key_edges:
         if s != t and lists.ret[s] >= lists.call[t]:
-            source[edges], target[edges], kind[edges] = s, t, edge_kind
-            edges += 1
-    return Graph(len(lists.call) + 2 * len(orders.listed), source[:edges], target[:edges], kind[:edges])
+            source[edge_count], target[edge_count], kind[edge_count] = s, t, edge_kind
+            edge_count += 1
+    return Graph(len(lists.call) + 2 * len(orders.listed), source[:edge_count], target[:edge_count], kind[:edge_count])
 
 
 class CycleEdges(NamedTuple):
@@ -170,7 +176,11 @@ class CycleEdges(NamedTuple):
 
 
 def find_cycle_edges(
-    lists: ListArrays, orders: VersionOrders, parts: Components, others: Sequence[tuple[int, int, int]], ranks: Sequence[int]
+    lists: ListArrays,
+    orders: VersionOrders,
+    components: Components,
+    bad_key_edges: Sequence[tuple[int, int, int]],
+    bad_key_ranks: Sequence[int],
 ) -> CycleEdges | None:
     """Return the edges inside components with their evidence, or None if there are too many.
 
@@ -182,31 +192,33 @@ def find_cycle_edges(
     from splitbrain.checkers.list_append.dependencies import MAX_PAIRS, NEARBY_APPENDS
     from splitbrain.checkers.list_append.edge_kernels import collect_cycle_edges
 
-    row = (lists.first, lists.size, lists.f, lists.key, orders.place)
-    found, recorded, near = np.empty((1 << 16, 6), np.int64), 1 << 62, 0
+    mop_arrays = (lists.first, lists.size, lists.f, lists.key, orders.place)
+    rows, row_count, nearby_count = np.empty((1 << 16, 6), np.int64), 1 << 62, 0
     # Retry with only nearby appends if there are too many pairs, or with a larger array. 1 << 62 marks the first try.
-    while recorded < 0 or recorded > len(found):
-        if recorded < 0:
-            near = NEARBY_APPENDS
-        elif recorded != 1 << 62:
-            found = np.empty((recorded, 6), np.int64)
-        recorded = collect_cycle_edges(
-            row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed, orders.begin, orders.listed,
-            parts.component, parts.cyclic, near, MAX_PAIRS, found,
+    while row_count < 0 or row_count > len(rows):
+        if row_count < 0:
+            nearby_count = NEARBY_APPENDS
+        elif row_count != 1 << 62:
+            rows = np.empty((row_count, 6), np.int64)
+        row_count = collect_cycle_edges(
+            mop_arrays, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed, orders.begin,
+            orders.listed, components.component, components.cyclic, nearby_count, MAX_PAIRS, rows,
         )  # fmt: skip
-        if recorded > MAX_EDGES:
+        if row_count > MAX_EDGES:
             return None
-    found = found[:recorded]
-    rank = lists.rank[lists.key[found[:, 4]]]
+    rows = rows[:row_count]
+    key_rank = lists.rank[lists.key[rows[:, 4]]]
     # Add the edges of bad keys that lie inside a component, in the same row format.
-    if others:
-        more = np.array([(s, t, kind, -1, -1 - i, i) for i, (s, t, kind) in enumerate(others)], np.int64)
-        inside = (more[:, 0] != more[:, 1]) & (parts.component[more[:, 0]] == parts.component[more[:, 1]])
-        found = np.concatenate((found, more[inside]))
-        rank = np.concatenate((rank, np.array(ranks, np.int64)[inside]))
+    if bad_key_edges:
+        bad_key_rows = np.array([(s, t, kind, -1, -1 - i, i) for i, (s, t, kind) in enumerate(bad_key_edges)], np.int64)
+        inside = (bad_key_rows[:, 0] != bad_key_rows[:, 1]) & (
+            components.component[bad_key_rows[:, 0]] == components.component[bad_key_rows[:, 1]]
+        )
+        rows = np.concatenate((rows, bad_key_rows[inside]))
+        key_rank = np.concatenate((key_rank, np.array(bad_key_ranks, np.int64)[inside]))
     # Sort by (from, to, kind, key rank, position), then keep the first row of each pair.
-    by = np.lexsort((found[:, 5], rank, found[:, 2], found[:, 1], found[:, 0]))
-    found = found[by, :5]
-    first_of_pair = np.ones(len(found), np.bool_)
-    first_of_pair[1:] = (found[1:, 0] != found[:-1, 0]) | (found[1:, 1] != found[:-1, 1])
-    return CycleEdges(found[first_of_pair], near > 0)
+    sort_order = np.lexsort((rows[:, 5], key_rank, rows[:, 2], rows[:, 1], rows[:, 0]))
+    rows = rows[sort_order, :5]
+    first_of_pair = np.ones(len(rows), np.bool_)
+    first_of_pair[1:] = (rows[1:, 0] != rows[:-1, 0]) | (rows[1:, 1] != rows[:-1, 1])
+    return CycleEdges(rows[first_of_pair], nearby_count > 0)

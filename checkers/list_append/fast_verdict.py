@@ -75,17 +75,17 @@ class ArrayTxns(LazyTxns):
         return Txn(number, process, call, ret, None if done < 0 else done, _OUTCOMES[lists.outcome[number]], mops)
 
     def _mops(self, number: int) -> Iterator[Mop]:
-        lists, names = self.lists, self.lists.names
+        lists, decoder = self.lists, self.lists.names
         begin = int(lists.first[number])
         for m in range(begin, begin + int(lists.size[number])):
-            key = names.key(lists.key[m])
+            key = decoder.key(lists.key[m])
             if lists.f[m]:
-                yield Mop(APPEND, key, names.element(lists.value[m]))
+                yield Mop(APPEND, key, decoder.element(lists.value[m]))
             elif lists.length[m] < 0:
                 yield Mop(READ, key, None)
             else:
                 start = int(lists.start[m])
-                yield Mop(READ, key, names.decode_elements(lists.elements[start : start + int(lists.length[m])].tolist()))
+                yield Mop(READ, key, decoder.decode_elements(lists.elements[start : start + int(lists.length[m])].tolist()))
 
 
 def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
@@ -94,7 +94,7 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
     orders = infer_version_orders(lists)
     if not isinstance(orders, VersionOrders):
         return Verdict("unknown", reason=_format_repeated(lists, *orders), facts=facts)
-    txns, others, tied = ArrayTxns(lists), list[BadKeyEdge](), list[tuple[int, Tie]]()
+    txns, bad_key_evidence, bad_key_ties = ArrayTxns(lists), list[BadKeyEdge](), list[tuple[int, Tie]]()
     # Bad keys get their edges from the plain rules.
     bad_keys = orders.bad.nonzero()[0]
     if len(bad_keys):
@@ -104,26 +104,26 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
         # versions.keys is in order of first use, so its keys line up with the sorted ranks of the bad keys.
         ranks = {names: rank for rank, names in enumerate(versions.keys)}
         rank_of = dict(zip(ranks, sorted(lists.rank[bad_keys].tolist()), strict=True))
-        tied = [(rank_of[tie[0]], tie) for tie in find_ties(versions)]
-        others = [(*edge, rank_of[key.name]) for key in versions.keys.values() for edge in infer_key_edges(versions, key)]
-    bad_key_edges = [(first.number, second.number, why.kind) for first, second, why, _ in others]
+        bad_key_ties = [(rank_of[tie[0]], tie) for tie in find_ties(versions)]
+        bad_key_evidence = [(*edge, rank_of[key.name]) for key in versions.keys.values() for edge in infer_key_edges(versions, key)]
+    bad_key_edges = [(first.number, second.number, dependency.kind) for first, second, dependency, _ in bad_key_evidence]
     # Test for cycles and look for suspects in parallel. Components are needed only if there is a cycle.
     graph, suspects = run_both(
         lambda: _build_graph_if_cyclic(lists, orders, bad_key_edges), lambda: find_suspects(lists, orders), len(lists.call)
     )
     if graph is None:
-        components, found, edges = None, list[Cycle](), None
+        components, cycles, edges = None, list[Cycle](), None
     else:
         components = find_components(graph, lists.lines, lists.call, lists.ret, orders.committed)
-        edges = find_cycle_edges(lists, orders, components, bad_key_edges, [rank for *_, rank in others])
+        edges = find_cycle_edges(lists, orders, components, bad_key_edges, [rank for *_, rank in bad_key_evidence])
         if edges is None:
             return None
-        found = _find_cycles(lists, components, edges)
+        cycles = _find_cycles(lists, components, edges)
     result = _find_phenomena(lists, orders, suspects, components, bad_keys, txns)
     if result is None:
         return None
     counts, findings = result
-    counts.update(cycle.type for cycle in found)
+    counts.update(cycle.type for cycle in cycles)
     if not counts and not orders.observed:
         return Verdict("unknown", reason="no transaction with a read succeeded, so nothing was observed", facts=facts)
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
@@ -134,29 +134,29 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
         # allows the cycles may still depend on the order of unread appends.
         if edges.near:
             decided, undecided = DECIDED_WITHOUT_RW, TOO_MANY_PAIRS_REASON
-        elif found and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
-            by_rank = sorted([*tied, *_find_ties(lists, orders, components)], key=lambda pair: pair[0])  # in the plain rules' order
+        elif cycles and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
+            by_rank = sorted([*bad_key_ties, *_find_ties(lists, orders, components)], key=lambda pair: pair[0])  # in the plain rules' order
             unsettled, refuted = decide_snapshot_models(
                 ArrayTxns(lists, bare=True), _list_components(components), _group_edges(edges), [tie for _, tie in by_rank], violated
             )
             if unsettled is not None:
                 decided, undecided = DECIDED_MODELS - unsettled.models, unsettled.reason if expected in unsettled.models else ""
         # Decode evidence and build transaction objects only for the steps that will be reported.
-        wanted = {(source, target) for cycle in select_cycles(found) for source, _, target in cycle.steps} | (
+        reported_steps = {(source, target) for cycle in select_cycles(cycles) for source, _, target in cycle.steps} | (
             refuted.edges if refuted else set()
         )
-        evidence = _decode_evidence(lists, orders, edges, others, wanted)
-        versions = _build_versions_to_explain(lists, orders, evidence, wanted, refuted.keys if refuted else {}, txns)
-        anomalies += [explain_cycle(cycle, versions, evidence) for cycle in select_cycles(found)]
+        evidence = _decode_evidence(lists, orders, edges, bad_key_evidence, reported_steps)
+        versions = _build_versions_to_explain(lists, orders, evidence, reported_steps, refuted.keys if refuted else {}, txns)
+        anomalies += [explain_cycle(cycle, versions, evidence) for cycle in select_cycles(cycles)]
         if refuted is not None:
             counts[refuted.type] += 1
             anomalies.append(explain_refutation(refuted, versions, evidence))
     return build_verdict(counts, anomalies, expected, facts, decided, undecided)
 
 
-def _build_graph_if_cyclic(lists: ListArrays, orders: VersionOrders, others: Sequence[tuple[int, int, int]]) -> Graph | None:
+def _build_graph_if_cyclic(lists: ListArrays, orders: VersionOrders, bad_key_evidence: Sequence[tuple[int, int, int]]) -> Graph | None:
     """Return the dependency graph, or None if it has no cycle even together with real time."""
-    graph = build_dependency_graph(lists, orders, others)
+    graph = build_dependency_graph(lists, orders, bad_key_evidence)
     return None if is_acyclic(graph, lists.call, lists.ret) else graph
 
 
@@ -174,9 +174,9 @@ def _build_versions(lists: ListArrays, orders: VersionOrders, keys: Ints, txns: 
     """Return the versions of these keys from all transactions that use them, or None if those are most of the history."""
     import numpy as np
 
-    wanted = np.zeros(lists.keys, np.bool_)
-    wanted[keys] = True
-    numbers = np.unique(orders.owner[wanted[lists.key[: len(orders.owner)]] & (orders.owner >= 0)])
+    is_wanted_key = np.zeros(lists.keys, np.bool_)
+    is_wanted_key[keys] = True
+    numbers = np.unique(orders.owner[is_wanted_key[lists.key[: len(orders.owner)]] & (orders.owner >= 0)])
     if len(numbers) > MAX_PLAIN_SHARE * len(lists.call) and len(numbers) > 2000:
         return None
     return Versions(
@@ -184,24 +184,26 @@ def _build_versions(lists: ListArrays, orders: VersionOrders, keys: Ints, txns: 
     )
 
 
-def _decode_keys(names: Decoder, keys: Ints) -> frozenset[Hashable]:
-    return frozenset(names.key(key) for key in keys.tolist())
+def _decode_keys(decoder: Decoder, keys: Ints) -> frozenset[Hashable]:
+    return frozenset(decoder.key(key) for key in keys.tolist())
 
 
 def _find_cycles(lists: ListArrays, components: Components, edges: CycleEdges) -> list[Cycle]:
     """Return the cycles to report, component by component."""
-    following, txns, rank = _group_edges(edges), ArrayTxns(lists, bare=True), components.rank.tolist()
+    edges_by_source, txns, rank = _group_edges(edges), ArrayTxns(lists, bare=True), components.rank.tolist()
     return [
-        cycle for group in _list_components(components) for cycle in find_component_cycles(ComponentGraph(txns, group, following, rank))
+        cycle
+        for group in _list_components(components)
+        for cycle in find_component_cycles(ComponentGraph(txns, group, edges_by_source, rank))
     ]
 
 
 def _group_edges(edges: CycleEdges) -> dict[int, list[tuple[int, int]]]:
     """Return the edges by source as (target, kind)."""
-    following: dict[int, list[tuple[int, int]]] = {}
+    edges_by_source: dict[int, list[tuple[int, int]]] = {}
     for source, target, kind in edges.rows[:, :3].tolist():
-        following.setdefault(source, []).append((target, kind))
-    return following
+        edges_by_source.setdefault(source, []).append((target, kind))
+    return edges_by_source
 
 
 def _list_components(components: Components) -> list[list[int]]:
@@ -217,13 +219,13 @@ def _find_ties(lists: ListArrays, orders: VersionOrders, components: Components)
     """Return (key rank, tie) for each good key that has unread appends by several transactions on cycles."""
     import numpy as np
 
-    found: list[tuple[int, Tie]] = []
+    ties: list[tuple[int, Tie]] = []
     for key in np.flatnonzero(np.diff(orders.begin) > 1).tolist():
         writers = orders.owner[orders.listed[orders.begin[key] : orders.begin[key + 1]]]
         numbers: list[int] = np.unique(writers[components.cyclic[writers]]).tolist()
         if len(numbers) > 1:
-            found.append((int(lists.rank[key]), (lists.names.key(key), numbers)))
-    return found
+            ties.append((int(lists.rank[key]), (lists.names.key(key), numbers)))
+    return ties
 
 
 def _find_phenomena(
@@ -234,29 +236,32 @@ def _find_phenomena(
 
     suspect_txns = [(txns[number], bool(orders.committed[number])) for number in suspects.odd.tolist()]
     findings = [finding for txn, committed in suspect_txns for finding in find_txn_phenomena(txn, committed=committed)]
-    fractured_pairs, mixed = _find_fractured_reads(lists, orders, components)
-    lost = _find_lost_updates(lists, orders, suspects, components)
+    fractured_pairs, bad_key_readers = _find_fractured_reads(lists, orders, components)
+    lost_updates = _find_lost_updates(lists, orders, suspects, components)
     by_key: list[tuple[int, Finding]] = []
     fractured_findings: list[Finding] = []
     # A fractured read spans several keys. For a reader of a bad key, the plain rules therefore need its good keys too.
-    mops = [m for r in mixed for m in range(lists.first[r], lists.first[r] + lists.size[r]) if not lists.f[m]]
+    their_reads = [m for r in bad_key_readers for m in range(lists.first[r], lists.first[r] + lists.size[r]) if not lists.f[m]]
     if len(bad_keys):
-        versions = _build_versions(lists, orders, np.union1d(bad_keys, lists.key[np.array(mops, np.int64)]), txns)
+        versions = _build_versions(lists, orders, np.union1d(bad_keys, lists.key[np.array(their_reads, np.int64)]), txns)
         if versions is None:
             return None
-        names = {lists.names.key(number): int(lists.rank[number]) for number in bad_keys.tolist()}
+        bad_key_rank = {lists.names.key(number): int(lists.rank[number]) for number in bad_keys.tolist()}
         by_key = [
-            (names[key.name], one) for key in versions.keys.values() if key.name in names for one in find_key_phenomena(versions, key)
+            (bad_key_rank[key.name], key_finding)
+            for key in versions.keys.values()
+            if key.name in bad_key_rank
+            for key_finding in find_key_phenomena(versions, key)
         ]
-        fractured_findings = list(find_fractured_reads(versions, frozenset(mixed)))
-    counts = Counter(finding.type for finding in [*findings, *(one for _, one in by_key), *fractured_findings])
-    counts.update({"G1b": len(suspects.half), "lost-update": len(lost), "fractured-read": len(fractured_pairs)})
-    by_key += _report_intermediate_reads(lists, orders, suspects, txns) + _report_lost_updates(lists, orders, lost, txns)
+        fractured_findings = list(find_fractured_reads(versions, frozenset(bad_key_readers)))
+    counts = Counter(finding.type for finding in [*findings, *(key_finding for _, key_finding in by_key), *fractured_findings])
+    counts.update({"G1b": len(suspects.half), "lost-update": len(lost_updates), "fractured-read": len(fractured_pairs)})
+    by_key += _report_intermediate_reads(lists, orders, suspects, txns) + _report_lost_updates(lists, orders, lost_updates, txns)
     by_key.sort(key=lambda pair: pair[0])  # by key in order of first use, as in the plain rules
     # The unary plus drops the types whose count is zero.
     return +counts, [
         *findings,
-        *(one for _, one in by_key),
+        *(key_finding for _, key_finding in by_key),
         *fractured_findings,
         *_report_fractured_reads(lists, orders, fractured_pairs, txns),
     ]
@@ -277,39 +282,39 @@ def _report_intermediate_reads(lists: ListArrays, orders: VersionOrders, suspect
     """Return (key rank, finding) for the intermediate reads of good keys that will be reported."""
     calls = lists.call
     rows = sorted({(int(calls[w]), int(calls[r]), int(lists.rank[k]), k, w, r) for w, r, k in suspects.half.tolist()})[:MAX_SHOWN]
-    found: list[tuple[int, Finding]] = []
+    findings: list[tuple[int, Finding]] = []
     for *_, rank, key, writer, reader in rows:
         versions = _build_partial_versions(lists, orders, (writer, reader), (key,), txns)
-        everything = find_key_phenomena(versions, next(iter(versions.keys.values())))
+        key_findings = find_key_phenomena(versions, next(iter(versions.keys.values())))
         pair = (txns[writer], txns[reader])
-        found += [(rank, one) for one in everything if one.type == "G1b" and one.txns == pair]
-    return found
+        findings += [(rank, finding) for finding in key_findings if finding.type == "G1b" and finding.txns == pair]
+    return findings
 
 
 def _report_lost_updates(
-    lists: ListArrays, orders: VersionOrders, lost: Sequence[tuple[int, Ints]], txns: ArrayTxns
+    lists: ListArrays, orders: VersionOrders, lost_updates: Sequence[tuple[int, Ints]], txns: ArrayTxns
 ) -> list[tuple[int, Finding]]:
     """Return (key rank, finding) for the lost updates of good keys that will be reported."""
-    calls, groups = lists.call, [(key, writers.tolist()) for key, writers in lost]
+    calls, groups = lists.call, [(key, writers.tolist()) for key, writers in lost_updates]
     rows = sorted((len(writers), calls[writers].tolist(), int(lists.rank[key]), key, writers) for key, writers in groups)[:MAX_SHOWN]
-    found: list[tuple[int, Finding]] = []
+    findings: list[tuple[int, Finding]] = []
     for *_, rank, key, writers in rows:
         versions = _build_partial_versions(lists, orders, writers, (key,), txns)
-        everything = find_key_phenomena(versions, next(iter(versions.keys.values())))
-        found += [(rank, one) for one in everything if one.type == "lost-update" and len(one.txns) == len(writers)]
-    return found
+        key_findings = find_key_phenomena(versions, next(iter(versions.keys.values())))
+        findings += [(rank, finding) for finding in key_findings if finding.type == "lost-update" and len(finding.txns) == len(writers)]
+    return findings
 
 
 def _report_fractured_reads(
     lists: ListArrays, orders: VersionOrders, fractured_pairs: Sequence[tuple[int, int]], txns: ArrayTxns
 ) -> list[Finding]:
     """Return the fractured reads that will be reported, for readers whose keys are all good."""
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for *_, writer, reader in sorted((int(lists.call[w]), int(lists.call[r]), w, r) for w, r in fractured_pairs)[:MAX_SHOWN]:
         begin = int(lists.first[reader])
         keys = lists.key[begin : begin + int(lists.size[reader])].tolist()
-        found += find_fractured_reads(_build_partial_versions(lists, orders, (writer, reader), keys, txns), frozenset({reader}))
-    return found
+        findings += find_fractured_reads(_build_partial_versions(lists, orders, (writer, reader), keys, txns), frozenset({reader}))
+    return findings
 
 
 def _find_fractured_reads(
@@ -325,13 +330,13 @@ def _find_fractured_reads(
     cyclic = np.zeros(len(lists.call), np.bool_) if components is None else components.cyclic
     capacity = 1 << 12
     while True:
-        mixed, found = np.zeros(len(lists.call), np.bool_), np.empty((capacity, 2), np.int64)
-        recorded = collect_fractured_reads(
-            lists.first, lists.size, lists.f, lists.key, lists.length, orders.owner, orders.bad, orders.committed, cyclic,
-            orders.offset, orders.placed, orders.place, mixed, found,
+        bad_key_readers, rows = np.zeros(len(lists.call), np.bool_), np.empty((capacity, 2), np.int64)
+        row_count = collect_fractured_reads(
+            lists.first, lists.size, lists.f, lists.key, lists.length, orders.owner, orders.bad, orders.committed, cyclic, orders.offset,
+            orders.placed, orders.place, bad_key_readers, rows,
         )  # fmt: skip
-        if recorded >= 0:
-            return [(w, r) for w, r in found[:recorded].tolist()], mixed.nonzero()[0].tolist()
+        if row_count >= 0:
+            return [(w, r) for w, r in rows[:row_count].tolist()], bad_key_readers.nonzero()[0].tolist()
         capacity *= 8
 
 
@@ -349,26 +354,28 @@ def _find_lost_updates(
     if components is None and not len(suspects.odd):
         return []
     # With a suspect transaction, a lost update need not lie on a cycle, so all transactions are examined.
-    marked = np.ones(len(lists.call), np.bool_) if components is None or len(suspects.odd) else components.cyclic
-    found = np.empty((len(lists.f), 3), np.int64)
-    recorded = collect_read_then_append(
-        lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, marked, found
+    is_candidate = np.ones(len(lists.call), np.bool_) if components is None or len(suspects.odd) else components.cyclic
+    unsorted_rows = np.empty((len(lists.f), 3), np.int64)
+    row_count = collect_read_then_append(
+        lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, is_candidate, unsorted_rows
     )
     # Sort by (key, length read, transaction), and split wherever the key or the length changes. Each part read one
     # version.
-    rows = found[:recorded][np.lexsort((found[:recorded, 2], found[:recorded, 1], found[:recorded, 0]))]
-    ends = np.flatnonzero((rows[1:, :2] != rows[:-1, :2]).any(axis=1)) + 1
-    return [(int(part[0, 0]), part[:, 2]) for part in np.split(rows, ends) if len(part) > 1]
+    rows = unsorted_rows[:row_count][np.lexsort((unsorted_rows[:row_count, 2], unsorted_rows[:row_count, 1], unsorted_rows[:row_count, 0]))]
+    group_ends = np.flatnonzero((rows[1:, :2] != rows[:-1, :2]).any(axis=1)) + 1
+    return [(int(part[0, 0]), part[:, 2]) for part in np.split(rows, group_ends) if len(part) > 1]
 
 
-def _decode_evidence(lists: ListArrays, orders: VersionOrders, edges: CycleEdges, others: Sequence[BadKeyEdge], wanted: Set[Step]) -> Edges:
+def _decode_evidence(
+    lists: ListArrays, orders: VersionOrders, edges: CycleEdges, bad_key_evidence: Sequence[BadKeyEdge], wanted: Set[Step]
+) -> Edges:
     """Return the evidence for those wanted steps that are dependencies."""
     evidence: Edges = {}
     for source, target, kind, before, append in edges.rows.tolist():
         if (source, target) not in wanted:
             continue
         if append < 0:
-            evidence[source, target] = others[-1 - append][2]
+            evidence[source, target] = bad_key_evidence[-1 - append][2]
             continue
         element = lists.names.element(lists.value[append])
         last = None if before < 0 else lists.names.element(lists.value[before])
@@ -377,15 +384,15 @@ def _decode_evidence(lists: ListArrays, orders: VersionOrders, edges: CycleEdges
 
 
 def _build_versions_to_explain(
-    lists: ListArrays, orders: VersionOrders, evidence: Edges, steps: Set[Step], tied: Mapping[Step, Hashable], txns: ArrayTxns
+    lists: ListArrays, orders: VersionOrders, evidence: Edges, steps: Set[Step], tied_keys: Mapping[Step, Hashable], txns: ArrayTxns
 ) -> Versions:
     """Return the versions needed to explain these steps: their transactions, and the longest reader of each of their keys."""
-    numbers = {number for step in (*steps, *tied) for number in step}
-    names = {why.key for why in evidence.values()} | set(tied.values())
+    numbers = {number for step in (*steps, *tied_keys) for number in step}
+    names = {dependency.key for dependency in evidence.values()} | set(tied_keys.values())
     for number in list(numbers):
         begin = int(lists.first[number])
         for m in range(begin, begin + int(lists.size[number])):
-            best = int(orders.best[lists.key[m]])
-            if best >= 0:
-                numbers.add(int(orders.owner[best]))
+            longest_read = int(orders.best[lists.key[m]])
+            if longest_read >= 0:
+                numbers.add(int(orders.owner[longest_read]))
     return Versions([txns[number] for number in sorted(numbers)], names, cast(MutableSequence[bool], orders.committed))

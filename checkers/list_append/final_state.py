@@ -19,48 +19,52 @@ from splitbrain.harness.history.history import Call, History
 
 def count_lost_appends(history: History, context: CheckContext) -> list[AtEnd]:
     """Count the acknowledged appends that the final reads miss, in O(n)."""
-    start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
-    if start is None:
+    final_phase_start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
+    if final_phase_start is None:
         return []
     appended: dict[Hashable, dict[Hashable, tuple[int, int]]] = {}  # key -> element -> invocation and acknowledgement of its append
     final_reads: dict[Hashable, dict[str, frozenset[Hashable]]] = {}
-    first: dict[Hashable, int] = {}  # key -> when its final reads began
-    calls = _select_calls(history, start)
+    first_final_read: dict[Hashable, int] = {}  # key -> when its final reads began
+    calls = _select_calls(history, final_phase_start)
     for invoke, done in calls:
         if done is None or done.type != OK or not isinstance(done.value, list):
             continue
-        final = invoke.time >= start and invoke.node is not None
+        is_final_read = invoke.time >= final_phase_start and invoke.node is not None
         for kind, key, value in done.value:
             if kind == "append":
                 appended.setdefault(to_hashable(key), {})[to_hashable(value)] = (invoke.index, done.index)
-            elif final and kind == "r":
+            elif is_final_read and kind == "r":
                 assert invoke.node is not None
                 final_reads.setdefault(to_hashable(key), {})[invoke.node] = frozenset(map(to_hashable, value or ()))
-                first.setdefault(to_hashable(key), invoke.index)
-    read = {node for by_node in final_reads.values() for node in by_node}
-    found, lost = AtEnd("appends"), dict[Hashable, dict[Hashable, tuple[int, int]]]()
+                first_final_read.setdefault(to_hashable(key), invoke.index)
+    answering_nodes = {node for by_node in final_reads.values() for node in by_node}
+    summary, lost = AtEnd("appends"), dict[Hashable, dict[Hashable, tuple[int, int]]]()
     for key, by_node in final_reads.items():
-        if by_node.keys() == read:
+        if by_node.keys() == answering_nodes:
             # Only an append that was acknowledged before the key's final reads began must appear in them.
-            required = [element for element, (_, acknowledged) in appended.get(key, {}).items() if acknowledged < first[key]]
-            if gone := found.add(required, by_node, [*read, *context.nodes]):
-                lost[key] = {element: appended[key][element] for element in gone}
-    found.lost = group_into_losses(_find_loss_intervals(calls, lost), history) if lost else []
-    return [found] if found.acknowledged else []
+            required = [element for element, (_, acknowledged) in appended.get(key, {}).items() if acknowledged < first_final_read[key]]
+            if lost_elements := summary.add(required, by_node, [*answering_nodes, *context.nodes]):
+                lost[key] = {element: appended[key][element] for element in lost_elements}
+    summary.lost = group_into_losses(_find_loss_intervals(calls, lost), history) if lost else []
+    return [summary] if summary.acknowledged else []
 
 
-def _select_calls(history: History, start: int) -> list[Call]:
+def _select_calls(history: History, final_phase_start: int) -> list[Call]:
     """Return the transactions. For a long run, return only those that touch a key used in the final phase."""
     txns = history.txns
     if txns is None or history.lines is None:
         return list(history.calls())
     import numpy as np
 
-    late = history.outline.time[txns.call] >= start
-    keys = {key for first, size in zip(txns.first[late], txns.size[late], strict=True) for key in txns.key[first : first + size].tolist()}
-    uses = np.flatnonzero(np.isin(txns.key, list(keys)))
+    in_final_phase = history.outline.time[txns.call] >= final_phase_start
+    keys = {
+        key
+        for first, size in zip(txns.first[in_final_phase], txns.size[in_final_phase], strict=True)
+        for key in txns.key[first : first + size].tolist()
+    }
+    mops_on_keys = np.flatnonzero(np.isin(txns.key, list(keys)))
     # A transaction uses one of the keys if some listed micro-op falls between its first and its last.
-    chosen = (np.searchsorted(uses, txns.first + txns.size) > np.searchsorted(uses, txns.first)) & (txns.done >= 0)
+    chosen = (np.searchsorted(mops_on_keys, txns.first + txns.size) > np.searchsorted(mops_on_keys, txns.first)) & (txns.done >= 0)
     return list(map(Call, txns.ops(txns.call[chosen]), txns.ops(txns.done[chosen])))
 
 

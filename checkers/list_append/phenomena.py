@@ -49,51 +49,51 @@ class Finding(NamedTuple):
 
 def find_phenomena(versions: Versions) -> list[Finding]:
     """Return all anomalies without a cycle, by transaction and by key in history order."""
-    found = [finding for txn in versions.txns for finding in find_txn_phenomena(txn, committed=versions.committed[txn.number])]
-    found += [finding for key in versions.keys.values() for finding in find_key_phenomena(versions, key)]
-    return found + list(find_fractured_reads(versions))
+    findings = [finding for txn in versions.txns for finding in find_txn_phenomena(txn, committed=versions.committed[txn.number])]
+    findings += [finding for key in versions.keys.values() for finding in find_key_phenomena(versions, key)]
+    return findings + list(find_fractured_reads(versions))
 
 
 def find_txn_phenomena(txn: Txn, *, committed: bool) -> list[Finding]:
     """Return the anomalies within one transaction."""
-    own = [*_find_internal(txn), *_find_future_reads(txn)] if committed else []
-    return own + list(_find_duplicates(txn))
+    own_findings = [*_find_internal(txn), *_find_future_reads(txn)] if committed else []
+    return own_findings + list(_find_duplicates(txn))
 
 
 def find_key_phenomena(versions: Versions, key: Key) -> list[Finding]:
     """Return the anomalies in the appends and reads of one key."""
-    found = [*_find_uncommitted_elements(key), *_find_intermediate_reads(key), *_find_dirty_updates(versions, key)]
-    return [*found, *_find_incompatible_reads(key), *_find_lost_updates(key)]
+    findings = [*_find_uncommitted_elements(key), *_find_intermediate_reads(key), *_find_dirty_updates(versions, key)]
+    return [*findings, *_find_incompatible_reads(key), *_find_lost_updates(key)]
 
 
 def _find_internal(txn: Txn) -> Iterator[Finding]:
     """Replay the transaction and yield the first mismatch for each key. Until a key is read, only the end of its list is known."""
-    known: dict[Hashable, tuple[bool, Elements]] = {}  # key -> (the whole list is known, list or its end)
+    expected_by_key: dict[Hashable, tuple[bool, Elements]] = {}  # key -> (the whole list is known, list or its end)
     reported: set[Hashable] = set()
     for mop in txn.mops:
-        whole, expected = known.get(mop.key, (False, ()))
+        is_whole_list, expected = expected_by_key.get(mop.key, (False, ()))
         if mop.kind == APPEND:
-            known[mop.key] = (whole, (*expected, mop.value))
+            expected_by_key[mop.key] = (is_whole_list, (*expected, mop.value))
             continue
         if mop.value is None:
             continue
-        fits = mop.value == expected if whole else mop.value[len(mop.value) - len(expected) :] == expected
+        fits = mop.value == expected if is_whole_list else mop.value[len(mop.value) - len(expected) :] == expected
         if not fits and mop.key not in reported:
             reported.add(mop.key)
             yield Finding("internal", (txn,), mop.key, None, (expected, mop.value))
-        known[mop.key] = (True, mop.value)
+        expected_by_key[mop.key] = (True, mop.value)
 
 
 def _find_future_reads(txn: Txn) -> Iterator[Finding]:
     """Yield the reads of elements that the transaction appends later, by walking its micro-ops backwards."""
-    later: dict[Hashable, set[Hashable]] = {}
+    later_appends: dict[Hashable, set[Hashable]] = {}
     reported = set()
     for mop in reversed(txn.mops):
         if mop.kind == APPEND:
-            later.setdefault(mop.key, set()).add(mop.value)
+            later_appends.setdefault(mop.key, set()).add(mop.value)
             continue
         for element in mop.value or ():
-            if element in later.get(mop.key, ()) and (mop.key, element) not in reported:
+            if element in later_appends.get(mop.key, ()) and (mop.key, element) not in reported:
                 reported.add((mop.key, element))
                 yield Finding("future-read", (txn,), mop.key, element, (mop.value,))
 
@@ -145,19 +145,23 @@ def _find_intermediate_reads(key: Key) -> Iterator[Finding]:
 def _find_dirty_updates(versions: Versions, key: Key) -> Iterator[Finding]:
     # Walk the version order, remembering the latest element of a failed transaction. Writers with unknown outcome leave
     # it as it is.
-    dirty: Hashable = None
+    failed_element: Hashable = None
     for element in key.order:
         append = key.appends.get(element)
         if append is None:
-            dirty = None
+            failed_element = None
         elif append.txn.outcome == FAIL:
-            dirty = element
-        elif append.txn.outcome == OK and dirty is not None:
+            failed_element = element
+        elif append.txn.outcome == OK and failed_element is not None:
             assert key.longest is not None
             yield Finding(
-                "dirty-update", (key.appends[dirty].txn, append.txn, key.longest.txn), key.name, element, ((dirty,), key.longest.elements)
+                "dirty-update",
+                (key.appends[failed_element].txn, append.txn, key.longest.txn),
+                key.name,
+                element,
+                ((failed_element,), key.longest.elements),
             )
-            dirty = None
+            failed_element = None
         else:
             assert append.txn.outcome in (OK, INFO)
 
@@ -165,50 +169,52 @@ def _find_dirty_updates(versions: Versions, key: Key) -> Iterator[Finding]:
 def _find_incompatible_reads(key: Key) -> Iterator[Finding]:
     if key.compatible:
         return
-    first: dict[Elements, Reading] = {}
+    first_reading_of: dict[Elements, Reading] = {}
     for reading in key.readings:
-        first.setdefault(reading.elements, reading)
-    distinct = sorted(first, key=len)  # stable: of one length, the first read first
+        first_reading_of.setdefault(reading.elements, reading)
+    distinct = sorted(first_reading_of, key=len)  # stable: of one length, the first read first
     # "Is a prefix of" is transitive, so it is enough to compare neighbours by length.
     for shorter, longer in pairwise(distinct):
         if longer[: len(shorter)] != shorter:
-            yield Finding("incompatible-order", (first[shorter].txn, first[longer].txn), key.name, None, (shorter, longer))
+            yield Finding(
+                "incompatible-order", (first_reading_of[shorter].txn, first_reading_of[longer].txn), key.name, None, (shorter, longer)
+            )
 
 
 def _find_lost_updates(key: Key) -> Iterator[Finding]:
-    updates: dict[Elements, list[Txn]] = {}
-    reported: set[int] = set()
+    updaters_by_version: dict[Elements, list[Txn]] = {}
+    examined_txns: set[int] = set()
     for reading in key.readings:
         txn = reading.txn
-        if txn.number in reported:
+        if txn.number in examined_txns:
             continue
-        reported.add(txn.number)
+        examined_txns.add(txn.number)
         mops = [mop for mop in txn.mops if mop.key == key.name]
         # Only a transaction whose first access to the key is a read shows the version that it built on.
         if mops[0].kind != APPEND and mops[0].value is not None and any(mop.kind == APPEND for mop in mops):
-            updates.setdefault(mops[0].value, []).append(txn)
-    for elements, txns in updates.items():
+            updaters_by_version.setdefault(mops[0].value, []).append(txn)
+    for elements, txns in updaters_by_version.items():
         if len(txns) > 1:
             yield Finding("lost-update", tuple(txns), key.name, None, (elements,))
 
 
 def find_fractured_reads(versions: Versions, readers: Container[int] | None = None) -> Iterator[Finding]:
     """Yield one fractured read per reader and writer, with the first key that shows the writer and the first other key that misses it."""
-    reads: dict[int, list[tuple[Hashable, Reading]]] = {}
+    readings_by_txn: dict[int, list[tuple[Hashable, Reading]]] = {}
     for name, key in versions.keys.items():
         for reading in key.readings:
-            reads.setdefault(reading.txn.number, []).append((name, reading))
+            readings_by_txn.setdefault(reading.txn.number, []).append((name, reading))
     multi_key_writers = {txn.number for txn in versions.txns if len({mop.key for mop in txn.mops if mop.kind == APPEND}) > 1}
-    for number, readings in sorted(reads.items()):
+    for number, readings in sorted(readings_by_txn.items()):
         if (readers is not None and number not in readers) or all(name == readings[0][0] for name, _ in readings):
             continue
-        seen: dict[int, dict[Hashable, Hashable]] = {}  # writer -> key -> the first element there that shows it
+        visible_by_writer: dict[int, dict[Hashable, Hashable]] = {}  # writer -> key -> the first element there that shows it
         for name, reading in readings:
             for element in reading.elements:
                 append = versions.keys[name].appends.get(element)
                 if append is not None and append.txn.number in multi_key_writers and append.txn.number != number:
-                    seen.setdefault(append.txn.number, {}).setdefault(name, element)
-        for writer, visible in seen.items():
+                    visible_by_writer.setdefault(append.txn.number, {}).setdefault(name, element)
+        for writer, visible in visible_by_writer.items():
             missing = _find_missed_append(versions.numbered[writer], readings, visible) if versions.committed[writer] else None
             if missing is not None:
                 yield missing
@@ -220,10 +226,12 @@ def _find_missed_append(writer: Txn, readings: Sequence[tuple[Hashable, Reading]
     `visible` maps each key that shows the writer to the first of its elements there.
     """
     for mop in writer.mops:
-        other = next((key for key in visible if key != mop.key), None)
-        if mop.kind != APPEND or other is None:
+        visible_key = next((key for key in visible if key != mop.key), None)
+        if mop.kind != APPEND or visible_key is None:
             continue
         for name, reading in readings:
             if name == mop.key and mop.value not in reading.elements:
-                return Finding("fractured-read", (writer, reading.txn), name, mop.value, ((other, visible[other]), reading.elements))
+                return Finding(
+                    "fractured-read", (writer, reading.txn), name, mop.value, ((visible_key, visible[visible_key]), reading.elements)
+                )
     return None

@@ -75,50 +75,50 @@ def find_ties(versions: Versions) -> list[Tie]:
 
 
 def decide_snapshot_models(
-    txns: Sequence[Txn], groups: Sequence[Sequence[int]], following: Following, ties: Sequence[Tie], violated: frozenset[str]
+    txns: Sequence[Txn], components: Sequence[Sequence[int]], edges_by_source: Following, ties: Sequence[Tie], violated: frozenset[str]
 ) -> SnapshotResult:
     """Decide the snapshot models from the possible orders of tied transactions.
 
     `components` are the cyclic components, `edges_by_source` their dependencies, and `violated` the models that are already ruled out.
     """
-    tied = _split_by_component(groups, ties)
-    if not tied:
+    ties_by_component = _split_by_component(components, ties)
+    if not ties_by_component:
         return SnapshotResult()
     holding, refuted = frozenset[str](), None
     # Go from the strongest model down. The first for which every component can be ordered holds, and implies the rest.
     for model, order in SNAPSHOT_ORDERS.items():
         if model in violated:
             continue
-        fits = True
-        for place, component_ties in sorted(tied.items()):
-            events = EventGraph(txns, groups[place], following, order)
+        all_ordered = True
+        for component_index, component_ties in sorted(ties_by_component.items()):
+            events = EventGraph(txns, components[component_index], edges_by_source, order)
             if not events.can_order(component_ties):
-                fits = False
+                all_ordered = False
                 if events.lines:  # refuting a weaker model also refutes the stronger ones
                     refuted = _build_refutation(events.lines, ties)
                     break
-        if fits:
+        if all_ordered:
             holding = implied([model])
             break
     undecided = SNAPSHOT_MODELS - violated - holding - (refuted.models if refuted else frozenset())
     # Name the first two tied transactions as an example in the reason.
-    first, second = min(tied.items())[1][0][:2]
+    first, second = min(ties_by_component.items())[1][0][:2]
     return SnapshotResult(UndecidedModels(undecided, txns[first], txns[second]) if undecided else None, refuted)
 
 
-def _split_by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[int, list[list[int]]]:
+def _split_by_component(components: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[int, list[list[int]]]:
     """Split the ties by component, keeping the parts with at least two transactions."""
-    component = {number: place for place, members in enumerate(groups) for number in members}
-    tied: dict[int, list[list[int]]] = {}
+    component_of = {number: component_index for component_index, members in enumerate(components) for number in members}
+    ties_by_component: dict[int, list[list[int]]] = {}
     for _, tie in ties:
-        inside: dict[int, list[int]] = {}
+        parts: dict[int, list[int]] = {}
         for number in tie:
-            if number in component:
-                inside.setdefault(component[number], []).append(number)
-        for place, numbers in inside.items():
+            if number in component_of:
+                parts.setdefault(component_of[number], []).append(number)
+        for component_index, numbers in parts.items():
             if len(numbers) > 1:
-                tied.setdefault(place, []).append(numbers)
-    return tied
+                ties_by_component.setdefault(component_index, []).append(numbers)
+    return ties_by_component
 
 
 def _build_refutation(lines: list[RefutationLine], ties: Iterable[Tie]) -> Refutation:
@@ -127,9 +127,9 @@ def _build_refutation(lines: list[RefutationLine], ties: Iterable[Tie]) -> Refut
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}
     models = frozenset.intersection(*(ruled_out([type_]) for type_ in types))
-    wanted = {(source, target) for line in lines for source, kind, target in line.steps if kind == ASSUMED}
+    assumed_pairs = {(source, target) for line in lines for source, kind, target in line.steps if kind == ASSUMED}
     keys: dict[tuple[int, int], Hashable] = {}
     for key, numbers in ties:
-        inside = set(numbers)
-        keys.update({pair: key for pair in wanted if pair not in keys and inside.issuperset(pair)})
+        tie_members = set(numbers)
+        keys.update({pair: key for pair in assumed_pairs if pair not in keys and tie_members.issuperset(pair)})
     return Refutation((bases.pop() if len(bases) == 1 else "not-snapshot-isolated") + suffix, models, lines, keys)

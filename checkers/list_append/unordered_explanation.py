@@ -20,37 +20,44 @@ from splitbrain.checkers.transactions.txns import APPEND, format_value, to_json_
 from splitbrain.harness.core.verdict import Anomaly
 
 
-def explain_refutation(refuted: Refutation, versions: Versions, edges: Edges) -> Anomaly:
+def explain_refutation(refutation: Refutation, versions: Versions, edges: Edges) -> Anomaly:
     """Return the refutation as an anomaly.
 
     Its witness has `lines`, each {"first", "second", "key", "edges"}. An edge marked "assumed" is either the order that the line refutes or
     one that an earlier line established.
     """
-    numbers = list(dict.fromkeys(number for line in refuted.lines[::-1] for number, _, _ in line.steps))
+    numbers = list(dict.fromkeys(number for line in refutation.lines[::-1] for number, _, _ in line.steps))
     names = {number: f"T{i + 1}" for i, number in enumerate(numbers)}
     txns = {number: versions.numbered[number] for number in numbers}
     witness_lines = []
-    for line in refuted.lines:
+    for line in refutation.lines:
         steps = [
-            _build_assumed_edge(refuted, versions, names, at) if at[1] == ASSUMED else build_witness_edge(at, names, versions, edges)
-            for at in line.steps
+            _build_assumed_edge(refutation, versions, names, step)
+            if step[1] == ASSUMED
+            else build_witness_edge(step, names, versions, edges)
+            for step in line.steps
         ]
-        key = to_json_value(refuted.keys[line.first, line.second])
+        key = to_json_value(refutation.keys[line.first, line.second])
         witness_lines.append({"first": names[line.first], "second": names[line.second], "key": key, "edges": steps})
-    sentences = [_format_lemma(line, one, refuted, versions) for line, one in zip(refuted.lines[:-2], witness_lines, strict=False)]
-    sentences += [_format_case(one) for one in witness_lines[-2:]]
-    last = refuted.lines[-1]
-    both_appended = f"Both {names[last.first]} and {names[last.second]} appended to {format_value(refuted.keys[last.first, last.second])}"
+    sentences = [
+        _format_lemma(line, witness_line, refutation, versions)
+        for line, witness_line in zip(refutation.lines[:-2], witness_lines, strict=False)
+    ]
+    sentences += [_format_case(witness_line) for witness_line in witness_lines[-2:]]
+    last = refutation.lines[-1]
+    both_appended = (
+        f"Both {names[last.first]} and {names[last.second]} appended to {format_value(refutation.keys[last.first, last.second])}"
+    )
     message = (
         f"{format_txns(txns, names)}. {both_appended}, and no read shows which came first. {'. '.join(sentences)}. Both cases are "
         "contradictions."
     )
-    found = build_anomaly(
-        refuted.type, message, {names[number]: txn for number, txn in txns.items()}, mop_to_json, {"edges": [], "lines": witness_lines}
+    anomaly = build_anomaly(
+        refutation.type, message, {names[number]: txn for number, txn in txns.items()}, mop_to_json, {"edges": [], "lines": witness_lines}
     )
-    first = weakest(refuted.models)
-    found.rules_out = first + sorted(refuted.models - set(first))
-    return found
+    weakest_models = weakest(refutation.models)
+    anomaly.rules_out = weakest_models + sorted(refutation.models - set(weakest_models))
+    return anomaly
 
 
 def _format_case(witness_line: dict[str, Any]) -> str:
@@ -60,8 +67,8 @@ def _format_case(witness_line: dict[str, Any]) -> str:
     )
 
 
-def _format_lemma(line: RefutationLine, witness_line: dict[str, Any], refuted: Refutation, versions: Versions) -> str:
-    first, second, key = witness_line["first"], witness_line["second"], refuted.keys[line.first, line.second]
+def _format_lemma(line: RefutationLine, witness_line: dict[str, Any], refutation: Refutation, versions: Versions) -> str:
+    first, second, key = witness_line["first"], witness_line["second"], refutation.keys[line.first, line.second]
     order = (
         f"{second}'s {_format_appended(line.second, key, versions)} came before {first}'s {_format_appended(line.first, key, versions)} "
         f"in {format_value(key)}"
@@ -76,9 +83,9 @@ def _format_edges(witness_line: dict[str, Any]) -> str:
     )
 
 
-def _build_assumed_edge(refuted: Refutation, versions: Versions, names: dict[int, str], step: tuple[int, int, int]) -> dict[str, Any]:
+def _build_assumed_edge(refutation: Refutation, versions: Versions, names: dict[int, str], step: tuple[int, int, int]) -> dict[str, Any]:
     source, _, target = step
-    key = refuted.keys[source, target]
+    key = refutation.keys[source, target]
     why = (
         f"{names[target]}'s {_format_appended(target, key, versions)} came after {names[source]}'s "
         f"{_format_appended(source, key, versions)} in {format_value(key)}"

@@ -28,22 +28,22 @@ class _Txn(NamedTuple):
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
     txns = {txn.call: txn for txn in _read_txns(history)}
-    named = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
-    quoted_txns = [txn for txn in named.values() if txn is not None]
-    if len(quoted_txns) < len(named) or any(
+    txns_by_name = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
+    quoted_txns = [txn for txn in txns_by_name.values() if txn is not None]
+    if len(quoted_txns) < len(txns_by_name) or any(
         txn.mops != quoted["value"] for txn, quoted in zip(quoted_txns, anomaly.witness["txns"], strict=True)
     ):
         return False
     if "lines" in anomaly.witness:
-        return _verify_refutation(anomaly, named, list(txns.values()))
+        return _verify_refutation(anomaly, txns_by_name, list(txns.values()))
     edges = anomaly.witness["edges"]
     if not edges:
         return _verify_phenomenon(anomaly, quoted_txns, list(txns.values()))
-    confirmed = all(_verify_edge(edge, named[edge["from"]], named[edge["to"]], list(txns.values())) for edge in edges)
+    confirmed = all(_verify_edge(edge, txns_by_name[edge["from"]], txns_by_name[edge["to"]], list(txns.values())) for edge in edges)
     return is_simple_cycle(edges) and confirmed and classify_cycle(edges) == anomaly.type
 
 
-def _verify_refutation(anomaly: Anomaly, named: dict[str, _Txn | None], txns: list[_Txn]) -> bool:
+def _verify_refutation(anomaly: Anomaly, txns_by_name: dict[str, _Txn | None], txns: list[_Txn]) -> bool:
     """Verify a refutation (unordered_explanation.py describes the witness).
 
     Each of its lines must show that one order of two appends closes a cycle, given the orders that earlier lines established. In the end
@@ -51,12 +51,14 @@ def _verify_refutation(anomaly: Anomaly, named: dict[str, _Txn | None], txns: li
     """
     committed, established, types = _find_committed(txns), set[tuple[str, str]](), set[str]()
     for line in anomaly.witness["lines"]:
-        order, pair = (line["first"], line["second"]), [named[line["first"]], named[line["second"]]]
+        order, pair = (line["first"], line["second"]), [txns_by_name[line["first"]], txns_by_name[line["second"]]]
         if any(txn is None or txn not in committed or not _appends(txn, line["key"]) for txn in pair):
             return False
         edges = line["edges"]
         assumed = {(edge["from"], edge["to"]) for edge in edges if edge.get("assumed")}
-        confirmed = all(_verify_edge(edge, named[edge["from"]], named[edge["to"]], txns) for edge in edges if not edge.get("assumed"))
+        confirmed = all(
+            _verify_edge(edge, txns_by_name[edge["from"]], txns_by_name[edge["to"]], txns) for edge in edges if not edge.get("assumed")
+        )
         if not (assumed <= {order, *established} and confirmed and is_simple_cycle(edges)):
             return False
         types.add(classify_cycle(edges))
@@ -72,11 +74,11 @@ def _verify_refutation(anomaly: Anomaly, named: dict[str, _Txn | None], txns: li
 def _read_txns(history: History) -> Iterator[_Txn]:
     for call in history.calls():
         (invoke, done), outcome = call, call.outcome
-        op, seen = select_mops_op(call)
+        op, has_results = select_mops_op(call)
         mops = [list(mop) for mop in op.value]
         for mop in mops:
             if mop[0] == "r":
-                mop[2] = (mop[2] or []) if outcome == "ok" else mop[2] if seen else None
+                mop[2] = (mop[2] or []) if outcome == "ok" else mop[2] if has_results else None
         yield _Txn(invoke.index, None if done is None or outcome == "info" else done.index, outcome, invoke.process, mops)
 
 
@@ -90,10 +92,10 @@ def _appends(txn: _Txn, key: Any) -> list[Any]:
 
 def _find_committed(txns: list[_Txn]) -> list[_Txn]:
     """Return the ok transactions, and those with unknown outcome whose element a committed one read."""
-    found = [txn for txn in txns if txn.outcome == "ok"]
+    committed = [txn for txn in txns if txn.outcome == "ok"]
     unknown = [txn for txn in txns if txn.outcome == "info"]
     while unknown:
-        read = [(mop[1], mop[2]) for txn in found for mop in txn.mops if mop[0] == "r" and mop[2]]
+        read = [(mop[1], mop[2]) for txn in committed for mop in txn.mops if mop[0] == "r" and mop[2]]
         confirmed = [
             txn
             for txn in unknown
@@ -104,9 +106,9 @@ def _find_committed(txns: list[_Txn]) -> list[_Txn]:
         ]
         if not confirmed:
             break
-        found += confirmed
+        committed += confirmed
         unknown = [txn for txn in unknown if txn not in confirmed]
-    return sorted(found, key=lambda txn: txn.call)
+    return sorted(committed, key=lambda txn: txn.call)
 
 
 def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, txns: list[_Txn]) -> bool:
@@ -125,24 +127,26 @@ def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, 
     if not contains_value(_appends(second, key), element):
         return False
     committed = _find_committed(txns)
-    everything = [read for txn in committed for read in _reads(txn, key)]
-    longest = max(everything, key=len, default=[])
+    all_reads = [read for txn in committed for read in _reads(txn, key)]
+    longest = max(all_reads, key=len, default=[])
     order = list({to_hashable(other): other for other in longest}.values())
     written = [mop for txn in committed for mop in _appends(txn, key)]
     # `before` is the part of the version order that precedes the element: all of it, if the element was never read.
-    after = next((i for i, other in enumerate(order) if is_same_value(other, element)), len(order))
-    unread = not any(contains_value(read, element) for read in everything)
-    before = order[:after] if after < len(order) or unread else None
+    element_position = next((i for i, other in enumerate(order) if is_same_value(other, element)), len(order))
+    unread = not any(contains_value(read, element) for read in all_reads)
+    before = order[:element_position] if element_position < len(order) or unread else None
     if before is None:
         return False
     # The last committed element before this one is the previous version. For ww, the source must have appended it.
-    reached = [other for other in before if contains_value(written, other)]
+    committed_before = [other for other in before if contains_value(written, other)]
     if edge["kind"] == "ww":
-        return bool(reached) and contains_value(_appends(first, key), reached[-1])
+        return bool(committed_before) and contains_value(_appends(first, key), committed_before[-1])
     # The reader saw a version that ends in `before`, at or after its last committed element.
-    last = next((i for i in range(len(before), 0, -1) if reached and is_same_value(before[i - 1], reached[-1])), 0)
-    states = [*before[last - 1 if last else 0 :]] if last else before
-    return any(contains_value(states, read[-1]) if read else not last for read in _reads(first, key))
+    last_committed_end = next(
+        (i for i in range(len(before), 0, -1) if committed_before and is_same_value(before[i - 1], committed_before[-1])), 0
+    )
+    possible_last_elements = [*before[last_committed_end - 1 if last_committed_end else 0 :]] if last_committed_end else before
+    return any(contains_value(possible_last_elements, read[-1]) if read else not last_committed_end for read in _reads(first, key))
 
 
 def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], txns: list[_Txn]) -> bool:
@@ -152,13 +156,13 @@ def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], txns: list[_Tx
     if anomaly.type != "duplicate-elements" and last not in _find_committed(txns):
         return False
     reads = _reads(last, key)
-    found = any(contains_value(read, element) for read in reads)
+    element_was_read = any(contains_value(read, element) for read in reads)
     if anomaly.type == "internal":
         return _contradicts_itself(first, key)
     if anomaly.type == "garbage-read":
-        return found and not any(contains_value(_appends(txn, key), element) for txn in txns)
+        return element_was_read and not any(contains_value(_appends(txn, key), element) for txn in txns)
     if anomaly.type == "G1a":
-        return found and first.outcome == "fail" and contains_value(_appends(first, key), element)
+        return element_was_read and first.outcome == "fail" and contains_value(_appends(first, key), element)
     if anomaly.type == "G1b":
         ends = any(read and is_same_value(read[-1], element) for read in reads)
         return ends and first is not last and contains_value(_appends(first, key)[:-1], element)
@@ -183,17 +187,17 @@ def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], txns: list[_Tx
             and not is_same_value(longer[: len(shorter)], shorter)
         )
     if anomaly.type == "fractured-read":
-        (shown, by), short = lists
+        (visible_key, visible_element), incomplete_read = lists
         misses_append = (
             contains_value(_appends(first, key), element)
-            and contains_value(_reads(last, key), short)
-            and not contains_value(short, element)
+            and contains_value(_reads(last, key), incomplete_read)
+            and not contains_value(incomplete_read, element)
         )
         return (
             misses_append
             and first is not last
-            and contains_value(_appends(first, shown), by)
-            and any(contains_value(read, by) for read in _reads(last, shown))
+            and contains_value(_appends(first, visible_key), visible_element)
+            and any(contains_value(read, visible_element) for read in _reads(last, visible_key))
         )
     assert anomaly.type == "lost-update", anomaly.type
     return len(quoted_txns) > 1 and all(_appends(txn, key) and _first_access(txn, key) == ["r", lists[0]] for txn in quoted_txns)
@@ -204,19 +208,19 @@ def _contradicts_itself(txn: _Txn, key: Any) -> bool:
 
     The only candidate is the first read, minus the transaction's own earlier appends.
     """
-    own: list[Any] = []
-    base: list[Any] | None = None
+    own_appends: list[Any] = []
+    initial_list: list[Any] | None = None
     for mop in txn.mops:
         if not is_same_value(mop[1], key):
             continue
         if mop[0] == "append":
-            own.append(mop[2])
+            own_appends.append(mop[2])
             continue
         if mop[2] is None:
             continue
-        if base is None:
-            base = mop[2][: max(0, len(mop[2]) - len(own))]
-        if not is_same_value(mop[2], base + own):
+        if initial_list is None:
+            initial_list = mop[2][: max(0, len(mop[2]) - len(own_appends))]
+        if not is_same_value(mop[2], initial_list + own_appends):
             return True
     return False
 
@@ -224,9 +228,12 @@ def _contradicts_itself(txn: _Txn, key: Any) -> bool:
 def _verify_dirty_update(quoted_txns: list[_Txn], key: Any, dirty: Any, element: Any) -> bool:
     failed = next((txn for txn in quoted_txns if contains_value(_appends(txn, key), dirty)), None)
     builder = next((txn for txn in quoted_txns if contains_value(_appends(txn, key), element)), None)
-    shown = [read for txn in quoted_txns for read in _reads(txn, key) if contains_value(read, dirty) and contains_value(read, element)]
+    reads_with_both = [
+        read for txn in quoted_txns for read in _reads(txn, key) if contains_value(read, dirty) and contains_value(read, element)
+    ]
     follows = any(
-        [is_same_value(e, dirty) for e in read].index(True) < [is_same_value(e, element) for e in read].index(True) for read in shown
+        [is_same_value(e, dirty) for e in read].index(True) < [is_same_value(e, element) for e in read].index(True)
+        for read in reads_with_both
     )
     return failed is not None and builder is not None and failed.outcome == "fail" and builder.outcome == "ok" and follows
 

@@ -76,7 +76,7 @@ class Versions:
     ) -> None:
         self.txns = txns
         self.numbered: Sequence[Txn] | Mapping[int, Txn] = txns if committed is None else {txn.number: txn for txn in txns}
-        self.chosen = keys
+        self.key_filter = keys
         self.keys: dict[Hashable, Key] = {}
         self.repeated: tuple[Hashable, Hashable, int, int] | None = None
         for txn in txns:
@@ -87,41 +87,41 @@ class Versions:
             key.infer_order()
 
     def _record_appends(self, txn: Txn) -> None:
-        last: dict[Hashable, Hashable] = {}
+        last_element_by_key: dict[Hashable, Hashable] = {}
         for mop in txn.mops:
-            if self.chosen is not None and mop.key not in self.chosen:
+            if self.key_filter is not None and mop.key not in self.key_filter:
                 continue
             key = self.keys.get(mop.key)
             if key is None:
                 key = self.keys[mop.key] = Key(mop.key)
             if mop.kind != APPEND:
                 continue
-            before = key.appends.get(mop.value)
-            if before is not None and self.repeated is None:
-                self.repeated = (mop.key, mop.value, before.txn.call, txn.call)
+            earlier_append = key.appends.get(mop.value)
+            if earlier_append is not None and self.repeated is None:
+                self.repeated = (mop.key, mop.value, earlier_append.txn.call, txn.call)
             # The transaction's previous append to this key turns out not to be its final one.
-            if mop.key in last:
-                key.appends[last[mop.key]] = Append(txn, False)
-            last[mop.key] = mop.value
+            if mop.key in last_element_by_key:
+                key.appends[last_element_by_key[mop.key]] = Append(txn, False)
+            last_element_by_key[mop.key] = mop.value
             key.appends[mop.value] = Append(txn, True)
 
     def _record_readings(self, txns: Iterable[Txn]) -> None:
         """Record these transactions' reads. If a read shows that a writer with unknown outcome committed, record its reads too."""
-        seen: dict[Hashable, set[Elements]] = {}
+        scanned_lists_by_key: dict[Hashable, set[Elements]] = {}
         waiting = list(txns)
         while waiting:
-            found: list[Txn] = []
+            newly_committed: list[Txn] = []
             for txn in waiting:
                 for at, mop in enumerate(txn.mops):
-                    if mop.kind == APPEND or mop.value is None or (self.chosen is not None and mop.key not in self.chosen):
+                    if mop.kind == APPEND or mop.value is None or (self.key_filter is not None and mop.key not in self.key_filter):
                         continue
                     key = self.keys[mop.key]
                     key.readings.append(Reading(txn, at, mop.value))
-                    known = seen.setdefault(mop.key, set())
-                    if mop.value not in known:
-                        known.add(mop.value)
-                        found += self._mark_committed(key, mop.value)
-            waiting = found
+                    scanned_lists = scanned_lists_by_key.setdefault(mop.key, set())
+                    if mop.value not in scanned_lists:
+                        scanned_lists.add(mop.value)
+                        newly_committed += self._mark_committed(key, mop.value)
+            waiting = newly_committed
 
     def _mark_committed(self, key: Key, elements: Elements) -> Iterable[Txn]:
         """Mark the writers of these elements as committed if their outcome is unknown, and yield those newly marked."""
@@ -135,7 +135,9 @@ class Versions:
         """Return the key's committed appends that no committed transaction read, or an empty list if its reads conflict."""
         if not key.compatible:
             return []
-        placed = set(key.order)
+        ordered_elements = set(key.order)
         return [
-            (append.txn, element) for element, append in key.appends.items() if self.committed[append.txn.number] and element not in placed
+            (append.txn, element)
+            for element, append in key.appends.items()
+            if self.committed[append.txn.number] and element not in ordered_elements
         ]

@@ -69,11 +69,11 @@ class Log:
         if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
         logs = Logs(read_log_ops(history))
-        found, unseen_values = collect_findings(logs, self.final, context.unfinished)
+        log_findings, unseen_values = collect_findings(logs, self.final, context.unfinished)
         findings = Findings(context.expected, SEVERITY)
-        for one in found:
-            models = find_models_ruled_out(one.type) if one.type in (G1A, GARBAGE) else ()
-            findings.add(one.type, models, partial(explain_finding, one, logs), always=True, allowed=one.allowed)
+        for finding in log_findings:
+            models = find_models_ruled_out(finding.type) if finding.type in (G1A, GARBAGE) else ()
+            findings.add(finding.type, models, partial(explain_finding, finding, logs), always=True, allowed=finding.allowed)
         _add_cycles(logs, findings)
         facts = {
             "ops": len(logs.ops),
@@ -82,7 +82,7 @@ class Log:
             "acknowledged": sum(any(sender.ok for sender in senders) for senders in logs.senders.values()),
             **consumer_metrics(logs, unseen_values),
         }
-        return findings.verdict(facts, _unknown_reason(logs, unseen_values, found))
+        return findings.verdict(facts, _unknown_reason(logs, unseen_values, log_findings))
 
 
 def _add_cycles(logs: Logs, findings: Findings) -> None:
@@ -95,7 +95,7 @@ def _add_cycles(logs: Logs, findings: Findings) -> None:
             findings.add(cycle.type, [], partial(explain_cycle, cycle, logs, with_log_order), allowed=True)
 
 
-def _unknown_reason(logs: Logs, unseen_values: Sequence[KeyValue], found: Sequence[Finding]) -> str:
+def _unknown_reason(logs: Logs, unseen_values: Sequence[KeyValue], log_findings: Sequence[Finding]) -> str:
     if logs.repeated:
         (key, value), senders = next(iter(logs.repeated.items()))
         calls = " and ".join(f"#{sender.call}" for sender in senders[:2])
@@ -103,10 +103,10 @@ def _unknown_reason(logs: Logs, unseen_values: Sequence[KeyValue], found: Sequen
     if not logs.read:
         return "no successful poll returned a value, so nothing was observed"
     # An unpolled value without a finding may be lost, or the consumers may just not have reached it.
-    undecided_count = len(unseen_values) - sum(one.type == UNSEEN for one in found)
+    undecided_count = len(unseen_values) - sum(finding.type == UNSEEN for finding in log_findings)
     if undecided_count:
-        seen = {(one.key, one.values[0]) for one in found if one.type == UNSEEN}
-        key, value = next(name for name in unseen_values if name not in seen)
+        confirmed = {(finding.key, finding.values[0]) for finding in log_findings if finding.type == UNSEEN}
+        key, value = next(key_value for key_value in unseen_values if key_value not in confirmed)
         call = next(sender.call for sender in logs.senders[key, value] if sender.ok)
         return (
             f"{undecided_count} acknowledged values were never polled (first {format_value(value)} of {format_value(key)}, #{call}), and "

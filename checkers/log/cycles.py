@@ -34,21 +34,21 @@ Edges = dict[tuple[int, int], Dependency]
 def infer_dependencies(logs: Logs) -> tuple[Edges, Edges]:
     """Return two graphs, each as (from, to) -> evidence: the wr edges alone, and the ww and wr edges, where ww takes precedence."""
     polled: Edges = {}
-    for name, readers in logs.read.items():
-        writer = logs.writer(name)
+    for key_value, readers in logs.read.items():
+        writer = logs.writer(key_value)
         for reader in readers:
             if writer is not None and writer.number != reader.number:
-                polled.setdefault((writer.number, reader.number), Dependency(WR, *name))
+                polled.setdefault((writer.number, reader.number), Dependency(WR, *key_value))
     log_order: Edges = {}
     for key, offsets in logs.at.items():
         # Edges between neighbouring offsets are enough, since the rest of the log's order follows by transitivity.
         for before, after in pairwise(sorted(offsets)):
             pair = [(key, value) for value in (*offsets[before], *offsets[after])]
-            if len(pair) > 2 or any(len(logs.places[name]) > 1 for name in pair):  # conflicting offsets leave the order unknown
+            if len(pair) > 2 or any(len(logs.places[key_value]) > 1 for key_value in pair):  # conflicting offsets leave the order unknown
                 continue
             first, second = map(logs.writer, pair)
-            known = first is not None and second is not None and logs.committed[first.number] and logs.committed[second.number]
-            if known and first is not None and second is not None and first.number != second.number:
+            both_committed = first is not None and second is not None and logs.committed[first.number] and logs.committed[second.number]
+            if both_committed and first is not None and second is not None and first.number != second.number:
                 log_order.setdefault((first.number, second.number), Dependency(WW, key, offsets[after][0], offsets[before][0]))
     return polled, {**polled, **log_order}
 
@@ -58,9 +58,9 @@ def find_log_cycles(logs: Logs, edges: Edges) -> list[Cycle]:
     txns = [Txn(op.number, op.process, op.call, op.ret, op.done, op.outcome, ()) for op in logs.ops]
     active = [op.number for op in logs.ops if logs.committed[op.number] and (op.sends or op.polls)]
     graph = with_real_time(txns, active, edges)
-    groups = cyclic_components(graph, len(txns))
-    if not groups:
+    components = cyclic_components(graph, len(txns))
+    if not components:
         return []
     rank = strong_components(graph)
-    following = group_by_source(edges)
-    return [cycle for members in groups for cycle in find_component_cycles(ComponentGraph(txns, members, following, rank))]
+    successors = group_by_source(edges)
+    return [cycle for members in components for cycle in find_component_cycles(ComponentGraph(txns, members, successors, rank))]

@@ -39,11 +39,11 @@ class Logs:
             table = self.failed_senders if is_failed(op) else self.senders
             for sent in op.sends:
                 table.setdefault((sent.key, sent.value), []).append(op)
-            for name in dict.fromkeys((polled.key, polled.value) for polled in op.polls):
-                self.shown.setdefault(name, []).append(op)
+            for key_value in dict.fromkeys((polled.key, polled.value) for polled in op.polls):
+                self.shown.setdefault(key_value, []).append(op)
                 if op.ok:
-                    self.read.setdefault(name, []).append(op)
-        self.repeated = {name: senders for name, senders in self.senders.items() if len(senders) > 1}
+                    self.read.setdefault(key_value, []).append(op)
+        self.repeated = {key_value: senders for key_value, senders in self.senders.items() if len(senders) > 1}
         # An op with unknown outcome has committed if an ok poll saw one of its values.
         self.committed = [op.ok or (not is_failed(op) and any(self._shows_commit(sent) for sent in op.sends)) for op in ops]
         self.at: dict[Hashable, dict[int, list[Hashable]]] = {}
@@ -62,8 +62,8 @@ class Logs:
 
     def _shows_commit(self, sent: Sent) -> bool:
         """Return whether an ok poll saw this value and no other op can have sent it."""
-        name = (sent.key, sent.value)
-        return name in self.read and len(self.senders[name]) == 1
+        key_value = (sent.key, sent.value)
+        return key_value in self.read and len(self.senders[key_value]) == 1
 
     def _entries(self, op: LogOp) -> Iterable[Sent | Polled]:
         """Yield the entries that are evidence of the log's content: all that the op polled, and its sends if it certainly committed."""
@@ -78,12 +78,12 @@ class Logs:
         # The entry has no offset of its own, so use the one at which other ops saw its value, if that is unique.
         if (entry.key, entry.value) in self.repeated:
             return None  # one of the copies may be at an offset that was never polled
-        places = self.places.get((entry.key, entry.value), ())
-        return self.rank[entry.key][places[0]] if len(places) == 1 else None
+        offsets = self.places.get((entry.key, entry.value), ())
+        return self.rank[entry.key][offsets[0]] if len(offsets) == 1 else None
 
-    def writer(self, name: KeyValue) -> LogOp | None:
+    def writer(self, key_value: KeyValue) -> LogOp | None:
         """Return the op that sent this value if there is exactly one candidate, else None."""
-        senders = self.senders.get(name, ())
+        senders = self.senders.get(key_value, ())
         return senders[0] if len(senders) == 1 else None
 
 

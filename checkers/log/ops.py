@@ -98,8 +98,8 @@ def _parse_op(number: int, call: Call) -> LogOp:
     invoke, done = call
     outcome = call.outcome
     if invoke.f not in DATA_OPS | ASSIGNMENT_OPS | OTHER_OPS:
-        known = ", ".join(sorted(DATA_OPS | ASSIGNMENT_OPS))
-        raise HistoryError(f"op {invoke.index}: {invoke.f!r} is not an op of a log ({known})", way_out=FORMAT_HINT)
+        supported = ", ".join(sorted(DATA_OPS | ASSIGNMENT_OPS))
+        raise HistoryError(f"op {invoke.index}: {invoke.f!r} is not an op of a log ({supported})", way_out=FORMAT_HINT)
     sends: list[Sent] = []
     polls: list[Polled] = []
     blind = False

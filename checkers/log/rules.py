@@ -53,17 +53,17 @@ def _check_offsets(logs: Logs) -> Iterator[Finding]:
             if len(values) > 1:
                 ops = tuple(_first_op_showing(logs, key, value, offset) for value in values)
                 yield Finding(INCONSISTENT, key, ops, tuple(values), (offset,))
-    for (key, value), places in logs.places.items():
-        if len(places) > 1 and (key, value) not in logs.repeated:
-            ops = tuple(_first_op_showing(logs, key, value, offset) for offset in places)
-            yield Finding(DUPLICATE, key, ops, (value,), tuple(places))
+    for (key, value), value_offsets in logs.places.items():
+        if len(value_offsets) > 1 and (key, value) not in logs.repeated:
+            ops = tuple(_first_op_showing(logs, key, value, offset) for offset in value_offsets)
+            yield Finding(DUPLICATE, key, ops, (value,), tuple(value_offsets))
 
 
 def _first_op_showing(logs: Logs, key: Hashable, value: Hashable, offset: int) -> LogOp:
     """Return the first op that has the value at this offset."""
     candidates: list[LogOp] = [*logs.shown.get((key, value), ()), *logs.senders.get((key, value), ())]
-    having = [op for op in candidates if _has_entry(logs, op, Polled(key, value, offset))]
-    return min(having, key=lambda op: op.number)
+    showing_ops = [op for op in candidates if _has_entry(logs, op, Polled(key, value, offset))]
+    return min(showing_ops, key=lambda op: op.number)
 
 
 def _has_entry(logs: Logs, op: LogOp, entry: Polled) -> bool:
@@ -73,50 +73,50 @@ def _has_entry(logs: Logs, op: LogOp, entry: Polled) -> bool:
 
 def _check_values(logs: Logs) -> Iterator[Finding]:
     """Yield the polled values that must not be visible: from a failed send, never sent, or sent by the same transaction."""
-    for name, ops in logs.shown.items():
-        key, value = name
-        if name not in logs.senders:
-            failed_senders = logs.failed_senders.get(name, [])
+    for key_value, ops in logs.shown.items():
+        key, value = key_value
+        if key_value not in logs.senders:
+            failed_senders = logs.failed_senders.get(key_value, [])
             if not failed_senders:
                 yield Finding(GARBAGE, key, (ops[0],), (value,))
             for op in ops if failed_senders else ():
                 if op.ok:
                     yield Finding(G1A, key, (failed_senders[0], op), (value,))
     for op in logs.ops:
-        own = _offsets_of(op.sends)
-        for name, offsets in _offsets_of(op.polls).items() if own else ():
-            alone = all(sender is op for sender in logs.senders.get(name, ()))
+        sent_offsets = _offsets_of(op.sends)
+        for key_value, offsets in _offsets_of(op.polls).items() if sent_offsets else ():
+            is_only_sender = all(sender is op for sender in logs.senders.get(key_value, ()))
             # If another op sent the same value, the poll may have seen that copy. Only a matching offset then shows that it
             # saw its own.
-            if name in own and (alone or (own[name] & offsets) - {None}):
-                yield Finding(PRECOMMITTED, name[0], (op,), (name[1],))
+            if key_value in sent_offsets and (is_only_sender or (sent_offsets[key_value] & offsets) - {None}):
+                yield Finding(PRECOMMITTED, key_value[0], (op,), (key_value[1],))
 
 
 def _offsets_of(entries: Sequence[Polled] | Sequence[Sent]) -> dict[tuple[Hashable, Hashable], set[int | None]]:
     """Map each (key, value) among the entries to its offsets. There may be several if it was sent twice."""
-    found: dict[tuple[Hashable, Hashable], set[int | None]] = {}
+    offsets: dict[tuple[Hashable, Hashable], set[int | None]] = {}
     for entry in entries:
-        found.setdefault((entry.key, entry.value), set()).add(entry.offset)
-    return found
+        offsets.setdefault((entry.key, entry.value), set()).add(entry.offset)
+    return offsets
 
 
 def _find_lost_writes(logs: Logs) -> Iterator[Finding]:
     """Yield the values that were certainly sent, appear in no poll (not even a failed one), and precede a value that was read."""
-    hidden = _possibly_skipped_ranks(logs)
-    bound: dict[Hashable, tuple[int, Hashable]] = {}  # key -> the highest rank that was read, and its value
+    skipped_ranges = _possibly_skipped_ranks(logs)
+    highest_read: dict[Hashable, tuple[int, Hashable]] = {}  # key -> the highest rank that was read, and its value
     for key, value in logs.read:
-        if (key, value) not in logs.repeated and (places := logs.places.get((key, value))):
-            first = logs.rank[key][places[0]]
-            if key not in bound or first > bound[key][0]:
-                bound[key] = (first, value)
-    for (key, value), places in logs.places.items():
+        if (key, value) not in logs.repeated and (value_offsets := logs.places.get((key, value))):
+            first = logs.rank[key][value_offsets[0]]
+            if key not in highest_read or first > highest_read[key][0]:
+                highest_read[key] = (first, value)
+    for (key, value), value_offsets in logs.places.items():
         writer = logs.writer((key, value))
-        if writer is None or key not in bound or (key, value) in logs.shown or not logs.committed[writer.number]:
+        if writer is None or key not in highest_read or (key, value) in logs.shown or not logs.committed[writer.number]:
             continue
-        rank = logs.rank[key][places[-1]]
+        rank = logs.rank[key][value_offsets[-1]]
         # Consumers got past this value without seeing it. It is lost, unless a blind poll may have consumed it.
-        if rank <= bound[key][0] and not any(low < rank < high for low, high in hidden.get(key, ())):
-            later = bound[key][1]
+        if rank <= highest_read[key][0] and not any(low < rank < high for low, high in skipped_ranges.get(key, ())):
+            later = highest_read[key][1]
             yield Finding(LOST, key, (writer, logs.read[key, later][0]), (value, later))
 
 
@@ -125,35 +125,35 @@ def _possibly_skipped_ranks(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]
 
     An interval extends from the consumer's last known rank to its next known one.
     """
-    found: dict[Hashable, list[tuple[int, int]]] = {}
+    skipped_ranges: dict[Hashable, list[tuple[int, int]]] = {}
     if not any(op.blind and not op.ok for op in logs.ops):
-        return found
-    last: dict[int, dict[Hashable, int]] = {}  # process -> key -> rank polled last
-    since: dict[int, dict[Hashable, int]] = {}  # the same, before the first poll with unknown result
+        return skipped_ranges
+    last_ranks: dict[int, dict[Hashable, int]] = {}  # process -> key -> rank polled last
+    ranks_before_blind: dict[int, dict[Hashable, int]] = {}  # the same, before the first poll with unknown result
     for op in logs.ops:
-        ranks = last.setdefault(op.process, {})
+        ranks = last_ranks.setdefault(op.process, {})
         if op.f == "crash" or (op.seeks and not is_failed(op)):
             ranks.clear()
-            since.pop(op.process, None)
+            ranks_before_blind.pop(op.process, None)
         elif op.blind and not op.ok:
             # A blind poll opens an interval on every key. An interval that is still open keeps its earlier start; a closed
             # one is marked by a rank beyond the end of the log.
-            unsettled = {key: rank for key, rank in since.get(op.process, {}).items() if rank < len(logs.rank[key])}
-            since[op.process] = {**ranks, **unsettled}
+            unsettled = {key: rank for key, rank in ranks_before_blind.get(op.process, {}).items() if rank < len(logs.rank[key])}
+            ranks_before_blind[op.process] = {**ranks, **unsettled}
         elif op.ok:
             for key, key_entries in _group_by_key(op.polls).items():
-                first, rank = (
-                    next((at for entry in key_entries if (at := logs.index(entry)) is not None), None),
+                first_rank, rank = (
+                    next((entry_rank for entry in key_entries if (entry_rank := logs.index(entry)) is not None), None),
                     logs.index(key_entries[-1]),
                 )
                 # This poll shows where the consumer is now, which closes the interval. A key that it had never polled starts at
                 # -1.
-                if op.process in since and first is not None and since[op.process].get(key, -1) < first:
-                    found.setdefault(key, []).append((since[op.process].get(key, -1), first))
-                    since[op.process][key] = len(logs.rank[key])  # from here on its position is known
+                if op.process in ranks_before_blind and first_rank is not None and ranks_before_blind[op.process].get(key, -1) < first_rank:
+                    skipped_ranges.setdefault(key, []).append((ranks_before_blind[op.process].get(key, -1), first_rank))
+                    ranks_before_blind[op.process][key] = len(logs.rank[key])  # from here on its position is known
                 if rank is not None:
                     ranks[key] = rank
-    return found
+    return skipped_ranges
 
 
 def _check_within_op(logs: Logs, op: LogOp) -> Iterator[Finding]:
@@ -188,8 +188,8 @@ class Consumer:
 
     def forget(self, op: LogOp) -> None:
         """Drop the positions that an assign, subscribe or crash invalidates."""
-        kept = () if op.seeks or op.f == "crash" else op.keys
-        self.polled = {key: last for key, last in self.polled.items() if key in kept}
+        kept_keys = () if op.seeks or op.f == "crash" else op.keys
+        self.polled = {key: last for key, last in self.polled.items() if key in kept_keys}
         self.subscribes = op.f == "subscribe" if op.f != "crash" else self.subscribes
 
     def forget_advanced(self, op: LogOp) -> None:
@@ -216,16 +216,16 @@ def _check_and_advance(logs: Logs, op: LogOp, consumer: Consumer) -> Iterator[Fi
     """Compare an ok op's first entry of each key with the consumer's previous one, then move the consumer to the op's last entry."""
     for key, key_entries in _group_by_key(op.polls).items():
         if key in consumer.polled and key not in op.rebalanced:
-            last, before = consumer.polled[key]
-            distance = rank_distance(logs.index(before), logs.index(key_entries[0]))
+            previous_op, previous_entry = consumer.polled[key]
+            distance = rank_distance(logs.index(previous_entry), logs.index(key_entries[0]))
             if distance != 1:
                 type_ = POLL_SKIP if distance > 1 else POLL_BACK
-                yield Finding(type_, key, (last, op), (before.value, key_entries[0].value), allowed=consumer.subscribes)
+                yield Finding(type_, key, (previous_op, op), (previous_entry.value, key_entries[0].value), allowed=consumer.subscribes)
         consumer.polled[key] = (op, key_entries[-1])
     for key, key_entries in _group_by_key(op.sends).items():
         if key in consumer.sent:
-            last, before = consumer.sent[key]
+            previous_op, previous_entry = consumer.sent[key]
             # Other producers' values may lie between two sends, so only a step back is an anomaly.
-            if rank_distance(logs.index(before), logs.index(key_entries[0])) < 1:
-                yield Finding(SEND_BACK, key, (last, op), (before.value, key_entries[0].value))
+            if rank_distance(logs.index(previous_entry), logs.index(key_entries[0])) < 1:
+                yield Finding(SEND_BACK, key, (previous_op, op), (previous_entry.value, key_entries[0].value))
         consumer.sent[key] = (op, key_entries[-1])

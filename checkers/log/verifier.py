@@ -26,16 +26,16 @@ class _Log:
         self._occupied: dict[Hashable, list[int]] = {}
         for op in ops:
             for key, value, _ in (*op.sends, *op.polls):
-                found = self._having.setdefault(key, {}).setdefault(value, [])
-                if not found or found[-1] is not op:
-                    found.append(op)
+                value_ops = self._having.setdefault(key, {}).setdefault(value, [])
+                if not value_ops or value_ops[-1] is not op:
+                    value_ops.append(op)
 
     def at(self, call: int) -> LogOp:
         """Return the op invoked at this position. Raise KeyError if there is none."""
-        found = self.between(call - 1, call + 1)
-        if not found:
+        matches = self.between(call - 1, call + 1)
+        if not matches:
             raise KeyError(call)
-        return found[0]
+        return matches[0]
 
     def between(self, first: int, last: int) -> list[LogOp]:
         """Return the ops invoked strictly between two positions."""
@@ -49,7 +49,7 @@ class _Log:
     def occupied(self, key: Hashable) -> list[int]:
         """Return the offsets of a key that certainly hold a value."""
         if key not in self._occupied:
-            ops = {op.call: op for some in self._having.get(key, {}).values() for op in some}.values()
+            ops = {op.call: op for value_ops in self._having.get(key, {}).values() for op in value_ops}.values()
             self._occupied[key] = sorted({e.offset for op in ops for e in _entries(op, self) if e.key == key and e.offset is not None})
         return self._occupied[key]
 
@@ -81,9 +81,9 @@ def _verify_finding(type_: str, key: Hashable, values: list[Hashable], offsets: 
         pairs = [(v, o, op) for v, op in zip(values, quoted, strict=True) for o in offsets] if type_ == "inconsistent-offsets" else [
             (value, o, op) for o, op in zip(offsets, quoted, strict=True)
         ]  # fmt: skip
-        shown = all(any((e.key, e.value, e.offset) == (key, v, o) for e in _entries(op)) for v, o, op in pairs)
+        all_present = all(any((e.key, e.value, e.offset) == (key, v, o) for e in _entries(op)) for v, o, op in pairs)
         distinct = len(set(values)) > 1 if type_ == "inconsistent-offsets" else len(set(offsets)) > 1 and len(senders) < 2
-        return shown and distinct
+        return all_present and distinct
     if type_ == "G1a":
         return first.outcome == "fail" and _did_send(first, key, value) and last.ok and _did_poll(last, key, value) and not senders
     if type_ == "garbage-read":
@@ -93,24 +93,28 @@ def _verify_finding(type_: str, key: Hashable, values: list[Hashable], offsets: 
         shared = {(e.key, e.value, e.offset) for e in first.polls} & {
             (e.key, e.value, e.offset) for e in first.sends if e.offset is not None
         }
-        known = not others or any(entry[:2] == (key, value) for entry in shared)
-        return known and _did_poll(first, key, value) and _did_send(first, key, value)
+        saw_own_copy = not others or any(entry[:2] == (key, value) for entry in shared)
+        return saw_own_copy and _did_poll(first, key, value) and _did_send(first, key, value)
     if type_ == "unseen":
         empty = len(quoted) == 1 or (last.ok and not last.polls and last.asks and last.call > first.ret)
         return first.ok and senders == [first] and unread and empty
     if type_ == "lost-write":
-        places, later = _offsets_of(key, value, log), _offsets_of(key, other, log)
-        precedes_read = bool(places) and bool(later) and max(places) <= min(later)
-        unshown = not any(_did_poll(op, key, value) for op in ops)
-        return senders == [first] and _is_committed(first, log) and unshown and last.ok and _did_poll(last, key, other) and precedes_read
+        value_offsets, other_offsets = _offsets_of(key, value, log), _offsets_of(key, other, log)
+        precedes_read = bool(value_offsets) and bool(other_offsets) and max(value_offsets) <= min(other_offsets)
+        never_polled = not any(_did_poll(op, key, value) for op in ops)
+        return (
+            senders == [first] and _is_committed(first, log) and never_polled and last.ok and _did_poll(last, key, other) and precedes_read
+        )
     return _verify_step(type_, key, (value, other), first, last, log)
 
 
 def _verify_step(type_: str, key: Hashable, values: tuple[Hashable, Hashable], first: LogOp, last: LogOp, log: _Log) -> bool:
     """Return whether two successive values, in one op or in successive ops of a process, are the wrong distance apart."""
-    polls = "poll" in type_
-    lines = [[e for e in (op.polls if polls else op.sends) if e.key == key] for op in (first, last)]
-    pairs: list[tuple[Polled | Sent, Polled | Sent]] = list(pairwise(lines[0])) if first is last else [(lines[0][-1], lines[1][0])]
+    is_poll = "poll" in type_
+    key_entries = [[e for e in (op.polls if is_poll else op.sends) if e.key == key] for op in (first, last)]
+    pairs: list[tuple[Polled | Sent, Polled | Sent]] = (
+        list(pairwise(key_entries[0])) if first is last else [(key_entries[0][-1], key_entries[1][0])]
+    )
     occupied = log.occupied(key)
     for before, after in pairs:
         if (before.value, after.value) != values:
@@ -118,25 +122,25 @@ def _verify_step(type_: str, key: Hashable, values: tuple[Hashable, Hashable], f
         ranks = [_rank(e, key, occupied, log) for e in (before, after)]
         distance = 1 if ranks[0] is None or ranks[1] is None else ranks[1] - ranks[0]
         if distance > 1 if "skip" in type_ else distance < 1:
-            return first is last or _are_successive(key, polls, first, last, log)
+            return first is last or _are_successive(key, is_poll, first, last, log)
     return False
 
 
-def _are_successive(key: Hashable, polls: bool, first: LogOp, last: LogOp, log: _Log) -> bool:
+def _are_successive(key: Hashable, is_poll: bool, first: LogOp, last: LogOp, log: _Log) -> bool:
     """Return whether these are successive ops of one process on the key, and it kept its position in between."""
     between = [op for op in log.between(first.call, last.call) if op.process == last.process]
-    moved = any(e.key == key for op in between if op.ok for e in (op.polls if polls else op.sends))
-    dropped = polls and any(op.f in ("assign", "subscribe", "crash") and op.outcome != "fail" and key not in op.keys for op in between)
-    lost = polls and any(not op.ok and op.asks and (op.blind or any(e.key == key for e in op.polls)) for op in between)
-    return first.ok and last.ok and first.process == last.process and not moved and not dropped and not lost
+    moved = any(e.key == key for op in between if op.ok for e in (op.polls if is_poll else op.sends))
+    dropped = is_poll and any(op.f in ("assign", "subscribe", "crash") and op.outcome != "fail" and key not in op.keys for op in between)
+    position_unknown = is_poll and any(not op.ok and op.asks and (op.blind or any(e.key == key for e in op.polls)) for op in between)
+    return first.ok and last.ok and first.process == last.process and not moved and not dropped and not position_unknown
 
 
 def _rank(entry: Polled | Sent, key: Hashable, occupied: list[int], log: _Log) -> int | None:
     """Return the index of the entry's offset among the `occupied` offsets, or None if its offset is unknown or ambiguous."""
     ops = log.having(key, entry.value)
-    times = sum((e.key, e.value) == (key, entry.value) for op in ops if op.outcome != "fail" for e in op.sends)
-    places = [entry.offset] if entry.offset is not None else _offsets_of(key, entry.value, log) if times < 2 else []
-    return occupied.index(places[0]) if len(places) == 1 and places[0] in occupied else None
+    send_count = sum((e.key, e.value) == (key, entry.value) for op in ops if op.outcome != "fail" for e in op.sends)
+    offsets = [entry.offset] if entry.offset is not None else _offsets_of(key, entry.value, log) if send_count < 2 else []
+    return occupied.index(offsets[0]) if len(offsets) == 1 and offsets[0] in occupied else None
 
 
 def _offsets_of(key: Hashable, value: Hashable, log: _Log) -> list[int]:

@@ -70,8 +70,8 @@ class LongFork(InitialValueOption):
         rewritten = {key: values for key, values in writes.by_key.items() if len(values) > 1}
         ambiguous_groups = [keys for keys in groups if keys & rewritten.keys()]
         for keys, members in groups.items():
-            for less, more in [] if keys & rewritten.keys() else find_forks(members):
-                findings.add(FORK, _fork_models(), partial(_explain_fork, less, more))
+            for first_read, second_read in [] if keys & rewritten.keys() else find_forks(members):
+                findings.add(FORK, _fork_models(), partial(_explain_fork, first_read, second_read))
         facts = {
             "reads": len(reads),
             "groups": len(groups),
@@ -103,9 +103,9 @@ class LongFork(InitialValueOption):
         return writes, reads
 
 
-def _invalid_txn_error(txn: Txn, what: str) -> HistoryError:
+def _invalid_txn_error(txn: Txn, problem: str) -> HistoryError:
     way_out = "a transaction must either write keys or read one group of keys; -o group=N gives the group's size"
-    return HistoryError(f"op {txn.call}: the transaction {what}", way_out=way_out)
+    return HistoryError(f"op {txn.call}: the transaction {problem}", way_out=way_out)
 
 
 def find_forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
@@ -113,7 +113,7 @@ def find_forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
     ordered = sorted(reads, key=lambda read: (len(read.seen), read.txn.call))  # ties by call, so that the witness is deterministic
     # The second read sees at least as many writes as the first. So if it misses one that the first sees, it also sees one
     # that the first misses.
-    return [(less, more) for less, more in pairwise(ordered) if not less.seen <= more.seen]
+    return [(first_read, second_read) for first_read, second_read in pairwise(ordered) if not first_read.seen <= second_read.seen]
 
 
 @cache
@@ -142,15 +142,16 @@ def _unknown_reason(reads: Sequence[Read], ambiguous_groups: Sequence[Any], rewr
     return "" if any(read.seen for read in reads) else "no read saw a write, so nothing was observed"
 
 
-def _explain_fork(less: Read, more: Read) -> Anomaly:
-    only, other = _smallest_key(less.seen - more.seen), _smallest_key(more.seen - less.seen)
+def _explain_fork(first_read: Read, second_read: Read) -> Anomaly:
+    first_key, second_key = _smallest_key(first_read.seen - second_read.seen), _smallest_key(second_read.seen - first_read.seen)
     message = (
-        f"read #{less.txn.call} sees {format_value(only)} written and {format_value(other)} not; read #{more.txn.call} sees "
-        f"{format_value(other)} written and "
-        f"{format_value(only)} not: no single order of the two writes explains both"
+        f"read #{first_read.txn.call} sees {format_value(first_key)} written and {format_value(second_key)} not; read "
+        f"#{second_read.txn.call} sees "
+        f"{format_value(second_key)} written and "
+        f"{format_value(first_key)} not: no single order of the two writes explains both"
     )
-    witness = {"reads": [less.txn.call, more.txn.call], "keys": [to_json_value(only), to_json_value(other)]}
-    return Anomaly(FORK, message, sorted(less.txn.ops + more.txn.ops), witness=witness)
+    witness = {"reads": [first_read.txn.call, second_read.txn.call], "keys": [to_json_value(first_key), to_json_value(second_key)]}
+    return Anomaly(FORK, message, sorted(first_read.txn.ops + second_read.txn.ops), witness=witness)
 
 
 def _smallest_key(keys: Iterable[Hashable]) -> Hashable:
@@ -171,18 +172,23 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     if not all(txns[call].outcome == OK for call in anomaly.witness["reads"]):
         return False
     if anomaly.type == FORK:
-        only, other = (typed_key_name(key) for key in anomaly.witness["keys"])
-        less, more = reads
-        return less[only] is not None and less[other] is None and more[only] is None and more[other] is not None
+        first_key, second_key = (typed_key_name(key) for key in anomaly.witness["keys"])
+        first_read, second_read = reads
+        return (
+            first_read[first_key] is not None
+            and first_read[second_key] is None
+            and second_read[first_key] is None
+            and second_read[second_key] is not None
+        )
     key = typed_key_name(anomaly.key)
-    written = {
+    failure_flags = {
         txn.outcome == FAIL
         for txn in txns.values()
         for mop in txn.mops
         if mop.kind == WRITE and typed_key_name(to_json_value(mop.key)) == key and mop.value == reads[0][key]
     }
     # An aborted read needs writes of the value that all failed; a garbage read needs there to be no write of it.
-    return reads[0][key] is not None and written == ({True} if anomaly.type == ABORTED else set())
+    return reads[0][key] is not None and failure_flags == ({True} if anomaly.type == ABORTED else set())
 
 
 def typed_key_name(key: Any) -> str:

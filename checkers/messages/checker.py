@@ -47,7 +47,7 @@ class Messages:
             facts |= {name: traffic[name] for name in ("servers", "clients", "lost")}
             facts["messages_per_op"] = round(traffic["servers"] / len(calls), 3)
         if done:
-            facts["latency_ms"] = quantiles([(after.time - before.time) / 1e6 for before, after in done])
+            facts["latency_ms"] = quantiles([(completion.time - invoke.time) / 1e6 for invoke, completion in done])
         if spread := propagation_delays(done):
             facts["spread_ms"] = quantiles(spread)
         anomalies = _protocol_anomalies(context.events, traffic)
@@ -72,8 +72,8 @@ class Messages:
         if name == "availability":
             return facts["ok"] / facts["asked"] if facts["asked"] else None
         metric, _, quantile = name.partition(".")
-        found = facts.get(metric)
-        return found[quantile] if quantile and found else found
+        measured = facts.get(metric)
+        return measured[quantile] if quantile and measured else measured
 
 
 def _availability_calls(calls: list[Call], context: CheckContext) -> list[Call]:
@@ -89,14 +89,14 @@ def _protocol_anomalies(events: Sequence[dict[str, Any]], traffic: dict[str, Any
 
     `traffic` is the run's `messages` event, whose "problems" lists (node, kind of error, count).
     """
-    times = {(node, kind): count for node, kind, count in (traffic or {}).get("problems", ())}
-    found = []
+    counts = {(node, kind): count for node, kind, count in (traffic or {}).get("problems", ())}
+    anomalies = []
     for event in events:
         if event.get("event") == "bad-message":
-            count = times.get((event["node"], event["kind"]), 1)
+            count = counts.get((event["node"], event["kind"]), 1)
             more = f" ({count:,} times in all)" if count > 1 else ""
-            found.append(Anomaly(PROTOCOL, f"{event['says']}{more}", kind=event["kind"], witness={"node": event["node"]}))
-    return found
+            anomalies.append(Anomaly(PROTOCOL, f"{event['says']}{more}", kind=event["kind"], witness={"node": event["node"]}))
+    return anomalies
 
 
 def quantiles(values: Sequence[float]) -> dict[str, float]:
@@ -110,21 +110,23 @@ def propagation_delays(done: Sequence[tuple[Op, Op]]) -> list[float]:
 
     An element that a node's last read lacks is left out: it is lost, not late.
     """
-    adds = sorted((after.time, to_hashable(before.value)) for before, after in done if before.f == "add")
-    reads = sorted(((before.time, after) for before, after in done if before.f == "read"), key=lambda one: one[0])
-    if not adds or not reads or not all(isinstance(after.value, list) for _, after in reads):
+    adds = sorted((completion.time, to_hashable(invoke.value)) for invoke, completion in done if invoke.f == "add")
+    reads = sorted(((invoke.time, completion) for invoke, completion in done if invoke.f == "read"), key=lambda read: read[0])
+    if not adds or not reads or not all(isinstance(completion.value, list) for _, completion in reads):
         return []
-    late: dict[Hashable, float] = {}
-    known: dict[Hashable, int] = {}
-    last: dict[str | None, frozenset[Hashable]] = {}
-    at = 0
+    delay_ms: dict[Hashable, float] = {}
+    acknowledged_at: dict[Hashable, int] = {}
+    last_read_by_node: dict[str | None, frozenset[Hashable]] = {}
+    next_add = 0
     # Sweep over the reads in order of invocation. A read that misses an element acknowledged before it began overwrites
     # that element's delay, so the last such read decides.
-    for began, after in reads:
-        while at < len(adds) and adds[at][0] < began:
-            known[adds[at][1]] = adds[at][0]
-            at += 1
-        last[after.node] = frozenset(map(to_hashable, after.value))
-        for element in known.keys() - last[after.node]:
-            late[element] = (began - known[element]) / 1e6
-    return [late.get(element, 0.0) for element in known if all(element in elements for elements in last.values())]
+    for began, completion in reads:
+        while next_add < len(adds) and adds[next_add][0] < began:
+            acknowledged_at[adds[next_add][1]] = adds[next_add][0]
+            next_add += 1
+        last_read_by_node[completion.node] = frozenset(map(to_hashable, completion.value))
+        for element in acknowledged_at.keys() - last_read_by_node[completion.node]:
+            delay_ms[element] = (began - acknowledged_at[element]) / 1e6
+    return [
+        delay_ms.get(element, 0.0) for element in acknowledged_at if all(element in elements for elements in last_read_by_node.values())
+    ]

@@ -78,8 +78,8 @@ class Monitor:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
         prefiltered = None if history.columns is None else self.prefilter(history.columns)
         if prefiltered is not None and history.columns is not None:
-            left = History(history.columns.ops(prefiltered.left))
-            results = self._check_keys(acts_by_key(left, self.object_, "tuple" if history.columns.pairs else self.keyed))
+            suspects = History(history.columns.ops(prefiltered.left))
+            results = self._check_keys(acts_by_key(suspects, self.object_, "tuple" if history.columns.pairs else self.keyed))
             # The ops that the fast path selected were just checked again in Python. Trust the selection only if that confirms as many
             # conflicts as the fast path found. Otherwise check the whole history.
             if len(results.bad) + len(results.spent) >= prefiltered.conflicts:
@@ -135,8 +135,11 @@ class Monitor:
             reason = f"it is not linearizable; this checker cannot decide whether it is {context.expected}"
             return Verdict("unknown", reason=reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(bad)})
         if over_budget:
-            of = "" if over_budget[0] is None else f" (first: key {show(over_budget[0])})"
-            reason = f"the search did not decide {len(over_budget)} object{'' if len(over_budget) == 1 else 's'} within its budget{of}"
+            first_key_clause = "" if over_budget[0] is None else f" (first: key {show(over_budget[0])})"
+            reason = (
+                f"the search did not decide {len(over_budget)} object{'' if len(over_budget) == 1 else 's'} within its "
+                f"budget{first_key_clause}"
+            )
             return Verdict("unknown", reason=reason, facts=facts)
         if not results.seen:
             return Verdict("unknown", reason=f"nothing of the {noun} was observed: no ok answer shows its content", facts=facts)
@@ -162,23 +165,23 @@ class Monitor:
         """Check a part with the monitor, and return its anomaly or None. Raises Undecided."""
         rule = self.rule()
         try:
-            found = decide_with_crashes(acts, rule)
+            conflict = decide_with_crashes(acts, rule)
         except Undecided:
             return self.search(key, acts)
-        if found is None:
+        if conflict is None:
             return None
         crashed_remove = next((act for act in acts if act.kind == CRASHED_REMOVE), None)
         # "crowded" (too few crashed removes) already has only the ops that set the deadlines. "choices" (every assignment
         # failed) must be shrunk with the full procedure. Any other conflict holds whatever the crashed removes took, which
         # is cheaper to test.
-        if found.rule == "crowded":
-            return self.build_anomaly(key, found, found.acts, acts)
-        if found.rule == "choices":
-            window = shrink_conflict(found, acts, partial(_decide_or_none, rule))
+        if conflict.rule == "crowded":
+            return self.build_anomaly(key, conflict, conflict.acts, acts)
+        if conflict.rule == "choices":
+            window = shrink_conflict(conflict, acts, partial(_decide_or_none, rule))
             window_conflict = _decide_or_none(rule, window)
         else:
-            window = shrink_conflict(found, acts, lambda subset: find_relaxed_conflict(subset, crashed_remove, rule))
-            window_conflict = found if found.until >= 0 else find_relaxed_conflict(window, crashed_remove, rule)
+            window = shrink_conflict(conflict, acts, lambda subset: find_relaxed_conflict(subset, crashed_remove, rule))
+            window_conflict = conflict if conflict.until >= 0 else find_relaxed_conflict(window, crashed_remove, rule)
         assert window_conflict is not None, "the window of what has no order has none"
         return self.build_anomaly(key, window_conflict, window, acts)
 
@@ -196,19 +199,21 @@ class Monitor:
         except OutOfBudget:
             raise Undecided from None
 
-    def build_anomaly(self, key: Any, found: Conflict, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
+    def build_anomaly(self, key: Any, conflict: Conflict, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
         """Build the anomaly for a conflict and its window."""
         indices = sorted({index for act in window for index in (act.index, act.done) if index >= 0})
-        until = found.until if found.until >= 0 else max(act.ret for act in window if not act.crashed)
+        until = conflict.until if conflict.until >= 0 else max(act.ret for act in window if not act.crashed)
         crashed = [act for act in acts if act.kind == CRASHED_REMOVE and act.call < until]
-        witness: dict[str, Any] = {"object": self.object_, "rule": found.rule, "keyed": self.keyed, "until": until}
+        witness: dict[str, Any] = {"object": self.object_, "rule": conflict.rule, "keyed": self.keyed, "until": until}
         witness["acts"] = [act.index for act in window]
-        if found.due:
-            witness["due"] = [{"value": thaw(value), "until": at, "acts": [act.index for act in subset]} for value, subset, at in found.due]
+        if conflict.due:
+            witness["due"] = [
+                {"value": thaw(value), "until": at, "acts": [act.index for act in subset]} for value, subset, at in conflict.due
+            ]
         if self.smallest_first:
             witness["smallest"] = True
-        message = explain_conflict(found, window, crashed, self.object_, self.smallest_first)
-        return Anomaly("nonlinearizable", message, indices, found.kind, thaw(key), list(RULED_OUT), witness)
+        message = explain_conflict(conflict, window, crashed, self.object_, self.smallest_first)
+        return Anomaly("nonlinearizable", message, indices, conflict.kind, thaw(key), list(RULED_OUT), witness)
 
 
 class _Rule:
@@ -286,11 +291,11 @@ class SetObject(Monitor):
         return True
 
     def check_part(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
-        found = self._conflict(acts)
-        if found is None:
+        conflict = self._conflict(acts)
+        if conflict is None:
             return None
-        window = shrink_element_conflict(found, acts, self._conflict, set_object.is_read_only)
-        return self.build_anomaly(key, found, window, acts)
+        window = shrink_element_conflict(conflict, acts, self._conflict, set_object.is_read_only)
+        return self.build_anomaly(key, conflict, window, acts)
 
     def _conflict(self, acts: Sequence[Act]) -> Conflict | None:
         try:

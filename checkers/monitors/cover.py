@@ -37,12 +37,12 @@ def fill_next_free(inside: Sequence[int], leaving: Sequence[int], free: MutableS
     for gap in range(gaps):
         depth += free[gap]
         free[gap] = depth
-    after = gaps
+    next_free = gaps
     free[gaps] = gaps
     for gap in range(gaps - 1, -1, -1):
         if free[gap] == 0:
-            after = gap
-        free[gap] = after
+            next_free = gap
+        free[gap] = next_free
 
 
 class CoverIndex(NamedTuple):
@@ -58,10 +58,10 @@ class CoverIndex(NamedTuple):
 
     def find_longest(self, gap: int) -> int:
         """Return the row that covers the gap and lasts longest, or -1 if none covers it. O(log rows)."""
-        place = bisect_right(self.begins, gap) - 1
-        if place < 0 or self.leaving[self.best[place]] <= gap:
+        position = bisect_right(self.begins, gap) - 1
+        if position < 0 or self.leaving[self.best[position]] <= gap:
             return -1
-        return int(self.best[place])
+        return int(self.best[position])
 
 
 def build_cover_index(rows: Iterable[int], inside: Sequence[int], leaving: Sequence[int]) -> CoverIndex:
@@ -73,18 +73,18 @@ def build_cover_index(rows: Iterable[int], inside: Sequence[int], leaving: Seque
     return CoverIndex([inside[row] for row in ordered], best, leaving)
 
 
-def find_smallest_cover(begin: int, end: int, reach: CoverIndex) -> list[int] | None:
+def find_smallest_cover(begin: int, end: int, cover_index: CoverIndex) -> list[int] | None:
     """Return the fewest rows that together cover the gaps [begin, end), from left to right, or None if they cannot be covered.
 
     Greedy choice is optimal: of the rows that cover a gap, none is better than the one that lasts longest.
     """
     chosen = []
     while begin < end:
-        best = reach.find_longest(begin)
+        best = cover_index.find_longest(begin)
         if best < 0:
             return None
         chosen.append(best)
-        begin = int(reach.leaving[best])
+        begin = int(cover_index.leaving[best])
     return chosen
 
 
@@ -101,7 +101,7 @@ def find_blocking_set(
         # Each row is blocked in at least one window. Add the rows that cover the first such window; they need blockers in
         # turn.
         covers = (cover(begin, end, row) for begin, end in windows(row))
-        found = next(found for found in covers if found is not None)
-        waiting += [other for other in found if other not in chosen]
-        chosen.update(dict.fromkeys(found))
+        blockers = next(blockers for blockers in covers if blockers is not None)
+        waiting += [other for other in blockers if other not in chosen]
+        chosen.update(dict.fromkeys(blockers))
     return sorted(chosen)

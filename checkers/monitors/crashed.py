@@ -46,9 +46,9 @@ def decide_with_crashes(acts: Sequence[Act], rule: Rule) -> Conflict | None:
     table = build_table(acts)
     # Step 1. No crashed remove can repair a conflict within a single value, which `build_table` returns instead of a
     # table.
-    found = table if isinstance(table, Conflict) else rule(table)
-    if found is None or isinstance(table, Conflict) or not table.missing:
-        return found
+    conflict = table if isinstance(table, Conflict) else rule(table)
+    if conflict is None or isinstance(table, Conflict) or not table.missing:
+        return conflict
     # Step 2. The earliest crashed remove stands in for all of them, and may take any number of values.
     missing, unremoved = [act for _, act in table.missing], _list_unremoved(table)
     relaxed = find_relaxed_conflict(acts, missing[0], rule)
@@ -56,26 +56,26 @@ def decide_with_crashes(acts: Sequence[Act], rule: Rule) -> Conflict | None:
         return relaxed
     # Step 3: compare the deadlines with the invocations of the crashed removes.
     keys, fronts = rule.fronts(table)
-    served, late = assign_by_deadline(table, keys, fronts)
-    if late:
-        return _build_deadline_conflict(table, late, find_binding_fronts(table, keys, fronts, late))
+    remove_of_row, late_rows = assign_by_deadline(table, keys, fronts)
+    if late_rows:
+        return _build_deadline_conflict(table, late_rows, find_binding_fronts(table, keys, fronts, late_rows))
     # Steps 4 and 5 try likely assignments. One that works proves that there is an order; one that fails proves nothing.
-    if _check_assignment(acts, {table.adds[row].value: missing[number] for row, number in served.items()}, rule) is None:
+    if _check_assignment(acts, {table.adds[row].value: missing[number] for row, number in remove_of_row.items()}, rule) is None:
         return None
     if _assign_greedily(acts, missing, rule):
         return None
     # Step 6. Each crashed remove takes one of the unremoved values or none, which bounds the number of assignments.
     if (len(unremoved) + 1) ** len(missing) > MAX_ASSIGNMENTS:
         raise Undecided
-    if any(_check_assignment(acts, chosen, rule) is None for chosen in _iter_assignments(unremoved, missing)):
+    if any(_check_assignment(acts, assignment, rule) is None for assignment in _iter_assignments(unremoved, missing)):
         return None
     return Conflict("order", "choices", list(acts))
 
 
-def _build_deadline_conflict(table: Table, late: Sequence[int], binding_fronts: Sequence[Front]) -> Conflict:
+def _build_deadline_conflict(table: Table, late_rows: Sequence[int], binding_fronts: Sequence[Front]) -> Conflict:
     """Build the conflict for values that must share too few crashed removes, with the operations that set their deadlines."""
     due = []
-    for row, front in zip(late, binding_fronts, strict=True):
+    for row, front in zip(late_rows, binding_fronts, strict=True):
         pair = build_conflict(table, "", "", [row] if front.row < 0 else [row, front.row], [front.hole] if front.hole >= 0 else [])
         due.append((table.adds[row].value, pair.acts, table.points[front.until]))
     acts = {act.index: act for _, pair_acts, _ in due for act in pair_acts}
@@ -93,8 +93,8 @@ def find_relaxed_conflict(acts: Sequence[Act], missing: Act | None, rule: Rule) 
     table = build_table(acts)
     if isinstance(table, Conflict) or missing is None:
         return table if isinstance(table, Conflict) else rule(table)
-    found = _check_assignment(acts, dict.fromkeys(_list_unremoved(table), missing), rule)
-    return found and _restore_ops(found, acts)
+    conflict = _check_assignment(acts, dict.fromkeys(_list_unremoved(table), missing), rule)
+    return conflict and _restore_ops(conflict, acts)
 
 
 def _list_unremoved(table: Table) -> list[Any]:
@@ -102,37 +102,37 @@ def _list_unremoved(table: Table) -> list[Any]:
     return [add.value for add, remove in zip(table.adds, table.removes, strict=True) if remove is None]
 
 
-def _check_assignment(acts: Sequence[Act], chosen: dict[Any, Act], rule: Rule) -> Conflict | None:
+def _check_assignment(acts: Sequence[Act], assignment: dict[Any, Act], rule: Rule) -> Conflict | None:
     """Apply the rule, assuming that each value in `chosen` was taken by the given crashed remove."""
-    removed = {value: act._replace(kind=REMOVE, value=value) for value, act in chosen.items()}
+    removed = {value: act._replace(kind=REMOVE, value=value) for value, act in assignment.items()}
     table = build_table(acts, removed)
     return table if isinstance(table, Conflict) else rule(table)
 
 
-def _restore_ops(found: Conflict, acts: Sequence[Act]) -> Conflict:
+def _restore_ops(conflict: Conflict, acts: Sequence[Act]) -> Conflict:
     """Return the conflict with its operations as they are in the history, without the assumed removes."""
-    values = {act.value for act in found.acts if act.kind == ADD}
-    holes = {act.index for act in found.acts if act.kind == EMPTY}
+    values = {act.value for act in conflict.acts if act.kind == ADD}
+    holes = {act.index for act in conflict.acts if act.kind == EMPTY}
     kinds = (ADD, REMOVE, PEEK)
-    return found._replace(acts=[act for act in acts if act.index in holes or (act.kind in kinds and act.value in values)])
+    return conflict._replace(acts=[act for act in acts if act.index in holes or (act.kind in kinds and act.value in values)])
 
 
 def _assign_greedily(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
     """Return whether a greedy assignment finds an order: it gives a value in each conflict the latest free remove that is early enough."""
-    chosen: dict[Any, Act] = {}
+    assignment: dict[Any, Act] = {}
     for _ in range(min(4 * len(missing), GREEDY_BUDGET // len(acts))):
-        found = _check_assignment(acts, chosen, rule)
-        if found is None:
+        conflict = _check_assignment(acts, assignment, rule)
+        if conflict is None:
             return True
-        until = max(act.ret for act in found.acts if act.ret < INFINITY)
+        until = max(act.ret for act in conflict.acts if act.ret < INFINITY)
         removed = {act.value for act in acts if act.kind == REMOVE}
-        used = {act.index for act in chosen.values()}
-        for value in dict.fromkeys(act.value for act in found.acts if act.kind == ADD and act.value not in removed):
+        used = {act.index for act in assignment.values()}
+        for value in dict.fromkeys(act.value for act in conflict.acts if act.kind == ADD and act.value not in removed):
             # A value that has a remove and is still in a conflict needs an earlier one.
-            before = chosen[value].call if value in chosen else until
-            candidates = [act for act in missing if act.call < before and act.index not in used]
+            deadline = assignment[value].call if value in assignment else until
+            candidates = [act for act in missing if act.call < deadline and act.index not in used]
             if candidates:
-                chosen[value] = candidates[-1]
+                assignment[value] = candidates[-1]
                 break
         else:
             return False

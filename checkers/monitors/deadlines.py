@@ -28,11 +28,11 @@ from splitbrain.checkers.monitors.table import Table
 def fill_deadlines(
     keys: Sequence[int],
     inside: Sequence[int],
-    before: Sequence[int],
-    at: Sequence[int],
-    until: Sequence[int],
+    front_before: Sequence[int],
+    front_at: Sequence[int],
+    front_until: Sequence[int],
     tree: MutableSequence[int],
-    found: MutableSequence[int],
+    deadlines: MutableSequence[int],
 ) -> None:
     """Fill `deadlines` with the deadline of each value x, in O((values + fronts) log gaps).
 
@@ -44,17 +44,17 @@ def fill_deadlines(
     # smallest `until`, indexed by `at` in reverse, so that a prefix query covers the fronts with at >= inside[x].
     size, y = len(tree), 0
     for x in range(len(keys)):
-        while y < len(before) and before[y] < keys[x]:
-            place = size - at[y]
-            while place < size:
-                tree[place] = min(tree[place], until[y])
-                place += place & -place
+        while y < len(front_before) and front_before[y] < keys[x]:
+            node = size - front_at[y]
+            while node < size:
+                tree[node] = min(tree[node], front_until[y])
+                node += node & -node
             y += 1
         # The deadline of x is the earliest `until` of the inserted fronts that began once x was inside.
-        place = size - inside[x]
-        while place > 0:
-            found[x] = min(found[x], tree[place])
-            place -= place & -place
+        node = size - inside[x]
+        while node > 0:
+            deadlines[x] = min(deadlines[x], tree[node])
+            node -= node & -node
 
 
 def match_deadlines(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int], int]:
@@ -90,23 +90,23 @@ def assign_by_deadline(table: Table, keys: Sequence[int], fronts: Sequence[Front
     """
     rows = sorted((row for row, remove in enumerate(table.removes) if remove is None), key=lambda row: (keys[row], row))
     fronts = sorted(fronts)
-    found, never = [table.end] * len(rows), table.end
+    deadlines, never = [table.end] * len(rows), table.end
     columns = ([front.before for front in fronts], [front.at for front in fronts], [front.until for front in fronts])
-    fill_deadlines([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), found)
+    fill_deadlines([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), deadlines)
     # Only values with a deadline need a crashed remove. The others may stay forever.
-    due = [at for at, deadline in enumerate(found) if deadline < never]
-    order, served = match_deadlines([found[at] for at in due], [call for call, _ in table.missing])
-    chosen = [rows[due[at]] for at in order]
-    return (dict(zip(chosen, range(served), strict=False)), []) if served == len(order) else ({}, chosen[: served + 1])
+    due = [i for i, deadline in enumerate(deadlines) if deadline < never]
+    order, served = match_deadlines([deadlines[i] for i in due], [call for call, _ in table.missing])
+    rows_by_deadline = [rows[due[i]] for i in order]
+    return (dict(zip(rows_by_deadline, range(served), strict=False)), []) if served == len(order) else ({}, rows_by_deadline[: served + 1])
 
 
 def find_binding_fronts(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: Sequence[int]) -> list[Front]:
     """Return for each row the front that sets its deadline."""
-    found = []
+    binding = []
     for row in rows:
         applicable = [front for front in fronts if front.before < keys[row] and front.at >= table.inside[row]]
-        found.append(min(applicable, key=lambda front: (front.until, front)))
-    return found
+        binding.append(min(applicable, key=lambda front: (front.until, front)))
+    return binding
 
 
 def list_empty_fronts(table: Table) -> list[Front]:

@@ -15,16 +15,16 @@ from splitbrain.checkers.monitors.table import Conflict
 MAX_VALUES_IN_MESSAGE = 10  # maximum number of values in a sentence; the witness has them all
 
 
-def explain_conflict(found: Conflict, acts: Sequence[Act], crashed: Sequence[Act], object_: str, smallest: bool) -> str:
+def explain_conflict(conflict: Conflict, acts: Sequence[Act], crashed: Sequence[Act], object_: str, smallest: bool) -> str:
     """Return the message for a conflict on its window. `crashed` are the crashed removes that were invoked before the violation."""
     noun = OBJECT_NOUNS[object_]
-    if found.kind in ("fresh", "repeat", "lost"):
-        return _explain_single_value(found, noun)
-    if found.rule in ("search", "choices"):
+    if conflict.kind in ("fresh", "repeat", "lost"):
+        return _explain_single_value(conflict, noun)
+    if conflict.rule in ("search", "choices"):
         return f"these operations have no order that is possible for a {noun}: {_format_ops(acts)}{_format_crashed_removes(crashed)}."
-    if found.rule == "crowded":
-        return _explain_deadlines(found, crashed)
-    if found.rule == "empty":
+    if conflict.rule == "crowded":
+        return _explain_deadlines(conflict, crashed)
+    if conflict.rule == "empty":
         empty_answer = next(act for act in acts if act.kind == EMPTY)
         return (
             f"{empty_answer.text()}, though at each moment of it the {noun} had a value: "
@@ -33,47 +33,47 @@ def explain_conflict(found: Conflict, acts: Sequence[Act], crashed: Sequence[Act
     if object_ == "stack":
         return _explain_stack(acts, crashed)
     if object_ == "priority-queue":
-        value = found.names[0]
-        out = next(act for act in acts if act.value == value and act.kind == (PEEK if found.rule == "look" else REMOVE))
+        value = conflict.names[0]
+        observation = next(act for act in acts if act.value == value and act.kind == (PEEK if conflict.rule == "look" else REMOVE))
         above = [act for act in acts if act.value != value]
-        prior = "smaller" if smallest else "larger"
+        comparison = "smaller" if smallest else "larger"
         return (
-            f"{out.text()}, though at each moment of it a {prior} value was inside: "
+            f"{observation.text()}, though at each moment of it a {comparison} value was inside: "
             f"{_format_spans(above)}{_format_crashed_removes(crashed)}."
         )
-    return _explain_queue(found, acts, crashed)
+    return _explain_queue(conflict, acts, crashed)
 
 
-def _explain_deadlines(found: Conflict, crashed: Sequence[Act]) -> str:
+def _explain_deadlines(conflict: Conflict, crashed: Sequence[Act]) -> str:
     descriptions = []
-    for value, acts, until in found.due[-3:]:
-        own = next(act for act in acts if act.kind == ADD and act.value == value)
+    for value, acts, until in conflict.due[-3:]:
+        add = next(act for act in acts if act.kind == ADD and act.value == value)
         other = next(act for act in acts if act.ret == until)
         look = next((act for act in acts if act.kind == PEEK and act.value == other.value and act.ret > until), None)
         before = f"{look.text()}, hence before {other.text()}" if look is not None else other.text()
-        descriptions.append(f"{show(value)} ({own.text()}) had to be gone before {before}")
-    more = f"; and {len(found.due) - len(descriptions)} more" if len(found.due) > len(descriptions) else ""
-    calls = [act for act in crashed if act.call < found.until]
-    known = f"only {len(calls)} remove{'' if len(calls) == 1 else 's'} of unknown outcome"
+        descriptions.append(f"{show(value)} ({add.text()}) had to be gone before {before}")
+    more = f"; and {len(conflict.due) - len(descriptions)} more" if len(conflict.due) > len(descriptions) else ""
+    calls = [act for act in crashed if act.call < conflict.until]
+    removes_clause = f"only {len(calls)} remove{'' if len(calls) == 1 else 's'} of unknown outcome"
     return (
-        f"these {len(found.due)} values have no known remove, yet all were gone by #{found.until}: {'; '.join(descriptions)}{more}. "
-        f"But {known} had been called by then "
+        f"these {len(conflict.due)} values have no known remove, yet all were gone by #{conflict.until}: {'; '.join(descriptions)}{more}. "
+        f"But {removes_clause} had been called by then "
         f"({', '.join(f'#{act.index}' for act in calls[:MAX_VALUES_IN_MESSAGE])}{', …' if len(calls) > MAX_VALUES_IN_MESSAGE else ''})."
     )
 
 
-def _explain_single_value(found: Conflict, noun: str) -> str:
-    first, *others = found.acts
-    if found.rule == "nobody":
+def _explain_single_value(conflict: Conflict, noun: str) -> str:
+    first, *others = conflict.acts
+    if conflict.rule == "nobody":
         return f"{first.text()}, but {show(first.value)} was never added to the {noun} (or only by an add that certainly failed)."
-    if found.rule == "early":
+    if conflict.rule == "early":
         return f"{others[0].text()} before the add of that value was even called: {first.text()}."
-    if found.rule == "inside":
-        missed = next(act for act in found.acts if act.result is False and act.kind != ADD)
-        known = "; ".join(act.text() for act in found.acts if act is not missed)
-        return f"{missed.text()}, though {show(missed.value)} was in the {noun} from before its call until after its return: {known}."
-    what = "it was removed twice" if found.rule == "twice" else "it was gone by then"
-    return f"{others[0].text()} and {others[1].text()}, but {show(first.value)} was added once ({first.text()}): {what}."
+    if conflict.rule == "inside":
+        missed = next(act for act in conflict.acts if act.result is False and act.kind != ADD)
+        evidence = "; ".join(act.text() for act in conflict.acts if act is not missed)
+        return f"{missed.text()}, though {show(missed.value)} was in the {noun} from before its call until after its return: {evidence}."
+    reason = "it was removed twice" if conflict.rule == "twice" else "it was gone by then"
+    return f"{others[0].text()} and {others[1].text()}, but {show(first.value)} was added once ({first.text()}): {reason}."
 
 
 def _explain_stack(acts: Sequence[Act], crashed: Sequence[Act]) -> str:
@@ -81,43 +81,44 @@ def _explain_stack(acts: Sequence[Act], crashed: Sequence[Act]) -> str:
     adds = {act.value: act for act in acts if act.kind == ADD}
     # Look for a pop or peek, and another value that was pushed after its value, was inside before it began, and stayed
     # until it had returned.
-    for out in sorted((act for act in acts if act.kind in (REMOVE, PEEK)), key=lambda act: act.ret):
+    for observation in sorted((act for act in acts if act.kind in (REMOVE, PEEK)), key=lambda act: act.ret):
         for above, push in adds.items():
-            later = [act for act in acts if act.kind in (REMOVE, PEEK) and act.value == above]
-            inside = min([push, *later], key=lambda act: act.ret)
-            if above == out.value or adds[out.value].ret >= push.call or inside.ret >= out.call:
+            later_ops = [act for act in acts if act.kind in (REMOVE, PEEK) and act.value == above]
+            first_returned = min([push, *later_ops], key=lambda act: act.ret)
+            if above == observation.value or adds[observation.value].ret >= push.call or first_returned.ret >= observation.call:
                 continue
-            gone = next((act for act in later if act.kind == REMOVE), None)
-            last = max(later, key=lambda act: act.call, default=push)
-            if gone is None or last.call > out.ret:
-                kept = f"{show(above)} never left" if gone is None else f"{last.text()} was called only after that"
+            pop = next((act for act in later_ops if act.kind == REMOVE), None)
+            last = max(later_ops, key=lambda act: act.call, default=push)
+            if pop is None or last.call > observation.ret:
+                still_inside_clause = f"{show(above)} never left" if pop is None else f"{last.text()} was called only after that"
                 pushed = (
-                    f"{adds[out.value].text()} had returned before {push.text()} was called, so {show(above)} was above {show(out.value)}"
+                    f"{adds[observation.value].text()} had returned before {push.text()} was called, so {show(above)} was above "
+                    f"{show(observation.value)}"
                 )
-                return f"{pushed}; but {out.text()}, and {kept}{_format_crashed_removes(crashed)}."
+                return f"{pushed}; but {observation.text()}, and {still_inside_clause}{_format_crashed_removes(crashed)}."
     return (
         f"no order of these operations is possible for a stack: whichever of their values was lowest, it was not pushed, seen or "
         f"popped at any moment at which the others may all have been outside: {_format_ops(acts)}{_format_crashed_removes(crashed)}."
     )
 
 
-def _explain_queue(found: Conflict, acts: Sequence[Act], crashed: Sequence[Act]) -> str:
-    x, y = found.names
-    if found.rule == "front":
+def _explain_queue(conflict: Conflict, acts: Sequence[Act], crashed: Sequence[Act]) -> str:
+    x, y = conflict.names
+    if conflict.rule == "front":
         return (
             f"both {show(x)} and {show(y)} were certainly at the front of the queue at the same moment: "
             f"{_format_ops(acts)}{_format_crashed_removes(crashed)}."
         )
     adds = {act.value: act for act in acts if act.kind == ADD}
-    out = min((act for act in acts if act.value == y and act.kind in (REMOVE, PEEK)), key=lambda act: act.ret)
-    later = [act for act in acts if act.value == x and act.kind in (REMOVE, PEEK)]
-    last = max(later, key=lambda act: act.call) if later else None
-    gone = any(act.kind == REMOVE for act in later)
-    late = f"{last.text()} was called only after that" if gone and last is not None else f"{show(x)} never left"
-    seen = min([adds[x], *later], key=lambda act: act.ret)
+    observation = min((act for act in acts if act.value == y and act.kind in (REMOVE, PEEK)), key=lambda act: act.ret)
+    later_ops = [act for act in acts if act.value == x and act.kind in (REMOVE, PEEK)]
+    last = max(later_ops, key=lambda act: act.call) if later_ops else None
+    was_removed = any(act.kind == REMOVE for act in later_ops)
+    late = f"{last.text()} was called only after that" if was_removed and last is not None else f"{show(x)} never left"
+    seen = min([adds[x], *later_ops], key=lambda act: act.ret)
     entered = f"{adds[x].text()} had returned" if seen is adds[x] else f"{adds[x].text()} had acted (seen by {seen.text()})"
     before = f"{entered} before {adds[y].text()} was called, so {show(x)} is in front of {show(y)}"
-    return f"{before}; but {out.text()}, and {late}{_format_crashed_removes(crashed)}."
+    return f"{before}; but {observation.text()}, and {late}{_format_crashed_removes(crashed)}."
 
 
 def _format_spans(acts: Sequence[Act]) -> str:

@@ -50,8 +50,8 @@ def assign_roles(columns: Columns, names: Mapping[str, str], keyed: str) -> NDAr
 
     if len(columns.kind) >= MAX_LINES or not set(columns.fs) <= names.keys():
         return None
-    number = {ADD: ADDS, REMOVE: REMOVES}
-    role = np.array([number.get(names[f], LOOKS) for f in columns.fs], np.int8)[columns.f]
+    role_of_kind = {ADD: ADDS, REMOVE: REMOVES}
+    role = np.array([role_of_kind.get(names[f], LOOKS) for f in columns.fs], np.int8)[columns.f]
     if not columns.pairs:
         return role if keyed == "auto" else None
     query_calls = (columns.kind == 0) & (role != ADDS)
@@ -72,29 +72,29 @@ def prefilter_container(columns: Columns, object_: str, names: Mapping[str, str]
     queries = int(((columns.kind == 0) & (role != kernels.ADDS)).sum())
     # Group the lines by key. With one key they are in order already.
     order, starts = np.arange(count), np.array([0, count])
-    local = order
+    rank_in_key = order
     if keys > 1:
-        local, starts = np.empty(count, np.int64), np.zeros(keys + 1, np.int64)
-        kernels.sort_by_key(columns.key, starts, order, local)
+        rank_in_key, starts = np.empty(count, np.int64), np.zeros(keys + 1, np.int64)
+        kernels.sort_by_key(columns.key, starts, order, rank_in_key)
     # The outputs of `fill_tables` in kernels.py, in the order of its parameters.
     by_row = [np.empty(adds, np.int64) for _ in range(7)]
     by_look = [np.empty(queries, np.int64) for _ in range(6)]
     by_key = [np.zeros(keys + 1, np.int64) for _ in range(5)]
-    hashed = np.full(1 << max(4, (2 * adds).bit_length()), -1, np.int64)
-    read = (columns.kind, role, columns.value, columns.null, partner, hashed)
-    kernels.fill_tables(order, local, starts, *read, *by_row, *by_look, *by_key)
+    hash_table = np.full(1 << max(4, (2 * adds).bit_length()), -1, np.int64)
+    inputs = (columns.kind, role, columns.value, columns.null, partner, hash_table)
+    kernels.fill_tables(order, rank_in_key, starts, *inputs, *by_row, *by_look, *by_key)
     tables = _AllKeysTable(object_, smallest, by_row, by_look, by_key)
     crashed = (columns.kind == 0) & (role == kernels.REMOVES) & ((partner < 0) | (columns.kind[partner] == 3))
     # Apply the rule to each key, and collect the lines that the plain path must examine.
-    left, conflicts = [np.empty(0, np.int64)], 0
+    suspects, conflicts = [np.empty(0, np.int64)], 0
     for key in range(keys):
         key_lines = order[starts[key] : starts[key + 1]]
-        found = tables.check_key(key, len(key_lines), local[key_lines[crashed[key_lines]]])
-        if found is not None:
-            left.append(_select_conflict_ops(columns, role, partner, key_lines, found))
-            conflicts += found.values is not None
+        conflict = tables.check_key(key, len(key_lines), rank_in_key[key_lines[crashed[key_lines]]])
+        if conflict is not None:
+            suspects.append(_select_conflict_ops(columns, role, partner, key_lines, conflict))
+            conflicts += conflict.values is not None
     seen = bool(((columns.kind == 1) & (role != kernels.ADDS)).any())
-    return Prefiltered(keys, seen, np.sort(np.concatenate(left)), conflicts)
+    return Prefiltered(keys, seen, np.sort(np.concatenate(suspects)), conflicts)
 
 
 class _Conflict(NamedTuple):
@@ -107,25 +107,25 @@ class _Conflict(NamedTuple):
 _WHOLE_KEY = _Conflict(None)
 
 
-def _select_conflict_ops(columns: Columns, role: NDArray[np.int8], partner: Numbers, key_lines: Numbers, found: _Conflict) -> Numbers:
+def _select_conflict_ops(columns: Columns, role: NDArray[np.int8], partner: Numbers, key_lines: Numbers, conflict: _Conflict) -> Numbers:
     """Return the positions of a conflict's operations: all on its values, its "empty" answers, and the crashed removes."""
     import numpy as np
 
     from splitbrain.checkers.monitors.kernels import ADDS
 
-    if found.values is None:
+    if conflict.values is None:
         return key_lines
     invoked = key_lines[columns.kind[key_lines] == 0]
     done = partner[invoked]
     outcome = np.where(done >= 0, columns.kind[done], 3)
     adding = role[invoked] == ADDS
     # An add has its value on the invocation, and a remove or peek on the completion.
-    seen = np.where(adding, invoked, done)
-    chosen = np.isin(columns.value[seen], found.values) & ~columns.null[seen] & (adding | (outcome == 1)) & (outcome != 2)
+    value_line = np.where(adding, invoked, done)
+    chosen = np.isin(columns.value[value_line], conflict.values) & ~columns.null[value_line] & (adding | (outcome == 1)) & (outcome != 2)
     chosen |= ~adding & (outcome == 3)
-    chosen |= np.isin(invoked, np.array(found.holes, np.int64))
-    both = np.concatenate([invoked[chosen], done[chosen]])
-    return both[both >= 0]
+    chosen |= np.isin(invoked, np.array(conflict.holes, np.int64))
+    lines = np.concatenate([invoked[chosen], done[chosen]])
+    return lines[lines >= 0]
 
 
 class _AllKeysTable:
@@ -137,7 +137,7 @@ class _AllKeysTable:
         self.look, self.hole = by_look[:3], by_look[3:]
         self.rows, self.looks, self.holes, self.status, self.wrong = by_key
 
-    def check_key(self, key: int, end: int, calls: Numbers) -> _Conflict | None:
+    def check_key(self, key: int, end: int, crashed_calls: Numbers) -> _Conflict | None:
         """Return the conflict of one key, or None. The key has `end` lines, and its crashed removes begin at `crashed_calls`."""
         import numpy as np
 
@@ -152,15 +152,15 @@ class _AllKeysTable:
         value, (called, inside, leaving, gone, first) = self.value[rows], (column[rows] for column in self.bounds)
         look = [self.look[0][looks] - rows.start, self.look[1][looks], self.look[2][looks]]
         hole = [column[holes] for column in self.hole]
-        kept = inside < end
-        if not kept.all():  # drop crashed adds whose value was never seen, and renumber the rows
-            look[0] = (np.cumsum(kept) - 1)[look[0]]
-            value, called, inside, leaving, gone, first = (column[kept] for column in (value, called, inside, leaving, gone, first))
+        took_effect = inside < end
+        if not took_effect.all():  # drop crashed adds whose value was never seen, and renumber the rows
+            look[0] = (np.cumsum(took_effect) - 1)[look[0]]
+            value, called, inside, leaving, gone, first = (column[took_effect] for column in (value, called, inside, leaving, gone, first))
         table = _KeyTable(end, value, called, inside, leaving, gone, first, look, hole)
-        found = table.find_conflict(self.object_, self.smallest)
-        if found is None or not len(calls):
-            return found
-        return table.find_conflict_with_crashes(self.object_, self.smallest, calls)
+        conflict = table.find_conflict(self.object_, self.smallest)
+        if conflict is None or not len(crashed_calls):
+            return conflict
+        return table.find_conflict_with_crashes(self.object_, self.smallest, crashed_calls)
 
 
 class _KeyTable(NamedTuple):
@@ -178,12 +178,14 @@ class _KeyTable(NamedTuple):
 
     def find_conflict(self, object_: str, smallest: bool) -> _Conflict | None:
         """Return the values and "empty" answers that are in a conflict, or None."""
-        found = {"queue": self._check_queue, "stack": self._check_stack}.get(object_, lambda: self._check_priority_queue(smallest))()
-        if found is not None:
-            return _Conflict(self.value[found])
+        conflict_rows = {"queue": self._check_queue, "stack": self._check_stack}.get(
+            object_, lambda: self._check_priority_queue(smallest)
+        )()
+        if conflict_rows is not None:
+            return _Conflict(self.value[conflict_rows])
         return self._check_empty_answers()
 
-    def find_conflict_with_crashes(self, object_: str, smallest: bool, calls: Numbers) -> _Conflict | None:
+    def find_conflict_with_crashes(self, object_: str, smallest: bool, crashed_calls: Numbers) -> _Conflict | None:
         """Return the conflict given crashed removes invoked at `crashed_calls`, or None.
 
         These are steps 2 to 4 of crashed.py. If they do not decide, the whole key goes to the plain path.
@@ -195,22 +197,22 @@ class _KeyTable(NamedTuple):
 
         # Step 2: let every value without a known remove leave once the first crashed remove is invoked.
         unremoved = np.flatnonzero(self.leaving == self.end)
-        relaxed = self._assume_removed(unremoved, np.full(len(unremoved), calls[0])).find_conflict(object_, smallest)
+        relaxed = self._assume_removed(unremoved, np.full(len(unremoved), crashed_calls[0])).find_conflict(object_, smallest)
         if relaxed is not None:
             return relaxed
         # Step 3: compute the deadlines. `fill_deadlines` needs both the values and the fronts sorted by key.
         keys, fronts = self._fronts(object_, smallest)
         unremoved = unremoved[np.argsort(keys[unremoved], kind="stable")]
         fronts = fronts[:, np.argsort(fronts[0], kind="stable")]
-        found = np.full(len(unremoved), self.end)
-        fill_deadlines(keys[unremoved], self.inside[unremoved], fronts[0], fronts[1], fronts[2], np.full(self.end + 1, self.end), found)
-        due = np.flatnonzero(found < self.end)
-        order, served = match_deadlines(found[due].tolist(), calls.tolist())
+        deadlines = np.full(len(unremoved), self.end)
+        fill_deadlines(keys[unremoved], self.inside[unremoved], fronts[0], fronts[1], fronts[2], np.full(self.end + 1, self.end), deadlines)
+        due = np.flatnonzero(deadlines < self.end)
+        order, served = match_deadlines(deadlines[due].tolist(), crashed_calls.tolist())
         rows = unremoved[due[order]]
         # Step 4: there are enough crashed removes. If this assignment has a conflict, another may not, so the plain path
         # decides.
         if served == len(rows):
-            return self._assume_removed(rows, calls[:served]).find_conflict(object_, smallest) and _WHOLE_KEY
+            return self._assume_removed(rows, crashed_calls[:served]).find_conflict(object_, smallest) and _WHOLE_KEY
         # These values must share too few crashed removes. The conflict also needs the events that set their deadlines.
         late = rows[: served + 1]
         sources = [self._find_binding_source(keys, fronts, row) for row in late.tolist()]
@@ -225,9 +227,9 @@ class _KeyTable(NamedTuple):
         # As in table.py, a value leaves no earlier than the latest call of its add, its peeks and its remove.
         leaving = self.leaving.copy()
         leaving[rows] = np.maximum(calls, self.called[rows])
-        seen = np.full(len(self.value), -1, np.int64)
-        np.maximum.at(seen, self.look[0], self.look[1])
-        leaving[rows] = np.maximum(leaving[rows], seen[rows])
+        last_peek_call = np.full(len(self.value), -1, np.int64)
+        np.maximum.at(last_peek_call, self.look[0], self.look[1])
+        leaving[rows] = np.maximum(leaving[rows], last_peek_call[rows])
         return self._replace(leaving=leaving)
 
     def _fronts(self, object_: str, smallest: bool) -> tuple[Numbers, Numbers]:
@@ -241,17 +243,17 @@ class _KeyTable(NamedTuple):
         # These are the same keys and fronts as `list_fronts` builds in the module of each object.
         if object_ == "queue":
             keys = np.ones(len(rows), np.int64)
-            out = rows[self.first < self.end]
-            parts = [(np.zeros(len(out), np.int64), self.called[out], self.first[out], out)]
+            front_rows = rows[self.first < self.end]
+            parts = [(np.zeros(len(front_rows), np.int64), self.called[front_rows], self.first[front_rows], front_rows)]
         else:
             keys = self.called
             before = self.inside
             if object_ == "priority-queue":
                 keys = before = np.empty(len(rows), np.int64)
                 keys[np.argsort(-self.value if smallest else self.value, kind="stable")] = rows
-            out = rows[self.gone < self.end]
+            front_rows = rows[self.gone < self.end]
             row, call, ret = self.look
-            parts = [(before[out], self.leaving[out], self.gone[out], out), (before[row], call, ret, row)]
+            parts = [(before[front_rows], self.leaving[front_rows], self.gone[front_rows], front_rows), (before[row], call, ret, row)]
         _, call, ret = self.hole
         parts.append((np.full(len(call), -1), call, ret, len(rows) + np.arange(len(call))))
         return keys, np.array([np.concatenate(column) for column in zip(*parts, strict=True)])
@@ -276,8 +278,8 @@ class _KeyTable(NamedTuple):
         ordered = rows[np.argsort(self.inside[rows], kind="stable")]
         leaving = self.leaving[ordered]
         # Mark each row that lasts longer than all before it. The best row of a prefix is then its last marked one.
-        longer = np.concatenate([[True], leaving[1:] > np.maximum.accumulate(leaving)[:-1]])[: len(ordered)]
-        best = ordered[np.maximum.accumulate(np.where(longer, np.arange(len(ordered)), 0))]
+        is_new_longest = np.concatenate([[True], leaving[1:] > np.maximum.accumulate(leaving)[:-1]])[: len(ordered)]
+        best = ordered[np.maximum.accumulate(np.where(is_new_longest, np.arange(len(ordered)), 0))]
         return CoverIndex(self.inside[ordered], best, self.leaving)
 
     def _check_empty_answers(self) -> _Conflict | None:
@@ -286,18 +288,18 @@ class _KeyTable(NamedTuple):
 
         from splitbrain.checkers.monitors.kernels import fill_next_free
 
-        at, call, ret = self.hole
-        if not len(at):
+        positions, call, ret = self.hole
+        if not len(positions):
             return None
         free = np.zeros(self.end + 1, np.int64)
         fill_next_free(self.inside, self.leaving, free)
-        wrong = np.flatnonzero(free[call] >= ret)
-        if not len(wrong):
+        covered = np.flatnonzero(free[call] >= ret)
+        if not len(covered):
             return None
-        hole = wrong[0]
+        hole = covered[0]
         chosen = find_smallest_cover(int(call[hole]), int(ret[hole]), self._build_cover_index(np.arange(len(self.value))))
         assert chosen is not None
-        return _Conflict(self.value[chosen], [int(at[hole])])
+        return _Conflict(self.value[chosen], [int(positions[hole])])
 
     def _check_queue(self) -> list[int] | None:
         from splitbrain.checkers.monitors.kernels import find_overtaking, find_two_at_front
@@ -311,10 +313,10 @@ class _KeyTable(NamedTuple):
         """Return the peeks as one linked list per row: (row -> its last peek, peek -> the one before it), with -1 for none."""
         import numpy as np
 
-        head, after = np.full(len(self.value), -1, np.int64), np.full(len(self.look[0]), -1, np.int64)
+        first_peek, next_peek = np.full(len(self.value), -1, np.int64), np.full(len(self.look[0]), -1, np.int64)
         for look, row in enumerate(self.look[0].tolist()):
-            after[look], head[row] = head[row], look
-        return head, after
+            next_peek[look], first_peek[row] = first_peek[row], look
+        return first_peek, next_peek
 
     def _check_priority_queue(self, smallest: bool) -> list[int] | None:
         import numpy as np
@@ -342,24 +344,26 @@ class _KeyTable(NamedTuple):
         # Allocate the working arrays of peel.py. `size` is the number of segments, rounded up to a power of two.
         size = 1 << max(0, int(count - 1).bit_length())
         capacity = 2 * rows + 2 * looks
-        out = np.zeros(rows, np.bool_)
+        peeled = np.zeros(rows, np.bool_)
         work = [np.zeros(size_, np.int64) for size_ in (capacity, capacity, capacity, 2 * size, 2 * size)]
-        later = [np.zeros(rows, np.int64) for _ in range(2)]
+        row_scratch = [np.zeros(rows, np.int64) for _ in range(2)]
         froms, tos = segment[self.look[1]], segment[self.look[2] - 1] + 1
         bounds = (self.called, self.inside, self.leaving, self.gone)
-        left = peel_values(*bounds, segment, count, *self._link_peeks(), froms, tos, *work, np.zeros(looks, np.bool_), *later, out)
-        if not left:
+        remaining = peel_values(
+            *bounds, segment, count, *self._link_peeks(), froms, tos, *work, np.zeros(looks, np.bool_), *row_scratch, peeled
+        )
+        if not remaining:
             return None
         # Many values may remain. As the witness, find a few that block each other.
-        stuck = np.flatnonzero(~out)
+        stuck = np.flatnonzero(~peeled)
 
         cover_index = self._build_cover_index(stuck)
 
         def cover(begin: int, end: int, row: int) -> list[int] | None:
-            found = find_smallest_cover(begin, end, cover_index)
-            if found is not None and row in found:  # a peek within its own value's critical interval
+            covering = find_smallest_cover(begin, end, cover_index)
+            if covering is not None and row in covering:  # a peek within its own value's critical interval
                 return find_smallest_cover(begin, end, self._build_cover_index(stuck[stuck != row]))
-            return found
+            return covering
 
         return min((find_blocking_set(int(start), self._windows, cover) for start in stuck[:MAX_BLOCKING_STARTS]), key=len)
 
@@ -382,19 +386,19 @@ def prefilter_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Pre
     if role is None or partner is None or columns.pairs:
         return None
     capacity = int((columns.kind == 0).sum())
-    hashed = np.full(1 << max(4, (2 * capacity).bit_length()), -1, np.int64)
-    of_key, of_value, adds, removes, begun, entered, seen, left, removal = (np.empty(capacity, np.int64) for _ in range(9))
-    odd, number = np.zeros(capacity, np.bool_), np.empty(len(columns.kind), np.int64)
-    read = (columns.kind, role, columns.key, columns.value, columns.null, columns.result, partner, hashed, of_key, of_value)
-    count = kernels.collect_elements(*read, adds, removes, begun, entered, seen, left, removal, odd, number)
+    hash_table = np.full(1 << max(4, (2 * capacity).bit_length()), -1, np.int64)
+    row_key, row_value, adds, removes, begun, entered, seen, left, removal = (np.empty(capacity, np.int64) for _ in range(9))
+    unanswered, line_element = np.zeros(capacity, np.bool_), np.empty(len(columns.kind), np.int64)
+    inputs = (columns.kind, role, columns.key, columns.value, columns.null, columns.result, partner, hash_table, row_key, row_value)
+    count = kernels.collect_elements(*inputs, adds, removes, begun, entered, seen, left, removal, unanswered, line_element)
     if count < 0:
         return None
     bad = np.zeros(capacity, np.int8)
-    known = (adds, removes, begun, entered, seen, left, removal, odd, number)
-    kernels.check_elements(count, columns.kind, role, columns.result, partner, *known, bad)
+    bounds = (adds, removes, begun, entered, seen, left, removal, unanswered, line_element)
+    kernels.check_elements(count, columns.kind, role, columns.result, partner, *bounds, bad)
     # Hand over all ops on elements that have a violation, or that the simple rule cannot decide.
-    invoked = np.flatnonzero((columns.kind == 0) & (number >= 0))
-    wanted = invoked[bad[number[invoked]] > 0]
+    invoked = np.flatnonzero((columns.kind == 0) & (line_element >= 0))
+    wanted = invoked[bad[line_element[invoked]] > 0]
     done = partner[wanted]
     left = np.sort(np.concatenate([wanted, done[done >= 0]]))
     return Prefiltered(columns.keys, bool(columns.result.any()), left, int((bad == 1).sum()))

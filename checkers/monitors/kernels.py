@@ -39,18 +39,18 @@ def sort_by_key(key, starts, order, local):  # type: ignore[no-untyped-def]
         starts[key[i] + 1] += 1
     for k in range(len(starts) - 1):
         starts[k + 1] += starts[k]
-    taken = starts[:-1].copy()
+    cursor = starts[:-1].copy()
     for i in range(len(key)):
         k = key[i]
-        order[taken[k]] = i
-        local[i] = taken[k] - starts[k]
-        taken[k] += 1
+        order[cursor[k]] = i
+        local[i] = cursor[k] - starts[k]
+        cursor[k] += 1
 
 
 @njit(cache=True, nogil=True)
 def fill_tables(  # type: ignore[no-untyped-def]
-    order, local, starts, kind, role, value, null, partner, table, of_key, of_value, called, inside, leaving, gone, first,
-    look_row, look_call, look_ret, hole_at, hole_call, hole_ret, rows, looks, holes, status, wrong,
+    order, local, starts, kind, role, value, null, partner, table, row_key, row_value, called, inside, leaving, gone, first, look_row,
+    look_call, look_ret, hole_at, hole_call, hole_ret, rows, looks, holes, status, bad_value,
 ):  # fmt: skip
     """Fill the tables of all keys, as table.py does for one. Ranks are the line numbers within a key (`local`).
 
@@ -59,72 +59,73 @@ def fill_tables(  # type: ignore[no-untyped-def]
     rows, looks, holes     key -> where its rows, peeks and "empty" answers begin
     status, bad_value      key -> its status, and the wrong value if that is BAD
     """
-    r = w = h = 0  # the next free row, peek and "empty" answer
+    next_row = next_look = next_hole = 0  # the next free row, peek and "empty" answer
     for k in range(len(starts) - 1):
-        a, b = starts[k], starts[k + 1]
-        end = b - a
-        rows[k], looks[k], holes[k], status[k] = r, w, h, FINE
-        for at in range(a, b):
+        key_begin, key_end = starts[k], starts[k + 1]
+        end = key_end - key_begin
+        rows[k], looks[k], holes[k], status[k] = next_row, next_look, next_hole, FINE
+        for at in range(key_begin, key_end):
             i = order[at]
             # First pass: each add that did not fail gets a row. `end` means "never", until a remove or peek gives a bound.
             if kind[i] != 0 or role[i] != ADDS:
                 continue
-            done = partner[i]
-            if done >= 0 and kind[done] == 2:
+            completion = partner[i]
+            if completion >= 0 and kind[completion] == 2:
                 continue
-            place = find_slot(table, k, value[i], of_key, of_value)
-            if null[i] or table[place] >= 0:
+            slot = find_slot(table, k, value[i], row_key, row_value)
+            if null[i] or table[slot] >= 0:
                 status[k] = NEEDS_PLAIN
                 break
-            table[place] = r
-            of_key[r], of_value[r], called[r] = k, value[i], local[i]
-            inside[r] = local[done] if done >= 0 and kind[done] == 1 else end
-            leaving[r], gone[r], first[r] = end, end, end
-            r += 1
+            table[slot] = next_row
+            row_key[next_row], row_value[next_row], called[next_row] = k, value[i], local[i]
+            inside[next_row] = local[completion] if completion >= 0 and kind[completion] == 1 else end
+            leaving[next_row], gone[next_row], first[next_row] = end, end, end
+            next_row += 1
         if status[k] == NEEDS_PLAIN:
             continue
-        for at in range(a, b):
+        for at in range(key_begin, key_end):
             i = order[at]
             # Second pass: each successful remove or peek narrows the bounds of its value, or is an "empty" answer.
             if kind[i] != 0 or role[i] == ADDS:
                 continue
-            done = partner[i]
-            if done < 0 or kind[done] != 1:
+            completion = partner[i]
+            if completion < 0 or kind[completion] != 1:
                 continue
-            if null[done]:
-                hole_at[h], hole_call[h], hole_ret[h] = i, local[i], local[done]
-                h += 1
+            if null[completion]:
+                hole_at[next_hole], hole_call[next_hole], hole_ret[next_hole] = i, local[i], local[completion]
+                next_hole += 1
                 continue
-            row = table[find_slot(table, k, value[done], of_key, of_value)]
+            row = table[find_slot(table, k, value[completion], row_key, row_value)]
             # never added, seen too early, or removed twice
-            if row < 0 or local[done] < called[row] or (role[i] == REMOVES and gone[row] < end):
+            if row < 0 or local[completion] < called[row] or (role[i] == REMOVES and gone[row] < end):
                 if status[k] == FINE:
-                    status[k], wrong[k] = BAD, value[done]
+                    status[k], bad_value[k] = BAD, value[completion]
                 continue
             if role[i] == REMOVES:
-                leaving[row], gone[row] = max(local[i], called[row]), local[done]
-                first[row] = min(first[row], local[done])
+                leaving[row], gone[row] = max(local[i], called[row]), local[completion]
+                first[row] = min(first[row], local[completion])
             else:
-                look_row[w], look_call[w], look_ret[w] = row, local[i], local[done]
-                w += 1
-        for look in range(looks[k], w):  # the peeks and the remove of a value narrow each other's bounds
+                look_row[next_look], look_call[next_look], look_ret[next_look] = row, local[i], local[completion]
+                next_look += 1
+        for look in range(looks[k], next_look):  # the peeks and the remove of a value narrow each other's bounds
             row = look_row[look]
             if gone[row] < look_call[look] and status[k] == FINE:
-                status[k], wrong[k] = BAD, of_value[row]
+                status[k], bad_value[k] = BAD, row_value[row]
             look_call[look] = max(look_call[look], called[row])
             first[row] = min(first[row], look_ret[look])
             if gone[row] < end:
                 leaving[row] = max(leaving[row], look_call[look])
                 look_ret[look] = min(look_ret[look], gone[row])
         # A value is certainly inside once any op on it has returned, even if its add has not.
-        for row in range(rows[k], r):
+        for row in range(rows[k], next_row):
             inside[row] = min(inside[row], first[row])
-    rows[-1], looks[-1], holes[-1] = r, w, h
+    rows[-1], looks[-1], holes[-1] = next_row, next_look, next_hole
 
 
 @njit(cache=True, nogil=True)
 def collect_elements(  # type: ignore[no-untyped-def]
-    kind, role, key, value, null, result, partner, table, of_key, of_value, adds, removes, begun, entered, seen, left, removal, odd, number,
+    kind, role, key, value, null, result, partner, table, row_key, row_value, adds, removes, begun, entered, seen, left, removal,
+    no_answer, element_of,
 ):  # fmt: skip
     """Collect the bounds of each element of a set. Return the number of elements, or -1 for an unusual op (a null, another element).
 
@@ -139,35 +140,35 @@ def collect_elements(  # type: ignore[no-untyped-def]
     for i in range(len(kind)):
         if kind[i] != 0:
             continue
-        number[i] = -1
-        done = partner[i]
-        outcome = kind[done] if done >= 0 else 3
+        element_of[i] = -1
+        completion = partner[i]
+        outcome = kind[completion] if completion >= 0 else 3
         if null[i] or result[i] != 0:
             return -1
         if outcome == 2 or (outcome == 3 and role[i] == LOOKS):
             continue
-        answer = result[done] if outcome == 1 else 0
+        answer = result[completion] if outcome == 1 else 0
         # Unless the completion is a bare true or false, it must repeat the element of the invocation.
-        if outcome == 1 and (answer == 0 or answer > 2) and (null[done] or value[done] != value[i]):
+        if outcome == 1 and (answer == 0 or answer > 2) and (null[completion] or value[completion] != value[i]):
             return -1
         answer = answer - 2 if answer > 2 else answer  # now 0 is none, 1 true, 2 false
         if outcome == 1 and answer == 0 and role[i] == LOOKS:
             return -1
-        place = find_slot(table, key[i], value[i], of_key, of_value)
-        element = table[place]
+        slot = find_slot(table, key[i], value[i], row_key, row_value)
+        element = table[slot]
         if element < 0:
-            element = table[place] = count
-            of_key[count], of_value[count] = key[i], value[i]
-            adds[count], removes[count], odd[count], begun[count] = 0, 0, False, never
+            element = table[slot] = count
+            row_key[count], row_value[count] = key[i], value[i]
+            adds[count], removes[count], no_answer[count], begun[count] = 0, 0, False, never
             entered[count], seen[count], left[count], removal[count] = never, -1, never, never
             count += 1
-        number[i] = element
-        ret = done if outcome == 1 else never
+        element_of[i] = element
+        ret = completion if outcome == 1 else never
         # The element was present at some moment of an add or remove that may have changed the set, of a contains that
         # answered true, and of an add that answered false.
         implies_present = False
         if role[i] != LOOKS and answer != 2:
-            odd[element] = odd[element] or (outcome == 1 and answer == 0)
+            no_answer[element] = no_answer[element] or (outcome == 1 and answer == 0)
             implies_present = True
             if role[i] == ADDS:
                 adds[element] += 1
@@ -185,7 +186,7 @@ def collect_elements(  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def check_elements(  # type: ignore[no-untyped-def]
-    count, kind, role, result, partner, adds, removes, begun, entered, seen, left, removal, odd, number, bad,
+    count, kind, role, result, partner, adds, removes, begun, entered, seen, left, removal, no_answer, element_of, bad,
 ):  # fmt: skip
     """Apply the rule of set_object.py to the elements that were added and removed at most once.
 
@@ -195,7 +196,7 @@ def check_elements(  # type: ignore[no-untyped-def]
     for element in range(count):
         # It is a violation if the element was present without an add, before its add was invoked, or after its remove
         # returned.
-        if odd[element] or adds[element] > 1 or removes[element] > 1:
+        if no_answer[element] or adds[element] > 1 or removes[element] > 1:
             bad[element] = 2
         elif adds[element] == 0:
             if entered[element] < never:
@@ -204,10 +205,16 @@ def check_elements(  # type: ignore[no-untyped-def]
             bad[element] = 1
     # A contains or remove that answered false must not lie wholly within the time when the element was certainly present.
     for i in range(len(kind)):
-        if kind[i] != 0 or number[i] < 0 or role[i] == ADDS:
+        if kind[i] != 0 or element_of[i] < 0 or role[i] == ADDS:
             continue
-        element, done = number[i], partner[i]
-        if done < 0 or kind[done] != 1 or (result[done] != 2 and result[done] != 4) or bad[element] or adds[element] == 0:
+        element, completion = element_of[i], partner[i]
+        if (
+            completion < 0
+            or kind[completion] != 1
+            or (result[completion] != 2 and result[completion] != 4)
+            or bad[element]
+            or adds[element] == 0
+        ):
             continue
-        if i > entered[element] and (removes[element] == 0 or done < max(left[element], seen[element])):
+        if i > entered[element] and (removes[element] == 0 or completion < max(left[element], seen[element])):
             bad[element] = 1

@@ -76,16 +76,16 @@ class Act(NamedTuple):
 
     def text(self) -> str:
         """Return a description such as `process 3: dequeue 7 (#12-#15)`."""
-        where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
-        what = f"{self.f} {show(self.value)}"
+        indices = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
+        action = f"{self.f} {show(self.value)}"
         if self.kind == EMPTY:
-            what = f"{self.f}, which found nothing"
+            action = f"{self.f}, which found nothing"
         elif self.kind == CRASHED_REMOVE:
-            what = self.f
+            action = self.f
         elif self.result is not None:
-            what += f", answered {'true' if self.result else 'false'}"
-        until = ", outcome unknown" if self.crashed else ""
-        return f"process {self.process}: {what} ({where}{until})"
+            action += f", answered {'true' if self.result else 'false'}"
+        outcome = ", outcome unknown" if self.crashed else ""
+        return f"process {self.process}: {action} ({indices}{outcome})"
 
 
 @cached_parser
@@ -105,9 +105,9 @@ def acts_by_key(history: History, object_: str, keyed: str) -> dict[Any, list[Ac
             known = ", ".join(names)
             raise HistoryError(f"op {call.invoke.index}: a {OBJECT_NOUNS[object_]} has no {call.invoke.f!r}", way_out=f"it has: {known}")
         key, act = (_parse_set_op if object_ == "set-object" else _parse_container_op)(call, kind, tuples)
-        of_key = keys.setdefault(freeze(key), [])
+        key_acts = keys.setdefault(freeze(key), [])
         if act is not None:
-            of_key.append(act)
+            key_acts.append(act)
     if not tuples:
         check_all_have_keys(history, keys)
     return keys
@@ -119,9 +119,9 @@ def _get_answer(call: Call, key: Any, tuples: bool) -> Any:
     assert done is not None
     if not (tuples or (isinstance(done.value, dict) and "key" in done.value)):
         return done.value
-    same, value = split_key(done, done.value, tuples)
-    if freeze(same) != freeze(key):
-        raise HistoryError(f"op {done.index}: it answers for key {same!r}, but {key!r} was asked for at op {call.invoke.index}")
+    answered_key, value = split_key(done, done.value, tuples)
+    if freeze(answered_key) != freeze(key):
+        raise HistoryError(f"op {done.index}: it answers for key {answered_key!r}, but {key!r} was asked for at op {call.invoke.index}")
     return value
 
 

@@ -55,47 +55,47 @@ def number_segments(inside: Ints, leaving: Ints, segment: Work) -> tuple[Work, i
 
 
 def peel_values(
-    called: Ints, inside: Ints, leaving: Ints, gone: Ints, segment: Ints, count: int, head: Ints, after: Ints, look_from: Ints,
-    look_to: Ints, begins: Work, ends: Work, owners: Work, low: Work, add: Work, met: MutableSequence[bool], need: Work, todo: Work,
-    out: MutableSequence[bool],
+    called: Ints, inside: Ints, leaving: Ints, gone: Ints, segment: Ints, count: int, head: Ints, next_peek: Ints, look_from: Ints,
+    look_to: Ints, begins: Work, ends: Work, owners: Work, min_depth: Work, delta: Work, met: MutableSequence[bool], need: Work, todo: Work,
+    peeled: MutableSequence[bool],
 ) -> int:  # fmt: skip
     """Peel off all values that can be, and return how many remain. The module's docstring describes the arrays."""
     rows = len(called)
     never = len(segment) - 1
-    windows = 0
+    window_count = 0
     # List the windows. The push and the pop lie outside the value's own critical interval, so each needs a segment of
     # depth 0.
     for row in range(rows):
-        begins[windows], ends[windows], owners[windows] = segment[called[row]], segment[inside[row] - 1] + 1, row
-        windows, need[row] = windows + 1, 1
+        begins[window_count], ends[window_count], owners[window_count] = segment[called[row]], segment[inside[row] - 1] + 1, row
+        window_count, need[row] = window_count + 1, 1
         if leaving[row] < never:
-            begins[windows], ends[windows], owners[windows] = segment[leaving[row]], segment[gone[row] - 1] + 1, row
-            windows, need[row] = windows + 1, 2
+            begins[window_count], ends[window_count], owners[window_count] = segment[leaving[row]], segment[gone[row] - 1] + 1, row
+            window_count, need[row] = window_count + 1, 2
         look = head[row]
         while look >= 0:  # the parts of a peek outside its own value's critical interval are ordinary windows
             enter, leave = look_to[look], look_to[look]
             if inside[row] < leaving[row]:
                 enter, leave = min(enter, segment[inside[row]]), max(look_from[look], segment[leaving[row]])
             if look_from[look] < enter:
-                begins[windows], ends[windows], owners[windows] = look_from[look], enter, rows + look
-                windows += 1
+                begins[window_count], ends[window_count], owners[window_count] = look_from[look], enter, rows + look
+                window_count += 1
             if leave < look_to[look]:
-                begins[windows], ends[windows], owners[windows] = leave, look_to[look], rows + look
-                windows += 1
-            look = after[look]
+                begins[window_count], ends[window_count], owners[window_count] = leave, look_to[look], rows + look
+                window_count += 1
+            look = next_peek[look]
     # `size` is the number of leaves of the depth tree: segment s is node size + s.
-    size = len(low) // 2
-    _build_depth_tree(inside, leaving, segment, count, low, add, size)
-    order, until = _sort_windows(begins, windows, count)
-    latest = _build_window_tree(ends, order, windows)
-    filled = 0  # the length of `todo`
-    left = rows
+    size = len(min_depth) // 2
+    _build_depth_tree(inside, leaving, segment, count, min_depth, delta, size)
+    order, started_by = _sort_windows(begins, window_count, count)
+    max_end = _build_window_tree(ends, order, window_count)
+    todo_count = 0  # the length of `todo`
+    remaining = rows
     while True:
         # Each newly uncovered segment gives a moment to every window that contains it.
-        while low[1] == 0:
-            freed = _pop_uncovered(low, add, size)
+        while min_depth[1] == 0:
+            freed = _pop_uncovered(min_depth, delta, size)
             while True:
-                window = _pop_window(latest, until[freed], freed)
+                window = _pop_window(max_end, started_by[freed], freed)
                 if window < 0:
                     break
                 owner = owners[order[window]]
@@ -105,44 +105,44 @@ def peel_values(
                 else:
                     need[owner] -= 1
                     if need[owner] == 0:
-                        todo[filled] = owner
-                        filled += 1
+                        todo[todo_count] = owner
+                        todo_count += 1
         # Peel off the waiting values whose peeks all have a moment. That lowers the depths for the next round.
-        kept, before = 0, left
-        for at in range(filled):
+        still_waiting, remaining_before = 0, remaining
+        for at in range(todo_count):
             row = todo[at]
-            if _are_peeks_free(row, inside, leaving, segment, head, after, look_from, look_to, met, low, add, size):
-                out[row] = True
-                left -= 1
+            if _are_peeks_free(row, inside, leaving, segment, head, next_peek, look_from, look_to, met, min_depth, delta, size):
+                peeled[row] = True
+                remaining -= 1
                 if inside[row] < leaving[row]:
-                    _decrement_range(low, add, size, segment[inside[row]], segment[leaving[row]])
+                    _decrement_range(min_depth, delta, size, segment[inside[row]], segment[leaving[row]])
             else:
-                todo[kept] = row
-                kept += 1
-        filled = kept
+                todo[still_waiting] = row
+                still_waiting += 1
+        todo_count = still_waiting
         # Nothing was peeled off, so no depth changed, and nothing more can be.
-        if left == before:
-            return left
+        if remaining == remaining_before:
+            return remaining
 
 
-def _build_depth_tree(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, add: Work, size: int) -> None:
+def _build_depth_tree(inside: Ints, leaving: Ints, segment: Ints, count: int, min_depth: Work, delta: Work, size: int) -> None:
     """Build the tree of depths."""
     # Store the changes of depth in the leaves, sum them from left to right, and then compute the minima bottom-up.
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
-            low[size + segment[inside[row]]] += 1
+            min_depth[size + segment[inside[row]]] += 1
             if segment[leaving[row]] < size:
-                low[size + segment[leaving[row]]] -= 1
+                min_depth[size + segment[leaving[row]]] -= 1
     depth = 0
     for at in range(size):
-        depth += low[size + at]
-        low[size + at] = depth if at < count - 1 else FREED  # the last segment is "never"
+        depth += min_depth[size + at]
+        min_depth[size + at] = depth if at < count - 1 else FREED  # the last segment is "never"
     for node in range(size - 1, 0, -1):
-        low[node] = min(low[2 * node], low[2 * node + 1])
-        add[node] = 0
+        min_depth[node] = min(min_depth[2 * node], min_depth[2 * node + 1])
+        delta[node] = 0
 
 
-def _decrement_range(low: Work, add: Work, size: int, begin: int, end: int) -> None:
+def _decrement_range(min_depth: Work, delta: Work, size: int, begin: int, end: int) -> None:
     """Decrease the depth of the segments [begin, end) by one."""
     a, b = begin + size, end + size
     first, last = a, b - 1
@@ -150,58 +150,58 @@ def _decrement_range(low: Work, add: Work, size: int, begin: int, end: int) -> N
     # inside the range while its parent does not, so it takes the update.
     while a < b:
         if a & 1:
-            low[a] -= 1
-            add[a] -= 1
+            min_depth[a] -= 1
+            delta[a] -= 1
             a += 1
         if b & 1:
             b -= 1
-            low[b] -= 1
-            add[b] -= 1
+            min_depth[b] -= 1
+            delta[b] -= 1
         a >>= 1
         b >>= 1
     # Every node with a changed child is an ancestor of the first or the last leaf.
-    _update_ancestors(low, add, first)
-    _update_ancestors(low, add, last)
+    _update_ancestors(min_depth, delta, first)
+    _update_ancestors(min_depth, delta, last)
 
 
-def _update_ancestors(low: Work, add: Work, node: int) -> None:
+def _update_ancestors(min_depth: Work, delta: Work, node: int) -> None:
     """Recompute the minimum in each ancestor of a node."""
     node >>= 1
     while node > 0:
-        low[node] = min(low[2 * node], low[2 * node + 1]) + add[node]
+        min_depth[node] = min(min_depth[2 * node], min_depth[2 * node + 1]) + delta[node]
         node >>= 1
 
 
-def _pop_uncovered(low: Work, add: Work, size: int) -> int:
+def _pop_uncovered(min_depth: Work, delta: Work, size: int) -> int:
     """Return a segment of depth 0, which must exist, and mark it as handled."""
     node, want = 1, 0
     # Descend to a leaf of depth 0. `want` is the value of `min_depth` that means depth 0, given the `delta` of the nodes passed.
     while node < size:
-        want -= add[node]
+        want -= delta[node]
         node *= 2
-        if low[node] != want:
+        if min_depth[node] != want:
             node += 1
-    low[node] = FREED
-    _update_ancestors(low, add, node)
+    min_depth[node] = FREED
+    _update_ancestors(min_depth, delta, node)
     return node - size
 
 
-def _find_min_depth(low: Work, add: Work, size: int, begin: int, end: int) -> int:
+def _find_min_depth(min_depth: Work, delta: Work, size: int, begin: int, end: int) -> int:
     """Return the minimum depth of the segments [begin, end)."""
     least = FREED
     for leaf in range(begin + size, end + size):
         # The true depth of a leaf includes the updates stored in its ancestors.
-        depth, node = low[leaf], leaf >> 1
+        depth, node = min_depth[leaf], leaf >> 1
         while node > 0:
-            depth += add[node]
+            depth += delta[node]
             node >>= 1
         least = min(least, depth)
     return least
 
 
 def _are_peeks_free(
-    row: int, inside: Ints, leaving: Ints, segment: Ints, head: Ints, after: Ints, look_from: Ints, look_to: Ints,
-    met: MutableSequence[bool], low: Work, add: Work, size: int,
+    row: int, inside: Ints, leaving: Ints, segment: Ints, head: Ints, next_peek: Ints, look_from: Ints, look_to: Ints,
+    met: MutableSequence[bool], min_depth: Work, delta: Work, size: int,
 ) -> bool:  # fmt: skip
     """Return whether each peek of a value has a moment that no other value covers."""
     look = head[row]
@@ -211,61 +211,61 @@ def _are_peeks_free(
                 return False
             # Within the value's own critical interval, a depth of 1 is the value itself.
             begin, end = max(look_from[look], segment[inside[row]]), min(look_to[look], segment[leaving[row]])
-            if _find_min_depth(low, add, size, begin, end) > 1:
+            if _find_min_depth(min_depth, delta, size, begin, end) > 1:
                 return False
             met[look] = True
-        look = after[look]
+        look = next_peek[look]
     return True
 
 
-def _sort_windows(begins: Ints, windows: int, count: int) -> tuple[list[int], list[int]]:
+def _sort_windows(begins: Ints, window_count: int, count: int) -> tuple[list[int], list[int]]:
     """Counting-sort the windows by start. Return (the sorted windows, segment -> how many windows start there or earlier)."""
-    until = [0] * (count + 1)
-    for window in range(windows):
-        until[begins[window]] += 1
+    started_by = [0] * (count + 1)
+    for window in range(window_count):
+        started_by[begins[window]] += 1
     for at in range(1, count + 1):
-        until[at] += until[at - 1]
+        started_by[at] += started_by[at - 1]
     # Placing the windows moves each count back to the start of its bucket. The last loop restores the counts.
-    order = [0] * windows
-    for window in range(windows - 1, -1, -1):
+    order = [0] * window_count
+    for window in range(window_count - 1, -1, -1):
         begin = begins[window]
-        until[begin] -= 1
-        order[until[begin]] = window
-    for window in range(windows):
-        until[begins[window]] += 1
-    return order, until
+        started_by[begin] -= 1
+        order[started_by[begin]] = window
+    for window in range(window_count):
+        started_by[begins[window]] += 1
+    return order, started_by
 
 
-def _build_window_tree(ends: Ints, order: Ints, windows: int) -> list[int]:
+def _build_window_tree(ends: Ints, order: Ints, window_count: int) -> list[int]:
     """Build the tree of windows: the leaves are their ends in order of start, and each node has the maximum below it."""
     size = 1
-    while size < windows:
+    while size < window_count:
         size *= 2
-    latest = [-1] * (2 * size)
-    for at in range(windows):
-        latest[size + at] = ends[order[at]]
+    max_end = [-1] * (2 * size)
+    for at in range(window_count):
+        max_end[size + at] = ends[order[at]]
     for node in range(size - 1, 0, -1):
-        latest[node] = max(latest[2 * node], latest[2 * node + 1])
-    return latest
+        max_end[node] = max(max_end[2 * node], max_end[2 * node + 1])
+    return max_end
 
 
-def _pop_window(latest: Work, before: int, segment: int) -> int:
+def _pop_window(max_end: Work, started: int, segment: int) -> int:
     """Remove and return the first window that contains the segment, or -1. Only the first `started` windows start early enough."""
-    if latest[1] <= segment or before == 0:
+    if max_end[1] <= segment or started == 0:
         return -1
     # Descend to the leftmost window that ends after the segment. If that one starts too late, so do all the others that
     # end after it.
-    size, node = len(latest) // 2, 1
+    size, node = len(max_end) // 2, 1
     while node < size:
         node *= 2
-        if latest[node] <= segment:
+        if max_end[node] <= segment:
             node += 1
     window = node - size
-    if window >= before:
+    if window >= started:
         return -1
-    latest[node] = -1
+    max_end[node] = -1
     node >>= 1
     while node > 0:
-        latest[node] = max(latest[2 * node], latest[2 * node + 1])
+        max_end[node] = max(max_end[2 * node], max_end[2 * node + 1])
         node >>= 1
     return window

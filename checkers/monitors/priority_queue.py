@@ -38,20 +38,20 @@ def find_conflict(table: Table, *, smallest: bool = False) -> Conflict | None:
     """Return a conflict, or None if there is an order. With `smallest`, the smallest value comes first."""
     numbers: list[Any] = [get_priority(act.value) for act in table.adds]
     order = sorted(range(len(numbers)), key=lambda row: numbers[row], reverse=not smallest)
-    chains, after = [-1] * len(order), [-1] * len(table.looks)
+    first_peek, next_peek = [-1] * len(order), [-1] * len(table.looks)
     for look, (row, _, _, _) in enumerate(table.looks):
-        after[look], chains[row] = chains[row], look
+        next_peek[look], first_peek[row] = first_peek[row], look
     calls, rets = [look[1] for look in table.looks], [look[2] for look in table.looks]
     free = list(range(table.end + 1))
-    row, look = find_blocked_op(order, table.inside, table.leaving, table.gone, chains, after, calls, rets, free)
+    row, look = find_blocked_op(order, table.inside, table.leaving, table.gone, first_peek, next_peek, calls, rets, free)
     if row < 0:
         return check_empty_answers(table)
     # The witness is the blocked op's value, and the fewest values of higher priority that cover its gaps.
     begin, end = (calls[look], rets[look]) if look >= 0 else (table.leaving[row], table.gone[row])
-    above = order[: order.index(row)]
-    chosen = find_smallest_cover(begin, end, build_cover_index(above, table.inside, table.leaving))
-    assert chosen is not None
-    return build_conflict(table, "order", "look" if look >= 0 else "order", [row, *chosen])
+    higher_rows = order[: order.index(row)]
+    covering_rows = find_smallest_cover(begin, end, build_cover_index(higher_rows, table.inside, table.leaving))
+    assert covering_rows is not None
+    return build_conflict(table, "order", "look" if look >= 0 else "order", [row, *covering_rows])
 
 
 def list_fronts(table: Table, *, smallest: bool = False) -> tuple[list[int], list[Front]]:
@@ -70,8 +70,8 @@ def find_blocked_op(
     inside: Sequence[int],
     leaving: Sequence[int],
     gone: Sequence[int],
-    chains: Sequence[int],
-    after: Sequence[int],
+    first_peek: Sequence[int],
+    next_peek: Sequence[int],
     calls: Sequence[int],
     rets: Sequence[int],
     free: MutableSequence[int],
@@ -91,11 +91,11 @@ def find_blocked_op(
         # Only values of higher priority are marked so far. The remove, and each peek, needs one unmarked gap in its range.
         if leaving[row] < never and find_free_gap(free, leaving[row]) >= gone[row]:
             return row, -1
-        look = chains[row]
+        look = first_peek[row]
         while look >= 0:
             if find_free_gap(free, calls[look]) >= rets[look]:
                 return row, look
-            look = after[look]
+            look = next_peek[look]
         # Mark this value's critical interval, skipping what is already marked.
         gap = find_free_gap(free, inside[row])
         while gap < leaving[row]:

@@ -43,8 +43,8 @@ def find_conflict(table: Table) -> Conflict | None:
 
 def list_fronts(table: Table) -> tuple[list[int], list[Front]]:
     """Return each row's key, all equal, and the fronts: each value's first remove or peek, and the "empty" answers. See deadlines.py."""
-    seen = [Front(0, table.called[row], first, row) for row, first in enumerate(table.first) if first < table.end]
-    return [1] * len(table.adds), seen + list_empty_fronts(table)
+    fronts = [Front(0, table.called[row], first, row) for row, first in enumerate(table.first) if first < table.end]
+    return [1] * len(table.adds), fronts + list_empty_fronts(table)
 
 
 def check_empty_answers(table: Table) -> Conflict | None:
@@ -56,9 +56,9 @@ def check_empty_answers(table: Table) -> Conflict | None:
     for hole, (call, ret, _) in enumerate(table.holes):
         # The first uncovered gap after the call comes only after the return, so some value was inside all the time.
         if free[call] >= ret:
-            chosen = find_smallest_cover(call, ret, build_cover_index(rows, table.inside, table.leaving))
-            assert chosen is not None
-            return build_conflict(table, "empty", "empty", chosen, [hole])
+            covering_rows = find_smallest_cover(call, ret, build_cover_index(rows, table.inside, table.leaving))
+            assert covering_rows is not None
+            return build_conflict(table, "empty", "empty", covering_rows, [hole])
     return None
 
 
@@ -67,8 +67,8 @@ def find_overtaking(
     inside: Sequence[int],
     leaving: Sequence[int],
     first: Sequence[int],
-    calls: MutableSequence[int],
-    entries: MutableSequence[int],
+    called_at: MutableSequence[int],
+    inside_at: MutableSequence[int],
 ) -> tuple[int, int]:
     """Find the pattern `order`, in O(gaps + values). Return the rows (x, y) of which y overtook x, or (-1, -1).
 
@@ -76,17 +76,17 @@ def find_overtaking(
     is invoked there, and to the row that is certainly inside from there.
     """
     for row in range(len(called)):
-        calls[called[row]] = row
-        entries[inside[row]] = row
-    latest = -1  # of the values inside by this rank, the one that leaves last: the best candidate for x
-    for at in range(len(calls)):
-        row = entries[at]
-        if row >= 0 and (latest < 0 or leaving[row] > leaving[latest]):
-            latest = row
+        called_at[called[row]] = row
+        inside_at[inside[row]] = row
+    last_to_leave = -1  # of the values inside by this rank, the one that leaves last: the best candidate for x
+    for rank in range(len(called_at)):
+        row = inside_at[rank]
+        if row >= 0 and (last_to_leave < 0 or leaving[row] > leaving[last_to_leave]):
+            last_to_leave = row
         # The add of y is invoked here, so x is ahead of y. Then no remove or peek of y may return before x can have left.
-        row = calls[at]
-        if row >= 0 and latest >= 0 and first[row] < leaving[latest]:
-            return latest, row
+        row = called_at[rank]
+        if row >= 0 and last_to_leave >= 0 and first[row] < leaving[last_to_leave]:
+            return last_to_leave, row
     return -1, -1
 
 

@@ -46,30 +46,32 @@ def _check_bounds(acts: Sequence[Act]) -> Conflict | None:
     """Return the conflict of an element that was added and removed at most once, or None."""
     adds, removes = ([act for act in acts if act.kind == kind and act.result is not False] for kind in (ADD, REMOVE))
     # The element was seen by a contains that answered true, and by an add that answered false.
-    saw = [act for act in acts if act.result is (act.kind != ADD) and act.kind in (CONTAINS, ADD)]
-    missed = [act for act in acts if act.result is False and act.kind != ADD]
+    saw_present = [act for act in acts if act.result is (act.kind != ADD) and act.kind in (CONTAINS, ADD)]
+    saw_absent = [act for act in acts if act.result is False and act.kind != ADD]
     if any(act.crashed for act in removes) and not adds:
         removes = []  # there was nothing to remove, so it had no effect
-    if adds and adds[0].crashed and not saw and not [act for act in removes if not act.crashed]:
+    if adds and adds[0].crashed and not saw_present and not [act for act in removes if not act.crashed]:
         return None  # the crashed add need not have taken effect
     if not adds:
-        return Conflict("fresh", "nobody", [*saw[:1], *removes[:1]][:1]) if saw or removes else None
+        return Conflict("fresh", "nobody", [*saw_present[:1], *removes[:1]][:1]) if saw_present or removes else None
     add, remove = adds[0], removes[0] if removes else None
     # The element is certainly present from the return of this op until the call of the last one, or forever if it has no
     # remove.
-    inside = min((act for act in (add, *saw, *removes)), key=lambda act: act.ret)
+    first_returned = min((act for act in (add, *saw_present, *removes)), key=lambda act: act.ret)
     # Nothing may see the element before its add was invoked, or after its remove returned.
-    for act in (*saw, *removes):
+    for act in (*saw_present, *removes):
         if act.ret < add.call:
             return Conflict("fresh", "early", [add, act], until=act.ret)
         if remove is not None and remove.ret < act.call:
             return Conflict("repeat", "after", [add, remove, act], until=act.ret)
-    leaving = max((act for act in (add, *saw, *removes)), key=lambda act: act.call) if remove is not None else None
+    last_called = max((act for act in (add, *saw_present, *removes)), key=lambda act: act.call) if remove is not None else None
     # Nothing may miss the element wholly within the time when it was certainly present.
-    for act in missed:
-        if act.call > inside.ret and (leaving is None or act.ret < leaving.call):
-            witness = {one.index: one for one in (add, inside, *removes, *([leaving] if leaving is not None else []), act)}
-            return Conflict("lost", "inside", sorted(witness.values(), key=lambda one: one.call))
+    for act in saw_absent:
+        if act.call > first_returned.ret and (last_called is None or act.ret < last_called.call):
+            witness = {
+                quoted.index: quoted for quoted in (add, first_returned, *removes, *([last_called] if last_called is not None else []), act)
+            }
+            return Conflict("lost", "inside", sorted(witness.values(), key=lambda quoted: quoted.call))
     return None
 
 
@@ -78,41 +80,41 @@ def _search(acts: Sequence[Act], budget: int) -> Conflict | None:
     events = sorted([(act.call, 0, number) for number, act in enumerate(acts)] + [(act.ret, 1, number) for number, act in enumerate(acts)])
     pending: list[int] = []
     frontier: set[tuple[bool, frozenset[int]]] = {(False, frozenset())}
-    for at, returns, number in events:
+    for now, is_return, number in events:
         # Only the returns of crashed ops are left, and those need not take effect.
-        if at == INFINITY:
+        if now == INFINITY:
             break
-        if not returns:
+        if not is_return:
             pending.append(number)
             continue
         # An op returns. Apply pending ops to each configuration until this one has taken effect.
         reached, waiting = set(frontier), sorted(frontier, key=lambda config: (config[0], sorted(config[1])))
         frontier = set()
         while waiting:
-            present, done = waiting.pop()
+            present, applied = waiting.pop()
             budget -= 1
             if budget < 0:
                 raise OutOfBudget
             # Read-only ops whose answer fits take effect at once, which forbids nothing.
-            done = done.union(other for other in pending if is_read_only(acts[other]) and _step(present, acts[other]) is present)
-            if number in done:
-                frontier.add((present, done - {number}))
+            applied = applied.union(other for other in pending if is_read_only(acts[other]) and _step(present, acts[other]) is present)
+            if number in applied:
+                frontier.add((present, applied - {number}))
                 continue
             # Of equal ops that are legal here, try only the one that returns first.
-            first: dict[tuple[str, bool | None], int] = {}
+            earliest_of_kind: dict[tuple[str, bool | None], int] = {}
             for other in pending:
                 act = acts[other]
-                if other not in done and not is_read_only(act) and _step(present, act) is not None:
+                if other not in applied and not is_read_only(act) and _step(present, act) is not None:
                     signature = (act.kind, act.result)
-                    if signature not in first or act.ret < acts[first[signature]].ret:
-                        first[signature] = other
-            for other in first.values():
-                config = (acts[other].kind == ADD, done | {other})
+                    if signature not in earliest_of_kind or act.ret < acts[earliest_of_kind[signature]].ret:
+                        earliest_of_kind[signature] = other
+            for other in earliest_of_kind.values():
+                config = (acts[other].kind == ADD, applied | {other})
                 if config not in reached:
                     reached.add(config)
                     waiting.append(config)
         if not frontier:
-            return Conflict("order", "search", [act for act in acts if act.call < at], until=at)
+            return Conflict("order", "search", [act for act in acts if act.call < now], until=now)
         pending.remove(number)
     return None
 

@@ -35,33 +35,33 @@ def find_conflict(table: Table) -> Conflict | None:
     while size < count:
         size *= 2
     looks = [(row, segment[call], segment[ret - 1] + 1) for row, call, ret, _ in table.looks]
-    head, after = [-1] * rows, [-1] * len(looks)
+    head, next_peek = [-1] * rows, [-1] * len(looks)
     for look, (row, _, _) in enumerate(looks):
-        after[look], head[row] = head[row], look
-    out = [False] * rows
+        next_peek[look], head[row] = head[row], look
+    peeled = [False] * rows
     depths, met, work = ([0] * (2 * size), [0] * (2 * size)), [False] * len(looks), ([0] * rows, [0] * rows)
     bounds = (table.called, table.inside, table.leaving, table.gone)
     max_windows = 2 * rows + 2 * len(looks)
     windows = ([0] * max_windows, [0] * max_windows, [0] * max_windows)
     froms, tos = [look[1] for look in looks], [look[2] for look in looks]
-    left = peel_values(*bounds, segment, count, head, after, froms, tos, *windows, *depths, met, *work, out)
-    if not left:
+    remaining = peel_values(*bounds, segment, count, head, next_peek, froms, tos, *windows, *depths, met, *work, peeled)
+    if not remaining:
         return check_empty_answers(table)
     # Many values may remain. As the witness, find a few that block each other.
-    stuck = [row for row in range(rows) if not out[row]]
+    stuck = [row for row in range(rows) if not peeled[row]]
 
     cover_index = build_cover_index(stuck, table.inside, table.leaving)
 
     def cover(begin: int, end: int, row: int) -> list[int] | None:
-        found = find_smallest_cover(begin, end, cover_index)
-        if found is not None and row in found:  # a peek within its own value's critical interval
+        covering = find_smallest_cover(begin, end, cover_index)
+        if covering is not None and row in covering:  # a peek within its own value's critical interval
             return find_smallest_cover(
                 begin, end, build_cover_index((other for other in stuck if other != row), table.inside, table.leaving)
             )
-        return found
+        return covering
 
-    chosen = min((find_blocking_set(start, partial(iter_windows, table), cover) for start in stuck[:MAX_BLOCKING_STARTS]), key=len)
-    return build_conflict(table, "order", "order", chosen)
+    blocking_rows = min((find_blocking_set(start, partial(iter_windows, table), cover) for start in stuck[:MAX_BLOCKING_STARTS]), key=len)
+    return build_conflict(table, "order", "order", blocking_rows)
 
 
 def list_fronts(table: Table) -> tuple[list[int], list[Front]]:

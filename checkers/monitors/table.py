@@ -87,13 +87,13 @@ def has_unique_adds(acts: Sequence[Act]) -> bool:
     return True
 
 
-def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> Table | Conflict:
+def build_table(acts: Sequence[Act], assumed_removes: dict[Any, Act] | None = None) -> Table | Conflict:
     """Return the table of operations with unique values, or a conflict if the operations on a single value already have no order.
 
     `removed` maps values to the crashed removes that are assumed to have taken them.
     """
     adds = {act.value: act for act in acts if act.kind == ADD}
-    removes: dict[Any, Act] = dict(removed or {})
+    removes: dict[Any, Act] = dict(assumed_removes or {})
     used = {act.index for act in removes.values()}
     seen = {act.value for act in acts if act.kind in (REMOVE, PEEK)}
     for act in acts:
@@ -122,8 +122,8 @@ def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> T
 def _compute_bounds(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: list[Act], missing: list[Act]) -> Table:
     # Number the calls and returns. A crashed op has no return, so its bound becomes `end`.
     everything = [*rows, *(act for act in removes if act is not None), *looks, *holes, *missing]
-    points = sorted({at for act in everything for at in ((act.call,) if act.crashed else (act.call, act.ret))})
-    rank = {at: number for number, at in enumerate(points)}
+    points = sorted({position for act in everything for position in ((act.call,) if act.crashed else (act.call, act.ret))})
+    rank = {position: number for number, position in enumerate(points)}
     end = len(points)
     row_of = {act.value: row for row, act in enumerate(rows)}
     called = [rank[act.call] for act in rows]
@@ -153,8 +153,8 @@ def build_conflict(table: Table, kind: str, rule: str, rows: Sequence[int], hole
     """Build the conflict of these rows and "empty" answers, with all operations on their values in order of invocation."""
     chosen = set(rows)
     removes = [table.removes[row] for row in rows]
-    found = [*(table.adds[row] for row in rows), *(act for act in removes if act is not None)]
-    found += [look[3] for look in table.looks if look[0] in chosen]
-    found += [table.holes[hole][2] for hole in holes]
-    acts = sorted({act.index: act for act in found}.values(), key=lambda act: act.call)
+    involved = [*(table.adds[row] for row in rows), *(act for act in removes if act is not None)]
+    involved += [look[3] for look in table.looks if look[0] in chosen]
+    involved += [table.holes[hole][2] for hole in holes]
+    acts = sorted({act.index: act for act in involved}.values(), key=lambda act: act.call)
     return Conflict(kind, rule, acts, [table.adds[row].value for row in rows])

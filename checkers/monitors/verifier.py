@@ -47,8 +47,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return _is_impossible(recorded, by_index, witness["acts"], until, object_, smallest)
     # Count: more distinct values had to leave than crashed removes had been invoked.
     values = {repr(freeze(due["value"])) for due in witness["due"]}
-    removes = sum(act.kind == CRASHED_REMOVE and act.call < until for act in recorded)
-    return len(values) > removes and all(
+    crashed_removes = sum(act.kind == CRASHED_REMOVE and act.call < until for act in recorded)
+    return len(values) > crashed_removes and all(
         due["until"] <= until and _had_to_leave(recorded, by_index, due, object_, smallest) for due in witness["due"]
     )
 
@@ -70,8 +70,8 @@ def _is_impossible(
     until: int,
     object_: str,
     smallest: bool,
-    kept: Any = None,
-    by: int = INFINITY,
+    held_value: Any = None,
+    held_until: int = INFINITY,
 ) -> bool:
     """Return whether the quoted operations have no order and nothing omitted matters.
 
@@ -81,17 +81,17 @@ def _is_impossible(
         return False
     acts = [_truncate_op(by_index[index], until) for index in quoted]
     values = {act.value for act in acts if act.kind != EMPTY and act.kind != CRASHED_REMOVE}
-    chosen, vanish = set(quoted), INFINITY
+    chosen, vanish_from = set(quoted), INFINITY
     # An omitted crashed remove lets values vanish from its call on. An omitted add or remove of a quoted value is not
     # allowed.
     for act in recorded:
         if act.index in chosen or act.call > until:
             continue
         if act.kind == CRASHED_REMOVE:
-            vanish = min(vanish, act.call)
+            vanish_from = min(vanish_from, act.call)
         elif act.kind in (ADD, REMOVE) and act.value in values and act.result is not False:
             return False
-    return not _has_legal_order(acts, object_, smallest, vanish, kept, by)
+    return not _has_legal_order(acts, object_, smallest, vanish_from, held_value, held_until)
 
 
 def _truncate_op(act: Act, until: int) -> Act:
@@ -101,7 +101,7 @@ def _truncate_op(act: Act, until: int) -> Act:
     return act._replace(ret=INFINITY)
 
 
-def _has_legal_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: int, kept: Any, by: int) -> bool:
+def _has_legal_order(acts: Sequence[Act], object_: str, smallest: bool, vanish_from: int, held_value: Any, held_until: int) -> bool:
     """Return whether some order of the operations is legal. Pending ones need not take effect.
 
     From position `vanish_from` on, any value may disappear at any moment. `held_value` may do so only after all operations that returned
@@ -109,22 +109,24 @@ def _has_legal_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: 
     """
     dead_ends: set[tuple[frozenset[int], tuple[Any, ...]]] = set()
 
-    def can_complete(left: frozenset[int], state: tuple[Any, ...]) -> bool:
-        first_return = min((acts[i].ret for i in left), default=INFINITY)
+    def can_complete(remaining: frozenset[int], state: tuple[Any, ...]) -> bool:
+        first_return = min((acts[i].ret for i in remaining), default=INFINITY)
         if first_return == INFINITY:
             return True
-        if (left, state) in dead_ends:
+        if (remaining, state) in dead_ends:
             return False
-        for i in left:
+        for i in remaining:
             if acts[i].call < first_return:  # nothing that is left had returned before it was called
                 for after in _step(acts[i], state, object_, smallest):
-                    if can_complete(left - {i}, after):
+                    if can_complete(remaining - {i}, after):
                         return True
         # Instead of applying an op, let a value vanish, if an omitted crashed remove was invoked before the next return.
-        may_vanish = [at for at, value in enumerate(state) if value != kept or first_return > by] if vanish < first_return else []
-        if any(can_complete(left, state[:at] + state[at + 1 :]) for at in may_vanish):
+        may_vanish = (
+            [at for at, value in enumerate(state) if value != held_value or first_return > held_until] if vanish_from < first_return else []
+        )
+        if any(can_complete(remaining, state[:at] + state[at + 1 :]) for at in may_vanish):
             return True
-        dead_ends.add((left, state))
+        dead_ends.add((remaining, state))
         if len(dead_ends) > MAX_STATES:
             raise TooManyOrders(f"{len(acts)} acts have too many orders to try them all")
         return False

@@ -13,10 +13,10 @@ _LINE = '{"index":%d,"time":0,"process":0,"type":"%s","f":"%s","value":{"key":"%
 _CONTAINERS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "priority-queue": ("insert", "poll")}
 
 
-def build_columns(*done: tuple[str, str, str, str]) -> Columns:
+def build_columns(*operations: tuple[str, str, str, str]) -> Columns:
     """Return the columns of a sequential history of operations (f, key, invocation's value, completion's value)."""
     lines: list[str] = []
-    for f, key, request, response in done:
+    for f, key, request, response in operations:
         lines.append(_LINE % (len(lines), "invoke", f, key, request))
         lines.append(_LINE % (len(lines), "ok", f, key, response))
     columns = read_columns("".join(lines).encode(), 0)
@@ -31,9 +31,9 @@ def compile_all() -> None:
     for object_, (add, remove) in _CONTAINERS.items():
         wrong = [(add, "a", "1", "1"), (add, "a", "2", "2"), (add, "a", "3", "3"), (remove, "a", "null", "2"), ("peek", "a", "null", "2")]
         empty = [(add, "b", "1", "1"), ("peek", "b", "null", "1"), (remove, "b", "null", "null"), (remove, "b", "null", "1")]
-        sifted = prefilter_container(build_columns(*wrong, *empty), object_, OPERATION_KINDS[object_], "auto", False)
-        assert sifted is not None and sifted.conflicts == 2, object_
-    sifted = prefilter_set(
+        prefiltered = prefilter_container(build_columns(*wrong, *empty), object_, OPERATION_KINDS[object_], "auto", False)
+        assert prefiltered is not None and prefiltered.conflicts == 2, object_
+    prefiltered = prefilter_set(
         build_columns(("add", "a", "1", "[1,true]"), ("contains", "a", "1", "false")), OPERATION_KINDS["set-object"], "auto"
     )
-    assert sifted is not None and sifted.conflicts == 1
+    assert prefiltered is not None and prefiltered.conflicts == 1

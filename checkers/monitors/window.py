@@ -18,16 +18,22 @@ MAX_ATTEMPTS, MAX_EXAMINED_OPS = 600, 3_000_000  # attempts to drop something; o
 Decide = Callable[[Sequence[Act]], Conflict | None]
 
 
-def shrink_conflict(found: Conflict, acts: Sequence[Act], decide: Decide) -> list[Act]:
+def shrink_conflict(conflict: Conflict, acts: Sequence[Act], decide: Decide) -> list[Act]:
     """Return a container's conflict shrunk until, within the budget, no value, peek or "empty" answer can be dropped."""
-    return _add_ops_of_value(found, acts) if found.until >= 0 else _drop_units(found.acts, lambda subset: decide(subset) is not None)
+    return (
+        _add_ops_of_value(conflict, acts) if conflict.until >= 0 else _drop_units(conflict.acts, lambda subset: decide(subset) is not None)
+    )
 
 
-def _add_ops_of_value(found: Conflict, acts: Sequence[Act]) -> list[Act]:
+def _add_ops_of_value(conflict: Conflict, acts: Sequence[Act]) -> list[Act]:
     """Return the operations of a conflict about one value, with all adds and removes of that value that may matter."""
-    values = {act.value for act in found.acts}
-    kept = {act.index for act in found.acts}
-    return [act for act in acts if act.index in kept or (act.value in values and act.kind in (ADD, REMOVE) and act.call < found.until)]
+    values = {act.value for act in conflict.acts}
+    conflict_indices = {act.index for act in conflict.acts}
+    return [
+        act
+        for act in acts
+        if act.index in conflict_indices or (act.value in values and act.kind in (ADD, REMOVE) and act.call < conflict.until)
+    ]
 
 
 def _drop_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> list[Act]:
@@ -52,8 +58,8 @@ def _drop_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> 
             break
         chunk = max(1, chunk // 2)
     last = max(act.ret for act in acts if act.ret < INFINITY)
-    before = [act for act in acts if act.call < last]  # if this drops a remove, a crashed one may take its value, so check again
-    return before if fails(before) else acts
+    trimmed = [act for act in acts if act.call < last]  # if this drops a remove, a crashed one may take its value, so check again
+    return trimmed if fails(trimmed) else acts
 
 
 def _match_value(value: Any) -> Callable[[Act], bool]:
@@ -64,20 +70,20 @@ def _match_op(index: int) -> Callable[[Act], bool]:
     return lambda act: act.index == index
 
 
-def shrink_element_conflict(found: Conflict, acts: Sequence[Act], decide: Decide, quiet: Callable[[Act], bool]) -> list[Act]:
+def shrink_element_conflict(conflict: Conflict, acts: Sequence[Act], decide: Decide, is_read_only: Callable[[Act], bool]) -> list[Act]:
     """Return the operations of a conflict on one element of a set, without the read-only ones that are not needed."""
-    until = found.until if found.until >= 0 else max(act.ret for act in found.acts if act.ret < INFINITY)
-    kept = {act.index for act in found.acts}
+    until = conflict.until if conflict.until >= 0 else max(act.ret for act in conflict.acts if act.ret < INFINITY)
+    conflict_indices = {act.index for act in conflict.acts}
     # Every earlier op that may change the element has to stay. Then try to drop the read-only ops one by one.
-    chosen = [act for act in acts if act.index in kept or (not quiet(act) and act.call < until)]
-    for act in [act for act in chosen if quiet(act)][: min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(chosen))]:
+    chosen = [act for act in acts if act.index in conflict_indices or (not is_read_only(act) and act.call < until)]
+    for act in [act for act in chosen if is_read_only(act)][: min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(chosen))]:
         rest = [other for other in chosen if other is not act]
-        if decide(_truncate(rest, until, quiet)) is not None:
+        if decide(_truncate(rest, until, is_read_only)) is not None:
             chosen = rest
     return chosen
 
 
-def _truncate(acts: Sequence[Act], until: int, quiet: Callable[[Act], bool]) -> list[Act]:
+def _truncate(acts: Sequence[Act], until: int, is_read_only: Callable[[Act], bool]) -> list[Act]:
     """Return the operations as they were known at a position: those that returned later are still pending."""
-    known = [act if act.ret <= until else act._replace(ret=INFINITY) for act in acts if act.call < until]
-    return [act for act in known if act.ret <= until or not quiet(act)]
+    truncated = [act if act.ret <= until else act._replace(ret=INFINITY) for act in acts if act.call < until]
+    return [act for act in truncated if act.ret <= until or not is_read_only(act)]

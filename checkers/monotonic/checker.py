@@ -48,21 +48,21 @@ class Monotonic:
         facts: dict[str, Any] = {"reads": 0, "incs": 0, "stamped": 0}
         values: list[int] = []
         for key, acts in acts_by_key(history).items():
-            seen = [one for one in map(_parse_observation, acts) if one is not None]
-            values += [one.value for one in seen]
-            facts["reads"] += sum(one.act.f == "read" for one in seen)
-            facts["incs"] += sum(one.act.f == "inc" for one in seen)
-            facts["stamped"] += sum(one.stamp is not None for one in seen)
-            for kind, earlier, later in find_decreases(seen):
+            observations = [observation for observation in map(_parse_observation, acts) if observation is not None]
+            values += [observation.value for observation in observations]
+            facts["reads"] += sum(observation.act.f == "read" for observation in observations)
+            facts["incs"] += sum(observation.act.f == "inc" for observation in observations)
+            facts["stamped"] += sum(observation.stamp is not None for observation in observations)
+            for kind, earlier, later in find_decreases(observations):
                 models = [GUARANTEES[earlier.act.f, later.act.f], "linearizable"] if kind == "process" else ["linearizable"]
                 findings.add(NONMONOTONIC_VALUE, weakest(models), partial(_explain, NONMONOTONIC_VALUE, key, earlier, later, kind))
-            for first, second in find_duplicates(seen):
+            for first, second in find_duplicates(observations):
                 findings.add(
                     DUPLICATE_VALUE,
                     (*find_models_ruled_out("lost-update"), "sequential"),
                     partial(_explain, DUPLICATE_VALUE, key, first, second, None),
                 )
-            for first, second in find_timestamp_inversions(seen):
+            for first, second in find_timestamp_inversions(observations):
                 findings.add(NONMONOTONIC_TIMESTAMP, (), partial(_explain, NONMONOTONIC_TIMESTAMP, key, first, second, None))
         if values:
             facts.update(lowest=min(values), highest=max(values))
@@ -89,65 +89,72 @@ def is_too_low(earlier: Observation, later: Observation) -> bool:
     return later.value < earlier.value or (later.act.f == "inc" and later.value == earlier.value)
 
 
-def find_decreases(seen: Sequence[Observation]) -> list[tuple[str, Observation, Observation]]:
+def find_decreases(observations: Sequence[Observation]) -> list[tuple[str, Observation, Observation]]:
     """Return ("process" or "realtime", earlier, later) for each op whose value is too low. Pairs within a process are preferred."""
-    events = sorted([(one.act.ret, True, one) for one in seen] + [(one.act.call, False, one) for one in seen], key=lambda event: event[0])
+    events = sorted(
+        [(observation.act.ret, True, observation) for observation in observations]
+        + [(observation.act.call, False, observation) for observation in observations],
+        key=lambda event: event[0],
+    )
     highest: dict[Any, Observation] = {}  # the greatest value so far, by (process, f); overall at (None, None)
-    found = []
+    decreases = []
     # Sweep over invocations and completions. A value is recorded when its op completes, and an op is checked when it
     # begins, so it is compared only with ops that certainly preceded it.
-    for _, ended, one in events:
-        names = [(one.act.process, one.act.f), (None, None)]
+    for _, ended, observation in events:
+        scopes = [(observation.act.process, observation.act.f), (None, None)]
         if ended:
-            highest.update({name: one for name in names if name not in highest or one.value > highest[name].value})
+            highest.update({scope: observation for scope in scopes if scope not in highest or observation.value > highest[scope].value})
             continue
-        own = [highest[name] for name in ((one.act.process, "read"), (one.act.process, "inc")) if name in highest]
-        wrong = [("process", other, one) for other in own if is_too_low(other, one)]
-        if not wrong and (greatest := highest.get((None, None))) is not None and is_too_low(greatest, one):
-            wrong = [("realtime", greatest, one)]
-        found += wrong
-    return found
+        own = [highest[scope] for scope in ((observation.act.process, "read"), (observation.act.process, "inc")) if scope in highest]
+        wrong = [("process", other, observation) for other in own if is_too_low(other, observation)]
+        if not wrong and (greatest := highest.get((None, None))) is not None and is_too_low(greatest, observation):
+            wrong = [("realtime", greatest, observation)]
+        decreases += wrong
+    return decreases
 
 
-def find_duplicates(seen: Sequence[Observation]) -> list[tuple[Observation, Observation]]:
+def find_duplicates(observations: Sequence[Observation]) -> list[tuple[Observation, Observation]]:
     """Return two incs for each value that several incs returned."""
     first: dict[int, Observation] = {}
     second: dict[int, Observation] = {}
-    for one in seen:
-        if one.act.f == "inc":
-            if one.value in first:
-                second.setdefault(one.value, one)
-            first.setdefault(one.value, one)
+    for observation in observations:
+        if observation.act.f == "inc":
+            if observation.value in first:
+                second.setdefault(observation.value, observation)
+            first.setdefault(observation.value, observation)
     return [(first[value], other) for value, other in second.items()]
 
 
-def find_timestamp_inversions(seen: Sequence[Observation]) -> list[tuple[Observation, Observation]]:
+def find_timestamp_inversions(observations: Sequence[Observation]) -> list[tuple[Observation, Observation]]:
     """Return a pair for each op whose value is too low for the greatest one with an earlier timestamp. Equal timestamps are unordered."""
-    stamped = sorted(((one.stamp, one.act.call, one) for one in seen if one.stamp is not None), key=lambda entry: (entry[0], entry[1]))
-    found = []
+    stamped = sorted(
+        ((observation.stamp, observation.act.call, observation) for observation in observations if observation.stamp is not None),
+        key=lambda entry: (entry[0], entry[1]),
+    )
+    inversions = []
     highest: Observation | None = None  # the greatest value among strictly earlier timestamps
-    waiting: list[Observation] = []
-    for (stamp, _, one), following in zip(stamped, [*stamped[1:], None]):
-        if highest is not None and is_too_low(highest, one):
-            found.append((highest, one))
-        waiting.append(one)
+    same_stamp: list[Observation] = []
+    for (stamp, _, observation), following in zip(stamped, [*stamped[1:], None]):
+        if highest is not None and is_too_low(highest, observation):
+            inversions.append((highest, observation))
+        same_stamp.append(observation)
         # Ops with one timestamp are not compared with each other, so they enter `highest` only after the last of them.
         if following is None or following[0] != stamp:
-            highest = max([*([highest] if highest is not None else []), *waiting], key=lambda other: other.value)
-            waiting = []
-    return found
+            highest = max([*([highest] if highest is not None else []), *same_stamp], key=lambda other: other.value)
+            same_stamp = []
+    return inversions
 
 
 def _explain(type_: str, key: Hashable, first: Observation, second: Observation, kind: str | None) -> Anomaly:
     a, b = first.act, second.act
-    one = f"{a.f} #{a.call}{a.place} (process {a.process}) gave {first.value}"
+    first_text = f"{a.f} #{a.call}{a.place} (process {a.process}) gave {first.value}"
     if type_ == DUPLICATE_VALUE:
-        message = f"{one}, and {b.f} #{b.call}{b.place} (process {b.process}) gave {second.value} too: one of them was lost"
+        message = f"{first_text}, and {b.f} #{b.call}{b.place} (process {b.process}) gave {second.value} too: one of them was lost"
     elif type_ == NONMONOTONIC_TIMESTAMP:
-        message = f"{one} at timestamp {first.stamp}, and {b.f} #{b.call}{b.place} gave {second.value} at the later {second.stamp}"
+        message = f"{first_text} at timestamp {first.stamp}, and {b.f} #{b.call}{b.place} gave {second.value} at the later {second.stamp}"
     else:
         who = "the same process" if kind == "process" else f"process {b.process}"
-        message = f"{one}; {b.f} #{b.call}{b.place} of {who}, which began after that had ended, gave {second.value}"
+        message = f"{first_text}; {b.f} #{b.call}{b.place} of {who}, which began after that had ended, gave {second.value}"
     witness = {"first": a.call, "second": b.call}
     return Anomaly(type_, format_key_prefix(key) + message, sorted(a.ops + b.ops), kind=kind, key=to_json_value(key), witness=witness)
 
@@ -156,11 +163,11 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether both quoted ops are in the history, and their order contradicts their values."""
     acts = {act.call: act for act in get_acts_of_key(history, anomaly.key)}
     first, second = acts[anomaly.witness["first"]], acts[anomaly.witness["second"]]
-    less = second.given < first.given or (second.f == "inc" and second.given == first.given)
+    too_low = second.given < first.given or (second.f == "inc" and second.given == first.given)
     if not (first.ok and second.ok):
         return False
     if anomaly.type == DUPLICATE_VALUE:
         return first.call != second.call and first.f == second.f == "inc" and bool(first.given == second.given)
     if anomaly.type == NONMONOTONIC_TIMESTAMP:
-        return less and Decimal(str(first.ext["ts"])) < Decimal(str(second.ext["ts"]))
-    return less and first.ret < second.call and (anomaly.kind == "realtime" or first.process == second.process)
+        return too_low and Decimal(str(first.ext["ts"])) < Decimal(str(second.ext["ts"]))
+    return too_low and first.ret < second.call and (anomaly.kind == "realtime" or first.process == second.process)

@@ -78,7 +78,7 @@ class Linearizable:
         objects = partition_history(
             apply_nil_option(history, self.nil), get_vocabulary(self.model), self.model, self.keyed, self.failed_cas
         )
-        bad: list[Anomaly] = []
+        violations: list[Anomaly] = []
         over_budget: list[Any] = []
         for (key, _), operations in objects.items():
             try:
@@ -87,15 +87,15 @@ class Linearizable:
                 over_budget.append(key)
                 continue
             if anomaly is not None:
-                bad.append(anomaly)
+                violations.append(anomaly)
         facts = {"keys": len({key for key, _ in objects}), "objects": len(objects)}
-        if bad:
-            bad = sorted(bad, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
-            locks = [self._explain_as_lock(anomaly, objects, history) for anomaly in bad[:MAX_REPORTED]]
-            return self._build_invalid_verdict([*locks, *bad[MAX_REPORTED:]], facts, context)
+        if violations:
+            violations = sorted(violations, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
+            explained = [self._explain_as_lock(anomaly, objects, history) for anomaly in violations[:MAX_REPORTED]]
+            return self._build_invalid_verdict([*explained, *violations[MAX_REPORTED:]], facts, context)
         if over_budget:
-            of = "" if over_budget[0] is None else f" (first: {show(over_budget[0])})"
-            reason = f"{len(over_budget)} of {len(objects)} objects need more than {self.budget} configurations{of}"
+            first_key_clause = "" if over_budget[0] is None else f" (first: {show(over_budget[0])})"
+            reason = f"{len(over_budget)} of {len(objects)} objects need more than {self.budget} configurations{first_key_clause}"
             return Verdict("unknown", reason=reason, facts=facts)
         if not any(has_observations(operations, self.model) for operations in objects.values()):
             return Verdict(
@@ -108,15 +108,17 @@ class Linearizable:
         # The search got stuck at the quoted op that returned last. One key may have several objects, so find the one with
         # that op.
         quoted = [quote for quote in anomaly.witness["operations"] if quote["ret"] is not None]
-        last = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
-        object_ops = next((ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last for op in ops)), ())
-        told = explain_lock(object_ops, last, self.model, anomaly.key, history)
-        if told is None:
+        last_call = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
+        object_ops = next(
+            (ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last_call for op in ops)), ()
+        )
+        explanation = explain_lock(object_ops, last_call, self.model, anomaly.key, history)
+        if explanation is None:
             return anomaly
-        ops = {index for op in told.operations for index in (op.index, op.done) if index >= 0}
-        witness = {**anomaly.witness, "named": [op.call for op in told.operations], "story": anomaly.message}
+        ops = {index for op in explanation.operations for index in (op.index, op.done) if index >= 0}
+        witness = {**anomaly.witness, "named": [op.call for op in explanation.operations], "story": anomaly.message}
         named = sorted(ops.union(anomaly.ops))
-        return msgspec.structs.replace(anomaly, message=f"{told.message}.", ops=named, kind=told.kind, witness=witness)
+        return msgspec.structs.replace(anomaly, message=f"{explanation.message}.", ops=named, kind=explanation.kind, witness=witness)
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other settings of the model that might explain the anomalies."""
@@ -132,12 +134,12 @@ class Linearizable:
             "failed_cas": self.failed_cas,
         }
 
-    def _build_invalid_verdict(self, bad: list[Anomaly], facts: dict[str, Any], context: CheckContext) -> Verdict:
-        anomalies = bad[:MAX_REPORTED]
+    def _build_invalid_verdict(self, violations: list[Anomaly], facts: dict[str, Any], context: CheckContext) -> Verdict:
+        anomalies = violations[:MAX_REPORTED]
         if resolve_object_model(context.expected) in STRICT_MODELS:
-            return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
-        reason = f"it is not linearizable ({len(bad)} objects); this checker cannot decide whether it is {context.expected}"
-        return Verdict("unknown", reason=reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(bad)})
+            return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(violations)}, not_models=list(RULED_OUT), facts=facts)
+        reason = f"it is not linearizable ({len(violations)} objects); this checker cannot decide whether it is {context.expected}"
+        return Verdict("unknown", reason=reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(violations)})
 
 
 def has_observations(operations: Sequence[Operation], model: Model) -> bool:
@@ -158,7 +160,7 @@ def judge_object(
     if stuck is None:
         return None
     window = shrink_window(operations, stuck, model)
-    following = describe_next_ops(window, model)
+    next_ops = describe_next_ops(window, model)
     indices = sorted({index for op in window.operations for index in (op.index, op.done) if index >= 0})
     details = {
         "begin": window.begin,
@@ -172,10 +174,10 @@ def judge_object(
                 "possible": other.possible,
                 "impossible": [{"state": state, "why": why} for state, why in other.impossible],
             }
-            for other in following
+            for other in next_ops
         ],
     }
-    message = explain_window(window, model, following)
+    message = explain_window(window, model, next_ops)
     return Anomaly("nonlinearizable", message, indices, None, thaw(key), list(RULED_OUT), {**witness, **details})
 
 

@@ -30,18 +30,18 @@ def suggest_model_settings(model: Model, settings: Mapping[str, Any], nil: str, 
     elif model.name == "mutex" and settings.get("holder", "process") == "process":
         yield Otherwise({"holder": "anyone"}, "assumes that only the holder of a lock may release it; if anyone may: -o holder=anyone")
     elif model.name == "semaphore" and isinstance(permits := settings.get("permits"), int):
-        most = permits + max((_count_requested_permits(anomaly.witness) for anomaly in verdict.anomalies), default=1)
-        yield Otherwise({"permits": most}, f"assumes {permits} permits; if there are {most}: -o permits={most}")
+        more_permits = permits + max((_count_requested_permits(anomaly.witness) for anomaly in verdict.anomalies), default=1)
+        yield Otherwise({"permits": more_permits}, f"assumes {permits} permits; if there are {more_permits}: -o permits={more_permits}")
     elif model.name == "priority-queue":
         yield suggest_opposite_order(settings.get("smallest_first", False), "smallest_first=true", "smallest_first=false")
 
 
-def suggest_opposite_order(now: bool, smallest: str, largest: str) -> Otherwise:
+def suggest_opposite_order(smallest_first: bool, smallest: str, largest: str) -> Otherwise:
     """Return the opposite assumption about which element comes first.
 
     `smallest_first` is the current assumption. `smallest` and `largest` are the options, as name=value, that select each order.
     """
-    sides = ("smallest", "largest", largest) if now else ("largest", "smallest", smallest)
+    sides = ("smallest", "largest", largest) if smallest_first else ("largest", "smallest", smallest)
     name, _, value = sides[2].partition("=")
     return Otherwise(
         {name: {"true": True, "false": False}.get(value, value)},

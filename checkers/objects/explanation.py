@@ -31,7 +31,7 @@ class NextOp(NamedTuple):
 def describe_next_ops(window: Window, model: Model) -> list[NextOp]:
     """Describe the operation at which the search got stuck, followed by the other pending ones."""
     machine = MemoizedModel(model)
-    found = []
+    next_ops = []
     for op in [window.stuck.op, *window.stuck.pending]:
         act = machine.intern_act(op)
         possible, impossible = [], []
@@ -40,25 +40,26 @@ def describe_next_ops(window: Window, model: Model) -> list[NextOp]:
                 possible.append(model.state_text(state))
             else:
                 impossible.append((model.state_text(state), model.why_not(state, machine.views[act]) or "it is not possible there"))
-        found.append(NextOp(op, possible, impossible))
-    return found
+        next_ops.append(NextOp(op, possible, impossible))
+    return next_ops
 
 
-def explain_window(window: Window, model: Model, following: Sequence[NextOp]) -> str:
+def explain_window(window: Window, model: Model, next_ops: Sequence[NextOp]) -> str:
     """Return the message: what happened, the state before it, and where and why every order fails."""
     descriptions = [op.text() for op in window.operations]
     if len(descriptions) > MAX_OPS_IN_MESSAGE:
         descriptions = [*descriptions[:2], f"… {len(descriptions) - MAX_OPS_IN_MESSAGE} more", *descriptions[2 - MAX_OPS_IN_MESSAGE :]]
     start = _join_alternatives([_format_start(start, model) for start in window.starts])
     begin = f"{'At the start' if window.begin < 0 else f'After #{window.begin}'} the {model.name} {start}"
-    blocked = following[0]
+    blocked = next_ops[0]
     reasons = list(dict.fromkeys(why for _, why in blocked.impossible))
-    leaves = _join_alternatives([model.state_text(state) for state in window.stuck.reached])
+    reached_states = _join_alternatives([model.state_text(state) for state in window.stuck.reached])
     because = reasons[0] if len(reasons) == 1 else "in none of them is that possible"
-    also_blocked = [_format_blocked_op(other) for other in following[1:] if not other.possible and other.impossible][:2]
+    also_blocked = [_format_blocked_op(other) for other in next_ops[1:] if not other.possible and other.impossible][:2]
     return (
         f"these operations have no order that is possible for a {model.name}: {'; '.join(descriptions)}. {begin}; "
-        f"when {window.stuck.op.text()} returns, every order of earlier ops leaves one that {leaves}, but {because}{''.join(also_blocked)}."
+        f"when {window.stuck.op.text()} returns, every order of earlier ops leaves one that {reached_states}, but "
+        f"{because}{''.join(also_blocked)}."
     )
 
 

@@ -52,9 +52,9 @@ class Config(NamedTuple):
     mask: int
 
 
-def search_queue(operations: Sequence[Operation], effort: Budget) -> Stuck | None:
+def search_queue(operations: Sequence[Operation], budget: Budget) -> Stuck | None:
     """Return None if there is a linearization, else the point where every order gets stuck. Raises OutOfBudget."""
-    return _QueueSearch(operations, effort).run()
+    return _QueueSearch(operations, budget).run()
 
 
 class _QueueSearch:
@@ -66,8 +66,8 @@ class _QueueSearch:
     effort            the remaining budget
     """
 
-    def __init__(self, operations: Sequence[Operation], effort: Budget) -> None:
-        self.effort = effort
+    def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
+        self.effort = budget
         results = {op.result for op in operations if op.f != "enqueue"}
         # A crashed enqueue of a value that nobody received can be assumed not to have happened.
         enqueues = sorted(
@@ -77,11 +77,11 @@ class _QueueSearch:
         self.ret = [op.ret for op in enqueues] + [INFINITY + 1]
         self.value = [op.argument for op in enqueues]
         self.of_value: dict[Any, list[int]] = {}
-        for at, op in enumerate(enqueues):
-            self.of_value.setdefault(op.argument, []).append(at)
+        for number, op in enumerate(enqueues):
+            self.of_value.setdefault(op.argument, []).append(number)
         self.earliest = [INFINITY + 1] * (len(enqueues) + 1)  # the earliest call among the enqueues from this number on
-        for at in range(len(enqueues) - 1, -1, -1):
-            self.earliest[at] = min(self.earliest[at + 1], self.call[at])
+        for number in range(len(enqueues) - 1, -1, -1):
+            self.earliest[number] = min(self.earliest[number + 1], self.call[number])
         self.enqueues, self.operations = enqueues, operations
         self.pending: dict[int, Operation] = {}
         self.crashed = 0  # the number of crashed dequeues invoked so far
@@ -100,7 +100,7 @@ class _QueueSearch:
                 if op.f != "enqueue":
                     events.append((op.call, False, op))
         events.sort(key=lambda event: event[0])
-        free: list[int] = []
+        free_bits: list[int] = []
         bit_of: dict[int, int] = {}
         frontier: dict[Config, int] = {Config(0, 0, NONE, 0): 0}
         for now, is_return, op in events:
@@ -108,21 +108,21 @@ class _QueueSearch:
                 if op.result is UNKNOWN:
                     self.crashed += 1
                 else:  # this includes a dequeue that returns after a window: its result is known, but it need not take effect
-                    bit = bit_of[op.call] = free.pop() if free else 1 << len(self.pending)
+                    bit = bit_of[op.call] = free_bits.pop() if free_bits else 1 << len(self.pending)
                     self.pending[bit] = op
                 continue
             bit = bit_of.pop(op.call, 0)
             # The return of an enqueue (bit 0) matters only if a result of null is pending.
             if not bit and not any(other.result is None for other in self.pending.values()):
                 continue
-            after = _Round(self, now, bit).advance(frontier)
-            if not after:
+            next_frontier = _Round(self, now, bit).advance(frontier)
+            if not next_frontier:
                 others = [other for other in self.pending.values() if other is not op]
                 return Stuck(op, [], [], others)
-            frontier = after
+            frontier = next_frontier
             if bit:
                 del self.pending[bit]
-                free.append(bit)
+                free_bits.append(bit)
         return None
 
     def find_enqueue(self, config: Config, value: Any, now: int) -> int:
@@ -130,9 +130,9 @@ class _QueueSearch:
         low, taken = config.low, config.taken
         # An enqueue can be taken if it was invoked before now, and before the first remaining one returned.
         limit = min(self.ret[low], now)
-        where = self.of_value.get(value, [])
-        for at in range(bisect_left(where, low), len(where)):
-            enqueue = where[at]
+        candidates = self.of_value.get(value, [])
+        for i in range(bisect_left(candidates, low), len(candidates)):
+            enqueue = candidates[i]
             # Neither this enqueue nor any later one was invoked early enough.
             if self.earliest[enqueue] > limit:
                 break
@@ -140,23 +140,23 @@ class _QueueSearch:
                 return enqueue
         return NONE
 
-    def take(self, config: Config, put: int) -> tuple[int, int]:
+    def take(self, config: Config, enqueue: int) -> tuple[int, int]:
         """Return (low, taken) after taking an enqueue."""
         # Set the enqueue's bit, then move `low` past all leading enqueues that are taken, so that equal sets look the same.
-        low, taken = config.low, config.taken | 1 << put - config.low
-        gone = (~taken & taken + 1).bit_length() - 1  # how many of the lowest bits are set
-        return low + gone, taken >> gone
+        low, taken = config.low, config.taken | 1 << enqueue - config.low
+        taken_prefix = (~taken & taken + 1).bit_length() - 1  # how many of the lowest bits are set
+        return low + taken_prefix, taken >> taken_prefix
 
     def list_takeable(self, config: Config, now: int) -> list[int]:
         """Return for each value that could be dequeued now the enqueue that would be taken."""
         low, limit = config.low, min(self.ret[config.low], now)
-        found: dict[Any, int] = {}
+        first_by_value: dict[Any, int] = {}
         enqueue = low
         while enqueue < len(self.enqueues) and self.earliest[enqueue] <= limit:
             if not config.taken >> enqueue - low & 1 and self.call[enqueue] < limit:
-                found.setdefault(self.value[enqueue], enqueue)
+                first_by_value.setdefault(self.value[enqueue], enqueue)
             enqueue += 1
-        return list(found.values())
+        return list(first_by_value.values())
 
 
 class _Round:
@@ -169,14 +169,14 @@ class _Round:
     def __init__(self, queue: _QueueSearch, now: int, bit: int) -> None:
         self.queue, self.now, self.bit = queue, now, bit
         pending = sorted(queue.pending.items(), key=lambda item: item[1].ret)
-        self.nulls = sum(other for other, op in pending if op.result is None)
+        self.nulls = sum(op_bit for op_bit, op in pending if op.result is None)
         self.changing: list[tuple[int, int, bool, Any]] = []  # bit, bits of equal ops that go first, is a dequeue, value
-        first: dict[tuple[str, Any], int] = {}
-        for other, op in pending:
+        equal_bits: dict[tuple[str, Any], int] = {}
+        for op_bit, op in pending:
             if op.result is not None:
                 kind = (op.f, op.result)
-                self.changing.append((other, first.get(kind, 0), op.f == "dequeue", op.result))
-                first[kind] = first.get(kind, 0) | other
+                self.changing.append((op_bit, equal_bits.get(kind, 0), op.f == "dequeue", op.result))
+                equal_bits[kind] = equal_bits.get(kind, 0) | op_bit
         self.reached: dict[Config, int] = {}
         self.arrived: dict[Config, int] = {}
         self.stack: list[Config] = []
@@ -190,23 +190,23 @@ class _Round:
             config = self.stack.pop()
             used = self.reached[config]
             queue.effort.spend()
-            for other, before, takes, value in self.changing:
+            for op_bit, earlier_equal, is_dequeue, value in self.changing:
                 # Skip an op that has taken effect, or that must wait for an equal one that returns earlier.
-                if config.mask & other or before & ~config.mask:
+                if config.mask & op_bit or earlier_equal & ~config.mask:
                     continue
                 # A peek has fixed the head, so only an op with that value is legal. A dequeue removes the head, and a peek
                 # leaves it.
                 if config.first != NONE:
                     if queue.value[config.first] != value:
                         continue
-                    first = NONE if takes else config.first
-                    self.enter(config._replace(first=first, mask=config.mask | other), used)
+                    first = NONE if is_dequeue else config.first
+                    self.enter(config._replace(first=first, mask=config.mask | op_bit), used)
                     continue
                 # Otherwise choose the enqueue that is at the head. A peek takes it too, but records that it is still there.
                 enqueue = queue.find_enqueue(config, value, self.now)
                 if enqueue != NONE:
                     low, taken = queue.take(config, enqueue)
-                    self.enter(Config(low, taken, NONE if takes else enqueue, config.mask | other), used)
+                    self.enter(Config(low, taken, NONE if is_dequeue else enqueue, config.mask | op_bit), used)
             if used < queue.crashed:
                 self.apply_crashed_dequeue(config, used)
         return self.arrived
@@ -219,11 +219,11 @@ class _Round:
     def enter(self, config: Config, used: int, *, begin: bool = False) -> None:
         """Add a configuration, unless it was reached with no more crashed dequeues. Legal results of null take effect at once."""
         # The queue can be empty if no peeked head remains, and the first remaining enqueue had not returned before now.
-        found = config.first == NONE and self.queue.ret[config.low] >= self.now and self.nulls & ~config.mask
-        if found:
+        satisfied_nulls = config.first == NONE and self.queue.ret[config.low] >= self.now and self.nulls & ~config.mask
+        if satisfied_nulls:
             config = config._replace(mask=config.mask | self.nulls)
         # At the return of an enqueue, the old configurations stay, and new ones count only if they allowed a null.
-        if config.mask & self.bit or (not self.bit and (found or begin)):
+        if config.mask & self.bit or (not self.bit and (satisfied_nulls or begin)):
             self.arrive(config._replace(mask=config.mask & ~self.bit), used)
             if self.bit or not self.nulls & ~config.mask:
                 return

@@ -58,10 +58,10 @@ class Lock(NamedTuple):
         return next((op for op in releases if op.ret > acquire.call), None)
 
 
-def explain_lock(operations: Sequence[Operation], last: int, model: Model, key: Any, history: History) -> Explanation | None:
+def explain_lock(operations: Sequence[Operation], stuck_call: int, model: Model, key: Any, history: History) -> Explanation | None:
     """Explain a violation in terms of the lock, or return None. `stuck_call` is the call of the operation that no order explains."""
     explain = next((explain for kind, explain in EXPLAINERS.items() if isinstance(model, kind)), None)
-    op = next((op for op in operations if op.call == last), None)
+    op = next((op for op in operations if op.call == stuck_call), None)
     if explain is None or op is None:
         return None
     noun = "semaphore" if isinstance(model, Semaphore) else "lock"
@@ -87,13 +87,13 @@ def _explain_mutex(lock: Lock, op: Operation) -> Explanation | None:
     if not lock.may_acquire(op):
         return _explain_refusal(lock, op, "somebody held it, and nobody did")
     # Look for an earlier acquire that no release could have ended before `op` returned.
-    own_end = lock.find_release(op)
-    for first in lock.list_granted(op.ret)[:MAX_ACQUIRES_EXAMINED]:
-        end = lock.find_release(first)
+    own_release = lock.find_release(op)
+    for earlier_acquire in lock.list_granted(op.ret)[:MAX_ACQUIRES_EXAMINED]:
+        end = lock.find_release(earlier_acquire)
         # otherwise `op` may have been released before `first` took effect
-        both = first.ret < op.call or own_end is None or own_end.call > op.ret
-        if both and (end is None or end.call > op.ret):
-            return _explain_held_twice(lock, first, op, [end for end in (end, own_end) if end is not None])
+        certainly_overlap = earlier_acquire.ret < op.call or own_release is None or own_release.call > op.ret
+        if certainly_overlap and (end is None or end.call > op.ret):
+            return _explain_held_twice(lock, earlier_acquire, op, [end for end in (end, own_release) if end is not None])
     return _explain_tokens(lock, op) if isinstance(lock.model, FencedMutex) else None
 
 
@@ -110,25 +110,25 @@ def _explain_held_twice(lock: Lock, first: Operation, op: Operation, releases: l
         f"{_describe_process(first)} acquired {lock.name} at {lock.at(first)} and still held it when {_describe_process(op)} acquired it "
         f"at {lock.at(op)}"
     )
-    later = releases[0] if releases and releases[0].process == first.process else None
-    given_back = (
-        f"; {_describe_process(first)} released it at {lock.at(later)}"
-        if later is not None
+    release = releases[0] if releases and releases[0].process == first.process else None
+    release_clause = (
+        f"; {_describe_process(first)} released it at {lock.at(release)}"
+        if release is not None
         else f"; {_describe_process(first)} had not released it"
     )
-    return Explanation(message + given_back, [first, op, *dict.fromkeys(releases)], HELD_TWICE)
+    return Explanation(message + release_clause, [first, op, *dict.fromkeys(releases)], HELD_TWICE)
 
 
 def _explain_tokens(lock: Lock, op: Operation) -> Explanation | None:
     """Explain an acquire whose fencing token is a duplicate, or lower than an earlier one."""
     tokens = {other: lock.model.result_of(other) for other in lock.list_granted(op.ret)}
     own_token = lock.model.result_of(op)
-    above = {other: token for other, token in tokens.items() if token == own_token or (token > own_token and other.ret < op.call)}
-    first = max(above, key=above.__getitem__, default=None)
+    conflicting = {other: token for other, token in tokens.items() if token == own_token or (token > own_token and other.ret < op.call)}
+    first = max(conflicting, key=conflicting.__getitem__, default=None)
     if first is None:
         return None
-    rule = "no two may have the same" if above[first] == own_token else "a later one must be greater"
-    acquired = f"{_describe_process(first)} acquired {lock.name} with token {above[first]} at {lock.at(first)}"
+    rule = "no two may have the same" if conflicting[first] == own_token else "a later one must be greater"
+    acquired = f"{_describe_process(first)} acquired {lock.name} with token {conflicting[first]} at {lock.at(first)}"
     return Explanation(f"{acquired}, and {_describe_process(op)} with token {own_token} at {lock.at(op)}: {rule}", [first, op])
 
 
@@ -174,8 +174,8 @@ def _explain_two_holders(lock: Lock, op: Operation) -> Explanation | None:
         others = _list_earlier_acquires(lock, confirmation) if confirmation is not None else []
         if confirmation is not None and others[-1:] == [second] and not any(other.crashed for other in others):
             text = f"{acquired}, and {_describe_process(second)} at {lock.at(second)}; then both held it at once"
-            both = f"{text}: the one {action} at {lock.at(op)}, the other at {lock.at(confirmation)}"
-            return Explanation(both, [first, second, confirmation, op], HELD_TWICE)
+            message = f"{text}: the one {action} at {lock.at(op)}, the other at {lock.at(confirmation)}"
+            return Explanation(message, [first, second, confirmation, op], HELD_TWICE)
     return None
 
 
@@ -191,9 +191,9 @@ def _list_earlier_acquires(lock: Lock, op: Operation) -> list[Operation]:
 
 def _explain_lost_update(lock: Lock, op: Operation) -> Explanation | None:
     """Explain a lost update: the counter that the lease protects returned a number twice, or one that is too low."""
-    used = [other for other in lock.operations if other.f == "use" and other.ret < op.ret and isinstance(other.result, int)]
-    above = [other for other in used if other.result == op.result or (other.result > op.result and other.ret < op.call)]
-    other = min(above, key=lambda other: (other.result != op.result, -other.result), default=None)
+    earlier_uses = [other for other in lock.operations if other.f == "use" and other.ret < op.ret and isinstance(other.result, int)]
+    conflicting = [other for other in earlier_uses if other.result == op.result or (other.result > op.result and other.ret < op.call)]
+    other = min(conflicting, key=lambda other: (other.result != op.result, -other.result), default=None)
     if other is None:
         return None
     same = other.result == op.result
@@ -201,20 +201,33 @@ def _explain_lost_update(lock: Lock, op: Operation) -> Explanation | None:
         own_acquires[-1] for own_acquires in (_list_earlier_acquires(lock, other), _list_earlier_acquires(lock, op)) if own_acquires
     ]
     if same and other.process != op.process and len(acquires) == 2:
-        (one, first_use), (two, later) = sorted(zip(acquires, (other, op), strict=True), key=lambda pair: pair[0].call)
-        end = lock.find_release(one)
-        kept = end is None or end.call > two.ret
-        got = f"and had not released it when {_describe_process(two)} got it" if kept else f"and {_describe_process(two)}"
-        acquired = f"{_describe_process(one)} acquired {lock.name} at {lock.at(one)}, {got} at {lock.at(two)}"
-        when = " and ".join(lock.at(each) for each in sorted((first_use, later), key=lambda each: each.ret))
-        both = f"both raised the number that it protects to {op.result}, at {when}"
-        ends = [end for end in (end, lock.find_release(two)) if end is not None]
-        return Explanation(
-            f"{acquired}; {both}: one change is lost", [one, two, first_use, later, *ends], HELD_TWICE_LOST if kept else LOST_CHANGE
+        (first_acquire, first_use), (second_acquire, second_use) = sorted(
+            zip(acquires, (other, op), strict=True), key=lambda pair: pair[0].call
         )
-    gave = f"what {lock.name} protects gave {_describe_process(other)} number {other.result} at {lock.at(other)}"
+        end = lock.find_release(first_acquire)
+        still_held = end is None or end.call > second_acquire.ret
+        overlap_clause = (
+            f"and had not released it when {_describe_process(second_acquire)} got it"
+            if still_held
+            else f"and {_describe_process(second_acquire)}"
+        )
+        acquired = (
+            f"{_describe_process(first_acquire)} acquired {lock.name} at {lock.at(first_acquire)}, {overlap_clause} at "
+            f"{lock.at(second_acquire)}"
+        )
+        when = " and ".join(lock.at(each) for each in sorted((first_use, second_use), key=lambda each: each.ret))
+        lost_clause = f"both raised the number that it protects to {op.result}, at {when}"
+        ends = [end for end in (end, lock.find_release(second_acquire)) if end is not None]
+        return Explanation(
+            f"{acquired}; {lost_clause}: one change is lost",
+            [first_acquire, second_acquire, first_use, second_use, *ends],
+            HELD_TWICE_LOST if still_held else LOST_CHANGE,
+        )
+    earlier_clause = f"what {lock.name} protects gave {_describe_process(other)} number {other.result} at {lock.at(other)}"
     again = "the same number" if same else f"later number {op.result}"
-    return Explanation(f"{gave}, and {_describe_process(op)} {again} at {lock.at(op)}: a change is lost", [other, op], LOST_CHANGE)
+    return Explanation(
+        f"{earlier_clause}, and {_describe_process(op)} {again} at {lock.at(op)}: a change is lost", [other, op], LOST_CHANGE
+    )
 
 
 def _explain_semaphore(lock: Lock, op: Operation) -> Explanation | None:

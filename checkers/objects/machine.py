@@ -47,72 +47,72 @@ class MemoizedModel:
     def intern_act(self, op: Operation) -> int:
         """Return the number of an operation's act. Equal acts have equal numbers."""
         act = make_act(op, self.model)
-        number = self._act_ids.get(act)
-        if number is None:
-            number = self._act_ids[act] = len(self.acts)
+        act_id = self._act_ids.get(act)
+        if act_id is None:
+            act_id = self._act_ids[act] = len(self.acts)
             self.acts.append(act)
             self.examples.append(op)
             self.views.append(act if self.model.typed else thaw_act(act))
             self.model.admit(self.views[-1], f"op {op.done if op.done >= 0 else op.index}")
-            self.is_read.append(bool(self._call_model(number, "reads", self.model.reads, self.views[-1])))
-        return number
+            self.is_read.append(bool(self._call_model(act_id, "reads", self.model.reads, self.views[-1])))
+        return act_id
 
     def get_view(self, op: Operation) -> Act:
         """Return an operation as the model sees it."""
         return self.views[self.intern_act(op)]
 
-    def intern_state(self, value: Any, number: int = -1) -> int:
+    def intern_state(self, value: Any, act_id: int = -1) -> int:
         """Return the number of a state. `act_id` is the act that produced it, for an error message."""
         try:
             state_key = self._state_key(value)
-            found = self._state_ids.get(state_key)
+            state_id = self._state_ids.get(state_key)
         except TypeError as error:
-            raise self._make_model_error(number, f"a state cannot be compared with others: {error} ({value!r})") from error
-        if found is None:
-            found = self._state_ids[state_key] = len(self.states)
+            raise self._make_model_error(act_id, f"a state cannot be compared with others: {error} ({value!r})") from error
+        if state_id is None:
+            state_id = self._state_ids[state_key] = len(self.states)
             self.states.append(value)
             self.steps.append({})
-        return found
+        return state_id
 
-    def step(self, state: int, number: int) -> tuple[int, ...]:
+    def step(self, state: int, act_id: int) -> tuple[int, ...]:
         """Compute and cache the states after an act. Raise UsageError if the model breaks its contract."""
         value = self.states[state]
-        before = None if self.model.typed else self._state_key(value)
-        after = self._call_model(number, "step", self.model.step, value, self.views[number])
+        key_before = None if self.model.typed else self._state_key(value)
+        after = self._call_model(act_id, "step", self.model.step, value, self.views[act_id])
         if after is None:
             after = ()
         if isinstance(after, str | bytes | dict) or not hasattr(after, "__iter__"):
-            raise self._make_model_error(number, f"step gave {after!r}, not a list of states (or None)")
-        found = tuple(dict.fromkeys(self.intern_state(one, number) for one in after))
-        if not self.model.typed and self._state_key(value) != before:
-            raise self._make_model_error(number, "step changed the state that it was given; it has to return a new one")
-        if self.is_read[number] and any(one != state for one in found):
+            raise self._make_model_error(act_id, f"step gave {after!r}, not a list of states (or None)")
+        next_states = tuple(dict.fromkeys(self.intern_state(next_state, act_id) for next_state in after))
+        if not self.model.typed and self._state_key(value) != key_before:
+            raise self._make_model_error(act_id, "step changed the state that it was given; it has to return a new one")
+        if self.is_read[act_id] and any(next_state != state for next_state in next_states):
             raise self._make_model_error(
-                number, f"reads says that it changes nothing, but step turns {value!r} into {self.states[found[0]]!r}"
+                act_id, f"reads says that it changes nothing, but step turns {value!r} into {self.states[next_states[0]]!r}"
             )
-        self.steps[state][number] = found
-        return found
+        self.steps[state][act_id] = next_states
+        return next_states
 
     def commute(self, one: int, other: int) -> bool:
         """Return whether the order of two acts never matters."""
         key = (one, other) if one <= other else (other, one)
-        found = self._commuting.get(key)
-        if found is None:
-            both = self.is_read[one] and self.is_read[other]
-            found = both or bool(self._call_model(one, "commute", self.model.commute, self.views[one], self.views[other]))
-            self._commuting[key] = found
-        return found
+        commutes = self._commuting.get(key)
+        if commutes is None:
+            both_read_only = self.is_read[one] and self.is_read[other]
+            commutes = both_read_only or bool(self._call_model(one, "commute", self.model.commute, self.views[one], self.views[other]))
+            self._commuting[key] = commutes
+        return commutes
 
     def helps(self, state: int, crashed: int, wanted: int) -> bool:
         """Return whether a crashed act may help to make the wanted one legal."""
         key = (state, crashed, wanted)
-        found = self._helping.get(key)
-        if found is None:
+        may_help = self._helping.get(key)
+        if may_help is None:
             answer = self._call_model(crashed, "helps", self.model.helps, self.states[state], self.views[crashed], self.views[wanted])
-            found = self._helping[key] = bool(answer)
-        return found
+            may_help = self._helping[key] = bool(answer)
+        return may_help
 
-    def _call_model(self, number: int, method: str, call: Callable[..., Any], *arguments: Any) -> Any:
+    def _call_model(self, act_id: int, method: str, call: Callable[..., Any], *arguments: Any) -> Any:
         """Call a method of the model, and turn an exception in a user's model into a UsageError."""
         try:
             answer = call(*arguments)
@@ -123,12 +123,12 @@ class MemoizedModel:
             if self.model.typed and type(self.model).__module__.startswith("splitbrain.checkers.objects.models"):
                 raise
             line = next((f" (line {frame.lineno})" for frame in reversed(traceback.extract_tb(error.__traceback__))), "")
-            raise self._make_model_error(number, f"{method} raised {type(error).__name__}: {error}{line}") from error
+            raise self._make_model_error(act_id, f"{method} raised {type(error).__name__}: {error}{line}") from error
 
-    def _make_model_error(self, number: int, what: str) -> UsageError:
-        at = f" on {self.examples[number].text()}" if number >= 0 else ""
+    def _make_model_error(self, act_id: int, problem: str) -> UsageError:
+        op_clause = f" on {self.examples[act_id].text()}" if act_id >= 0 else ""
         model = self.model.source or self.model.name
-        return UsageError(f"the model {model}{at}: {what}", way_out="correct the model; docs/checkers.md shows one")
+        return UsageError(f"the model {model}{op_clause}: {problem}", way_out="correct the model; docs/checkers.md shows one")
 
 
 def thaw_act(act: Act) -> Act:

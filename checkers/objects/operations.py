@@ -53,15 +53,15 @@ class Operation(NamedTuple):
 
     def text(self) -> str:
         """Return a description such as `process 3: enqueue 7 (#12-#15)` or `process 4: dequeue -> null (#13-#16)`."""
-        where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
+        indices = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
         if self.ret == AFTER_WINDOW:
-            where += ", still open then"
+            indices += ", still open then"
         elif self.crashed:
-            where += ", outcome unknown"
+            indices += ", outcome unknown"
         argument = "" if self.argument is None else f" {show(self.argument)}"
         answer = "" if self.result is UNKNOWN or self.result == self.argument is not None else f" -> {show(self.result)}"
         on = "" if self.node is None else f" on {self.node}"
-        return f"process {self.process}{on}: {self.f}{argument}{' refused' if self.failed else answer} ({where})"
+        return f"process {self.process}{on}: {self.f}{argument}{' refused' if self.failed else answer} ({indices})"
 
 
 class Vocabulary(NamedTuple):
@@ -75,31 +75,35 @@ class Vocabulary(NamedTuple):
 
 
 @cached_parser
-def operations_by_key(history: History, words: Vocabulary, keyed: str = "auto", failed_cas: str = "nothing") -> dict[Any, list[Operation]]:
+def operations_by_key(
+    history: History, vocabulary: Vocabulary, keyed: str = "auto", failed_cas: str = "nothing"
+) -> dict[Any, list[Operation]]:
     """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
     Failed operations had no effect and are dropped, unless their function is in `refusals` and `failed_cas` is "observes".
     Raises HistoryError for an operation that the model does not know, or that completes with another key.
     """
-    queries = words.asks | {other for other, name in words.names.items() if name in words.asks}
+    queries = vocabulary.asks | {other for other, name in vocabulary.names.items() if name in vocabulary.asks}
     tuples = keyed == "tuple" or (keyed == "auto" and is_keyed_by_tuples(history.ops, queries))
-    refusals = words.refusals if failed_cas == "observes" else frozenset()
-    keys: dict[Any, list[Operation]] = {}
+    refusals = vocabulary.refusals if failed_cas == "observes" else frozenset()
+    by_key: dict[Any, list[Operation]] = {}
     for call in history.calls():
-        found = _parse_operation(call, words, tuples, refusals)
-        if found is not None:
-            keys.setdefault(found[0], []).append(found[1])
+        parsed = _parse_operation(call, vocabulary, tuples, refusals)
+        if parsed is not None:
+            by_key.setdefault(parsed[0], []).append(parsed[1])
     if not tuples:
-        check_all_have_keys(history, keys)
-    return keys
+        check_all_have_keys(history, by_key)
+    return by_key
 
 
-def _parse_operation(call: Call, words: Vocabulary, tuples: bool, refusals: Set[str]) -> tuple[Any, Operation] | None:
+def _parse_operation(call: Call, vocabulary: Vocabulary, tuples: bool, refusals: Set[str]) -> tuple[Any, Operation] | None:
     op, done = call.invoke, call.completion
-    f = words.names.get(op.f, op.f)
-    if words.fs and f not in words.fs:
-        known = ", ".join(sorted({*words.fs, *words.names}))
-        raise HistoryError(f"op {op.index}: a {words.model} has no {op.f!r}", way_out=f"it has: {known}; or name another model with --as")
+    f = vocabulary.names.get(op.f, op.f)
+    if vocabulary.fs and f not in vocabulary.fs:
+        known = ", ".join(sorted({*vocabulary.fs, *vocabulary.names}))
+        raise HistoryError(
+            f"op {op.index}: a {vocabulary.model} has no {op.f!r}", way_out=f"it has: {known}; or name another model with --as"
+        )
     failed = call.outcome == FAIL
     if failed and f not in refusals:
         return None
@@ -107,13 +111,13 @@ def _parse_operation(call: Call, words: Vocabulary, tuples: bool, refusals: Set[
     result: Any = UNKNOWN
     if call.outcome == OK and done is not None:
         result = freeze(done.value)
-        named = all(isinstance(value, dict) and "key" in value for value in (op.value, done.value))
-        if named or (tuples and done.value is not None):
-            same, answered = split_key(done, done.value, tuples)
-            if freeze(same) != freeze(key):
-                raise HistoryError(f"op {done.index}: it completes for key {same!r}, but was invoked for {key!r} at op {op.index}")
+        has_named_keys = all(isinstance(value, dict) and "key" in value for value in (op.value, done.value))
+        if has_named_keys or (tuples and done.value is not None):
+            answered_key, answered = split_key(done, done.value, tuples)
+            if freeze(answered_key) != freeze(key):
+                raise HistoryError(f"op {done.index}: it completes for key {answered_key!r}, but was invoked for {key!r} at op {op.index}")
             result = freeze(answered)
     ret = done.index if done is not None and call.outcome in (OK, FAIL) else INFINITY
     ext = freeze(done.ext if done is not None and done.ext is not None else op.ext)
-    at = done.index if done is not None else -1
-    return freeze(key), Operation(f, freeze(argument), result, op.index, ret, op.index, at, op.process, failed, ext, op.node)
+    done_index = done.index if done is not None else -1
+    return freeze(key), Operation(f, freeze(argument), result, op.index, ret, op.index, done_index, op.process, failed, ext, op.node)

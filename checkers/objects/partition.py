@@ -22,16 +22,16 @@ def get_vocabulary(model: Model) -> Vocabulary:
     return Vocabulary(model.name, model.names, model.fs, model.asks, model.refusals)
 
 
-def partition_history(history: History, words: Vocabulary, model: Model, keyed: str = "auto", failed_cas: str = "nothing") -> Objects:
+def partition_history(history: History, vocabulary: Vocabulary, model: Model, keyed: str = "auto", failed_cas: str = "nothing") -> Objects:
     """Map each (key, label within the key or None) to its operations in order of invocation. Raises HistoryError for an invalid op."""
-    found: Objects = {}
-    for key, operations in operations_by_key(history, words, keyed, failed_cas).items():
+    objects: Objects = {}
+    for key, operations in operations_by_key(history, vocabulary, keyed, failed_cas).items():
         machine = MemoizedModel(model)
         acts = [machine.views[machine.intern_act(op)] for op in operations]
         labels = machine.model.split(acts)
         if labels is None:
-            found[key, None] = operations
+            objects[key, None] = operations
             continue
         for op, label in zip(operations, labels, strict=True):
-            found.setdefault((key, label), []).append(op)
-    return found
+            objects.setdefault((key, label), []).append(op)
+    return objects

@@ -108,54 +108,56 @@ def search_model(
     Raises OutOfBudget; or HistoryError or UsageError, naming the operation, if its values do not fit the model or the model fails.
     The worst-case cost is operations × states × 2^pending × incomparable counts of crashed operations.
     """
-    effort = budget if isinstance(budget, Budget) else Budget(budget)
+    remaining_budget = budget if isinstance(budget, Budget) else Budget(budget)
     if model.own_search is not None and starts is None and not exact:
-        stuck: Stuck | None = model.own_search(operations, effort)
+        stuck: Stuck | None = model.own_search(operations, remaining_budget)
         return stuck
     task = _Task(operations, MemoizedModel(model))
     if starts is None:
         starts = [Start(model.initial)]
-    crashed = sum(at < 0 for _, _, at in task.events)
+    crashed_count = sum(op_number < 0 for _, _, op_number in task.events)
 
     def run_pass(supply: CrashedSupply, max_configs: int) -> Stuck | None:
         """Run one pass with at most `max_configs` of the budget, and refund what it does not use."""
-        pass_budget = Budget(min(max_configs, effort.left))
-        effort.left -= pass_budget.left
+        pass_budget = Budget(min(max_configs, remaining_budget.left))
+        remaining_budget.left -= pass_budget.left
         try:
             return _Search(task, supply, pass_budget).run(starts, begin)
         finally:
-            effort.left += max(pass_budget.left, 0)
+            remaining_budget.left += max(pass_budget.left, 0)
 
     # Try passes with small budgets first: the complete search, a narrow beam, an unlimited supply, a wider beam. The
     # complete search then gets whatever is left.
-    if crashed and not exact:
+    if crashed_count and not exact:
         with suppress(OutOfBudget):
-            return run_pass(CrashedSupply(len(task.kinds), crashed), FIRST_PASS_BUDGET)
+            return run_pass(CrashedSupply(len(task.kinds), crashed_count), FIRST_PASS_BUDGET)
         for beam in BEAM_WIDTHS:
             with suppress(OutOfBudget):
-                narrow = CrashedSupply(len(task.kinds), crashed, beam=beam)
-                stuck = run_pass(narrow, BEAM_BUDGET * beam)
+                beam_supply = CrashedSupply(len(task.kinds), crashed_count, beam=beam)
+                stuck = run_pass(beam_supply, BEAM_BUDGET * beam)
                 # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
-                if stuck is None or not narrow.truncated:
+                if stuck is None or not beam_supply.truncated:
                     return stuck
             # An unlimited supply only adds orders, so a failure of that pass is final. A success proves nothing.
             if beam == BEAM_WIDTHS[0]:
                 with suppress(OutOfBudget):
-                    stuck = run_pass(CrashedSupply(len(task.kinds), crashed, boundless=True), UNLIMITED_PASS_BUDGET)
+                    stuck = run_pass(CrashedSupply(len(task.kinds), crashed_count, boundless=True), UNLIMITED_PASS_BUDGET)
                     if stuck is not None:
                         return stuck
-    return run_pass(CrashedSupply(len(task.kinds), crashed), effort.left)
+    return run_pass(CrashedSupply(len(task.kinds), crashed_count), remaining_budget.left)
 
 
-def find_starts(operations: Sequence[Operation], model: Model, effort: Budget, until: int, most: int) -> list[tuple[int, list[Start]]]:
+def find_starts(
+    operations: Sequence[Operation], model: Model, remaining_budget: Budget, until: int, limit: int
+) -> list[tuple[int, list[Start]]]:
     """Return (position, configurations right after it) for each of the last `limit` returns up to position `until`.
 
     If the operations have no order, the list ends where the search gets stuck. Raises OutOfBudget.
     """
     task = _Task(operations, MemoizedModel(model))
-    crashed = sum(at < 0 for _, _, at in task.events)
-    search = _Search(task, CrashedSupply(len(task.kinds), crashed), effort)
-    search.snapshots, search.until = deque(maxlen=most), until
+    crashed_count = sum(at < 0 for _, _, at in task.events)
+    search = _Search(task, CrashedSupply(len(task.kinds), crashed_count), remaining_budget)
+    search.snapshots, search.until = deque(maxlen=limit), until
     search.run([Start(model.initial)], -1)
     return list(search.snapshots)
 
@@ -199,12 +201,9 @@ def _drop_needless(crashed: set[int], operations: Sequence[Operation], acts: Seq
     model = machine.model
     while True:
         observed = frozenset(
-            value
-            for at, op in enumerate(operations)
-            if not op.crashed or at in crashed
-            for value in model.observes(machine.views[acts[at]])
+            value for i, op in enumerate(operations) if not op.crashed or i in crashed for value in model.observes(machine.views[acts[i]])
         )
-        useful = {at for at in crashed if not model.needless(machine.views[acts[at]], observed)}
+        useful = {i for i in crashed if not model.needless(machine.views[acts[i]], observed)}
         if useful == crashed:
             return crashed
         crashed = useful
@@ -224,8 +223,8 @@ class _Search:
     If `snapshots` is set, it collects the frontier after each return up to position `until`.
     """
 
-    def __init__(self, task: _Task, supply: CrashedSupply, effort: Budget) -> None:
-        self.task, self.supply, self.effort = task, supply, effort
+    def __init__(self, task: _Task, supply: CrashedSupply, remaining_budget: Budget) -> None:
+        self.task, self.supply, self.effort = task, supply, remaining_budget
         self.machine = task.machine
         self.open: dict[int, int] = {}  # bit -> index of the operation in `task.completed`
         self.bit_of: dict[int, int] = {}
@@ -245,14 +244,14 @@ class _Search:
             self._call(events[first][2])
             first += 1
         self.frontier = list(dict.fromkeys(self._config(start) for start in starts))
-        for now, is_return, at in events[first:]:
+        for now, is_return, op_number in events[first:]:
             if not is_return:
-                self._call(at)
+                self._call(op_number)
                 continue
-            bit = self.bit_of.pop(at)
+            bit = self.bit_of.pop(op_number)
             after = self._advance(self.frontier, bit)
             if not after:
-                return self._build_stuck(self.frontier, at)
+                return self._build_stuck(self.frontier, op_number)
             self.frontier = after
             del self.open[bit]
             self.free.append(bit)
@@ -263,13 +262,13 @@ class _Search:
                 self.snapshots.append((now, [self._start(state, mask) for state, mask in [*distinct][:MAX_SNAPSHOT_CONFIGS]]))
         return None
 
-    def _call(self, at: int) -> None:
+    def _call(self, op_number: int) -> None:
         """Handle a call: make a completed operation pending or, for a negative number, make one more crashed operation available."""
-        if at < 0:
-            self.supply.available[-at - 1] += 1
+        if op_number < 0:
+            self.supply.available[-op_number - 1] += 1
             return
         bit = self.free.pop() if self.free else 1 << len(self.open)
-        self.open[bit], self.bit_of[at] = at, bit
+        self.open[bit], self.bit_of[op_number] = op_number, bit
         self._sort_pending()
 
     def _config(self, start: Start) -> Config:
@@ -287,9 +286,9 @@ class _Search:
         earlier: dict[int, int] = {}
         self.pending = []
         for bit, at in sorted(self.open.items(), key=lambda item: completed[item[1]].ret):
-            kind = act[at]
-            self.pending.append(_Pending(bit, kind, earlier.get(kind, 0)))
-            earlier[kind] = earlier.get(kind, 0) | bit
+            op_act = act[at]
+            self.pending.append(_Pending(bit, op_act, earlier.get(op_act, 0)))
+            earlier[op_act] = earlier.get(op_act, 0) | bit
 
     def _advance(self, frontier: list[Config], bit: int) -> list[Config]:
         """Return the frontier after the operation with this bit returns. The bit is cleared in all its configurations."""
@@ -300,13 +299,13 @@ class _Search:
         self.round.expand(frontier)
         return self.round.get_frontier()
 
-    def _build_stuck(self, frontier: list[Config], at: int) -> Stuck:
+    def _build_stuck(self, frontier: list[Config], op_number: int) -> Stuck:
         states = self.machine.states
         before = [states[state] for state in dict.fromkeys(config[0] for config in frontier)]
         reached = [states[state] for state in dict.fromkeys(state for state, _ in self.round.reached)]
-        others = [self.task.completed[other] for other in self.open.values() if other != at]
+        others = [self.task.completed[other] for other in self.open.values() if other != op_number]
         kinds = [op for op, count in zip(self.task.examples, self.supply.available, strict=True) if count]
-        return Stuck(self.task.completed[at], before, reached, sorted(others, key=lambda op: op.call) + kinds)
+        return Stuck(self.task.completed[op_number], before, reached, sorted(others, key=lambda op: op.call) + kinds)
 
 
 class _Round:
@@ -344,7 +343,7 @@ class _Round:
         commute, acts = self.machine.commute, self.crashed
         dependent = [op for op in search.pending if op.bit == self.bit]
         others = [op for op in search.pending if op.bit != self.bit]
-        kinds, waiting, chosen = self.kinds, [op.act for op in dependent], []
+        kinds, waiting, dependent_kinds = self.kinds, [op.act for op in dependent], []
         # Compute a transitive closure: each act that joins pulls in the pending ops and crashed kinds that do not commute
         # with it.
         while waiting:
@@ -354,55 +353,55 @@ class _Round:
                 others = [op for op in others if commute(act, op.act)]
                 dependent += conflicting
                 waiting += dict.fromkeys(op.act for op in conflicting)
-            found = [kind for kind in kinds if not commute(act, acts[kind])]
-            if found:
-                kinds = [kind for kind in kinds if kind not in found]
-                chosen += found
-                waiting += [acts[kind] for kind in found]
-        self.kinds = sorted(chosen)
+            conflicting_kinds = [kind for kind in kinds if not commute(act, acts[kind])]
+            if conflicting_kinds:
+                kinds = [kind for kind in kinds if kind not in conflicting_kinds]
+                dependent_kinds += conflicting_kinds
+                waiting += [acts[kind] for kind in conflicting_kinds]
+        self.kinds = sorted(dependent_kinds)
         return dependent
 
     def expand(self, frontier: list[Config]) -> None:
         """Apply pending and crashed operations in every order that matters."""
         for config in frontier:
             self._enter(*config)
-        steps, step, effort, stack = self.machine.steps, self.machine.step, self.effort, self.stack
+        steps, step, remaining_budget, stack = self.machine.steps, self.machine.step, self.effort, self.stack
         boundless = self.supply.boundless
         reached = self.reached
         while stack:
             state, mask, used = stack.pop()
             if used not in reached[state, mask]:
                 continue  # it has been subsumed since
-            effort.spend()
+            remaining_budget.spend()
             if boundless and len(steps) > UNLIMITED_PASS_MAX_STATES:
                 raise OutOfBudget
-            row = steps[state]
-            for other, act, first in self.changing:
+            cached_steps = steps[state]
+            for op_bit, act, earlier_equal in self.changing:
                 # Skip an op that has taken effect, or that must wait for an equal one that returns earlier.
-                if mask & other or first & ~mask:
+                if mask & op_bit or earlier_equal & ~mask:
                     continue
-                after = row.get(act)
+                after = cached_steps.get(act)
                 if after is None:
                     after = step(state, act)
-                for next_ in after:
-                    self._enter(next_, mask | other, used)
+                for next_state in after:
+                    self._enter(next_state, mask | op_bit, used)
             if self.kinds:
                 self._apply_crashed(state, mask, used)
 
     def _enter(self, state: int, mask: int, used: int) -> None:
         """Add a configuration, unless it was reached with no more crashed operations. Legal read-only operations take effect at once."""
-        fitting = self.legal_reads.get(state)
-        if fitting is None:
-            fitting = 0
-            row = self.machine.steps[state]
-            for other, act in self.reads:
-                after = row.get(act)
+        legal_mask = self.legal_reads.get(state)
+        if legal_mask is None:
+            legal_mask = 0
+            cached_steps = self.machine.steps[state]
+            for op_bit, act in self.reads:
+                after = cached_steps.get(act)
                 if after is None:
                     after = self.machine.step(state, act)
                 if after:
-                    fitting |= other
-            self.legal_reads[state] = fitting
-        mask |= fitting
+                    legal_mask |= op_bit
+            self.legal_reads[state] = legal_mask
+        mask |= legal_mask
         # Once the returning op has taken effect, the configuration is finished. The other pending ops can wait for later
         # returns.
         if mask & self.bit:
@@ -412,23 +411,23 @@ class _Round:
 
     def _apply_crashed(self, state: int, mask: int, used: int) -> None:
         """Add the configurations reached by one crashed operation that may help a pending one."""
-        left, helps = self.supply.find_remaining(used), self.machine.helps
-        wanted = [act for other, act in self.wanted if not mask & other]
+        remaining, helps = self.supply.find_remaining(used), self.machine.helps
+        wanted = [act for op_bit, act in self.wanted if not mask & op_bit]
         for kind in self.kinds:
             # Skip a kind that is used up, or that has an equal pending op left: that one must take effect anyway, so it goes
             # first.
-            if not left[kind] or self.equal[kind] & ~mask:
+            if not remaining[kind] or self.equal[kind] & ~mask:
                 continue
             act = self.crashed[kind]
             after = self.machine.steps[state].get(act)
             if after is None:
                 after = self.machine.step(state, act)
-            after = tuple(next_ for next_ in after if next_ != state)
+            after = tuple(next_state for next_state in after if next_state != state)
             # `helps` assumes that the crashed op's result is unknown, so it is not asked if some results are known.
             if after and (self.has_known_results or any(helps(state, act, want) for want in wanted)):
-                for next_ in after:
-                    self._enter(next_, mask, used + self.supply.increment[kind])
+                for next_state in after:
+                    self._enter(next_state, mask, used + self.supply.increment[kind])
 
     def get_frontier(self) -> list[Config]:
         """Return the new frontier."""
-        return [(state, mask, used) for (state, mask), chain in self.finished.items() for used in chain]
+        return [(state, mask, used) for (state, mask), counts in self.finished.items() for used in counts]

@@ -17,16 +17,16 @@ class CrashedSupply:
     `increment` is what using one of each kind adds to it, and `truncated` tells whether the beam limit dropped a configuration.
     """
 
-    def __init__(self, kinds: int, most: int, *, boundless: bool = False, beam: int = 0) -> None:
+    def __init__(self, kind_count: int, crashed_count: int, *, boundless: bool = False, beam: int = 0) -> None:
         """Lay out the counters for `crashed_count` crashed operations in all.
 
         If `boundless`, operations are never used up. `beam`, unless 0, limits the number of counts kept per table entry.
         """
         self.beam, self.truncated, self.boundless = beam, False, boundless
-        self.available = [0] * kinds
-        self.width = most.bit_length() + 1
-        self.increment = [0 if boundless else 1 << kind * self.width for kind in range(kinds)]
-        self.guard = sum(1 << kind * self.width + self.width - 1 for kind in range(kinds))
+        self.available = [0] * kind_count
+        self.width = crashed_count.bit_length() + 1
+        self.increment = [0 if boundless else 1 << kind * self.width for kind in range(kind_count)]
+        self.guard = sum(1 << kind * self.width + self.width - 1 for kind in range(kind_count))
 
     def find_remaining(self, used: int) -> list[bool]:
         """Return for each kind whether an unused operation is left."""
@@ -35,19 +35,19 @@ class CrashedSupply:
 
     def keep(self, table: Table, key: tuple[int, int], used: int) -> bool:
         """Add a count to table[key] and drop those that it subsumes. Return False if it is subsumed itself, or the beam is full."""
-        chain = table.get(key)
-        if chain is None:
+        counts = table.get(key)
+        if counts is None:
             table[key] = [used]
             return True
         guard = self.guard
         guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
         # The new count is subsumed if an existing one used no more of any kind.
-        for other in chain:
+        for other in counts:
             if (guarded - other) & guard == guard:
                 return False
-        if self.beam and len(chain) >= self.beam:
+        if self.beam and len(counts) >= self.beam:
             self.truncated = True
             return False
-        chain[:] = [other for other in chain if ((other | guard) - used) & guard != guard]
-        chain.append(used)
+        counts[:] = [other for other in counts if ((other | guard) - used) & guard != guard]
+        counts.append(used)
         return True

@@ -54,17 +54,17 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         model.part(views[op.call]) is None and (op.call in calls or not model.reads(views[op.call])) for op in object_ops
     ):
         return False
-    kept = [op for op in object_ops if parts is None or _is_in_parts(model.part(views[op.call]), parts)]
+    ops_in_parts = [op for op in object_ops if parts is None or _is_in_parts(model.part(views[op.call]), parts)]
     # Within those parts, every op that overlaps the window and may change the state must be quoted.
-    if any(op.ret > begin and op.call < end and op.call not in calls and not model.reads(views[op.call]) for op in kept):
+    if any(op.ret > begin and op.call < end and op.call not in calls and not model.reads(views[op.call]) for op in ops_in_parts):
         return False
-    earlier = [op for op in kept if op.ret <= begin]
+    earlier = [op for op in ops_in_parts if op.ret <= begin]
     if any(op.ret <= begin for op in ops):
         return False
     # The starts are recomputed from the earlier ops, not taken from the witness. From none may the window have an order.
     for state, acted in _find_reachable([*earlier, *(op for op in ops if op.call < begin)], len(earlier), model.initial, views, model):
-        left = [op for op in ops if op.call not in acted]
-        if _find_reachable(left, len(left), state, views, model, AFTER_WINDOW):
+        remaining = [op for op in ops if op.call not in acted]
+        if _find_reachable(remaining, len(remaining), state, views, model, AFTER_WINDOW):
             return False
     return True
 
@@ -83,7 +83,7 @@ def _match_quote(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) ->
 
 
 def _find_reachable(
-    ops: Sequence[Operation], must: int, start: Any, views: Mapping[int, Act], model: Model, until: int = 0
+    ops: Sequence[Operation], required_count: int, start: Any, views: Mapping[int, Act], model: Model, until: int = 0
 ) -> list[tuple[Any, frozenset[int]]]:
     """Try all orders, and return each (state, calls of the other applied ops) reached once the required operations have taken effect.
 
@@ -92,14 +92,14 @@ def _find_reachable(
     """
     state_key = (lambda state: state) if model.typed else make_state_key
     by_call = sorted(range(len(ops)), key=lambda i: ops[i].call)
-    needed = {i for i in range(must) if not (until and ops[i].ret >= until)}
-    place = {i: at for at, i in enumerate(by_call)}
-    last_needed = max(map(place.__getitem__, needed), default=-1)
-    seen, ends = set(), []
+    needed = {i for i in range(required_count) if not (until and ops[i].ret >= until)}
+    rank_by_call = {i: at for at, i in enumerate(by_call)}
+    last_needed = max(map(rank_by_call.__getitem__, needed), default=-1)
+    seen, results = set(), []
     # The ops that are left are by_call[begun:] and `ready`, so a step costs as much as there are open ops, however long the history.
-    waiting = [(0, frozenset[int](), start)]
-    while waiting:
-        begun, ready, state = waiting.pop()
+    stack = [(0, frozenset[int](), start)]
+    while stack:
+        begun, ready, state = stack.pop()
         first_return = min((ops[i].ret for i in ready), default=AFTER_WINDOW)
         while begun < len(ops) and ops[by_call[begun]].call < first_return:  # nothing that is left had returned before it was called
             ready, first_return = ready | {by_call[begun]}, min(first_return, ops[by_call[begun]].ret)
@@ -110,7 +110,9 @@ def _find_reachable(
         if len(seen) > MAX_STATES:
             raise TooManyOrders(f"{len(ops)} operations have too many orders to try them all")
         if begun > last_needed and needed.isdisjoint(ready):
-            ends.append((state, frozenset(ops[i].call for i in range(must, len(ops)) if i not in ready and place[i] < begun)))
+            results.append(
+                (state, frozenset(ops[i].call for i in range(required_count, len(ops)) if i not in ready and rank_by_call[i] < begun))
+            )
         for i in ready:
-            waiting += [(begun, ready - {i}, after) for after in model.step(state, views[ops[i].call]) or ()]
-    return ends
+            stack += [(begun, ready - {i}, after) for after in model.step(state, views[ops[i].call]) or ()]
+    return results

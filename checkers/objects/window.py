@@ -50,8 +50,8 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, model: Model) -
     """
     end = stuck.op.ret
     # Cut the history at the failing return. Ops that are pending then count as crashed.
-    part = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
-    shrinker = _Shrinker(part, stuck, model)
+    prefix = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
+    shrinker = _Shrinker(prefix, stuck, model)
     if len(shrinker.kept) > SMALL_WINDOW_OPS:
         shrinker.leave_out_parts()
         shrinker.leave_out_reads()
@@ -84,19 +84,19 @@ class _Shrinker:
             return False
         self.tries -= 1
         budget = Budget(min(cost, self.effort.left))
-        before = budget.left
+        budget_before = budget.left
         try:
             return search_model(operations, self.model, budget, starts, begin) is not None
         except OutOfBudget:
             return False
         finally:
-            self.effort.left -= before - max(budget.left, 0) + len(operations) // 8
+            self.effort.left -= budget_before - max(budget.left, 0) + len(operations) // 8
 
     def leave_out_parts(self) -> None:
         """Try to drop all operations on other parts of the object. This is sound only if no kept operation concerns all of it."""
         if any(self.part[op.call] is None and not self.is_read[op.call] for op in self.kept):
             return
-        before = len(self.kept)
+        size_before = len(self.kept)
         # Only reads concern the whole object here. They must all go first, because they could miss a dropped part.
         if any(self.part[op.call] is None for op in self.kept):
             without = [op for op in self.kept if self.part[op.call] is not None]
@@ -109,11 +109,11 @@ class _Shrinker:
         ]
 
         def rest(without: Sequence[Hashable]) -> list[Operation]:
-            gone = set(without)
-            return [op for op in self.kept if self.part[op.call] not in gone]
+            dropped = set(without)
+            return [op for op in self.kept if self.part[op.call] not in dropped]
 
         self._leave_out(other_parts, rest)
-        if len(self.kept) < before:
+        if len(self.kept) < size_before:
             self.parts = list(dict.fromkeys(repr(self.part[op.call]) for op in self.kept if self.part[op.call] is not ANY_PART))
 
     def leave_out_reads(self) -> None:
@@ -121,8 +121,8 @@ class _Shrinker:
         droppable = [op.call for op in self.kept if self.is_read[op.call] and op.call != self.stuck.op.call]
 
         def rest(without: Sequence[Hashable]) -> list[Operation]:
-            gone = set(without)
-            return [op for op in self.kept if op.call not in gone]
+            dropped = set(without)
+            return [op for op in self.kept if op.call not in dropped]
 
         self._leave_out(droppable, rest)
 
@@ -130,30 +130,30 @@ class _Shrinker:
         """Drop items in chunks of halving size while the violation remains. `rest` returns the operations without some items."""
         chunk = max(1, len(items))
         while items and self.tries:
-            left: list[Hashable] = []
+            needed_items: list[Hashable] = []
             for start in range(0, len(items), chunk):
                 batch = items[start : start + chunk]
-                without = rest(batch)
-                if self.fails(without, self.starts, self.begin):
-                    self.kept = without
+                candidate = rest(batch)
+                if self.fails(candidate, self.starts, self.begin):
+                    self.kept = candidate
                 else:
-                    left += batch
-            if chunk == 1 and len(left) == len(items):
+                    needed_items += batch
+            if chunk == 1 and len(needed_items) == len(items):
                 return
-            items, chunk = left, max(1, min(chunk // 2, len(left)))
+            items, chunk = needed_items, max(1, min(chunk // 2, len(needed_items)))
 
     def begin_later(self) -> None:
         """Try to start the window at a later return, after which few configurations were possible."""
         budget = Budget(min(20 * len(self.kept) + 500, self.effort.left))
         try:
-            moments = find_starts(self.kept, self.model, budget, self.stuck.op.call, MAX_START_CANDIDATES)
+            snapshots = find_starts(self.kept, self.model, budget, self.stuck.op.call, MAX_START_CANDIDATES)
         except OutOfBudget:
             return
         # Try the latest returns one by one, then go back in growing steps.
-        back = 1
-        while back <= len(moments):
-            now, starts = moments[-back]
-            back += 1 + back // 3
+        returns_back = 1
+        while returns_back <= len(snapshots):
+            now, starts = snapshots[-returns_back]
+            returns_back += 1 + returns_back // 3
             after = [op for op in self.kept if op.ret > now]
             if len(starts) <= MAX_STARTS and len(after) < len(self.kept) and self.fails(after, starts, now):
                 self.kept, self.starts, self.begin = after, starts, now

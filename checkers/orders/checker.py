@@ -40,11 +40,12 @@ class Orders(Invariant):
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the `grace` with which the late orders would be in time."""
-        if worst := max((ceil(anomaly.witness["late"]) for anomaly in verdict.anomalies if anomaly.type == LATE), default=0):
+        if needed_grace := max((ceil(anomaly.witness["late"]) for anomaly in verdict.anomalies if anomaly.type == LATE), default=0):
             hint = (
-                f"an offer may take no order later than {self.grace:g} s after its end; if it may until {worst} s after: -o grace={worst}"
+                f"an offer may take no order later than {self.grace:g} s after its end; if it may until {needed_grace} s after: -o "
+                f"grace={needed_grace}"
             )
-            yield Otherwise({"grace": worst}, hint)
+            yield Otherwise({"grace": needed_grace}, hint)
 
     def broken(self, acts: Sequence[Act], context: CheckContext) -> Iterator[Anomaly]:
         """Yield the violations of each rule in turn."""
@@ -97,13 +98,13 @@ class Shop(NamedTuple):
         shop = cls({act.asked["offer"]: act for act in acts if act.f == "offer"}, {}, {}, reads, _find_final_reads(reads, context), {}, {})
         for act in acts:
             if act.f in ("order", "change"):
-                which = act.asked["offer"], act.asked["order"]
-                (shop.orders if act.f == "order" else shop.changes).setdefault(which, []).append(act)
+                order_key = act.asked["offer"], act.asked["order"]
+                (shop.orders if act.f == "order" else shop.changes).setdefault(order_key, []).append(act)
                 if act.f == "order" and act.ok:
-                    shop.units.setdefault(which, {}).setdefault(act.given["unit"], act)
+                    shop.units.setdefault(order_key, {}).setdefault(act.given["unit"], act)
         for read in reads:
-            for offer, found in read.given["orders"].items():
-                for order, entry in (found or {}).items():
+            for offer, shown_orders in read.given["orders"].items():
+                for order, entry in (shown_orders or {}).items():
                     shop.units.setdefault((offer, order), {}).setdefault(entry["unit"], read)
                     shop.shown.setdefault((offer, order), {}).setdefault(to_hashable(entry["text"]), read)
         return shop
@@ -125,14 +126,14 @@ def find_oversold(shop: Shop) -> Iterator[Anomaly]:
     for (offer, order), units in shop.units.items():
         for unit, act in units.items():
             holders.setdefault((offer, unit), {})[order] = act
-    for (offer, unit), having in sorted(holders.items()):
-        evidence_ops = [op for act in having.values() for op in act.ops]
-        if len(having) > 1:
-            who = " and ".join(f"order {order} (#{act.call}{act.place})" for order, act in having.items())
+    for (offer, unit), unit_holders in sorted(holders.items()):
+        evidence_ops = [op for act in unit_holders.values() for op in act.ops]
+        if len(unit_holders) > 1:
+            who = " and ".join(f"order {order} (#{act.call}{act.place})" for order, act in unit_holders.items())
             yield Anomaly(OVERSOLD, f"unit {unit} of {offer} was sold to {who}", evidence_ops, "twice", offer)
         unit_count = shop.offers[offer].asked["units"] if offer in shop.offers else None
         if unit_count is not None and not 0 <= unit < unit_count:
-            order, act = next(iter(having.items()))
+            order, act = next(iter(unit_holders.items()))
             evidence_ops = shop.offers[offer].ops + act.ops
             yield Anomaly(
                 OVERSOLD,
@@ -154,24 +155,30 @@ def find_double_orders(shop: Shop) -> Iterator[Anomaly]:
 
 def find_late_orders(shop: Shop, grace: float) -> Iterator[Anomaly]:
     """Yield an anomaly for each existing order that was first requested after its offer had certainly ended."""
-    for which, asked in shop.orders.items():
-        (offer, order), opened = which, shop.offers.get(which[0])
-        if opened is None or not opened.ok or which not in shop.units:
+    for order_key, attempts in shop.orders.items():
+        (offer, order), offer_op = order_key, shop.offers.get(order_key[0])
+        if offer_op is None or not offer_op.ok or order_key not in shop.units:
             continue
         # A retry may only repeat the answer to an attempt that was in time, so check the first attempt that was not
         # refused.
-        act = next((act for act in asked if act.outcome != FAIL), asked[0])
+        act = next((act for act in attempts if act.outcome != FAIL), attempts[0])
         # The offer opened no later than its acknowledgement, so it has certainly closed `lasts` after that, allowing for
         # drift.
-        deadline = opened.ended + round((opened.asked["lasts"] * (1 + CLOCK_DRIFT) + grace) * 1e9)
+        deadline = offer_op.ended + round((offer_op.asked["lasts"] * (1 + CLOCK_DRIFT) + grace) * 1e9)
         if act.began > deadline:
-            after = (act.began - deadline) / 1e9 + grace
+            seconds_late = (act.began - deadline) / 1e9 + grace
             message = (
-                f"order {order} (#{act.call}{act.place}) was taken, though it came {after:.3f} s after the end of {offer} (#{opened.call})"
+                f"order {order} (#{act.call}{act.place}) was taken, though it came {seconds_late:.3f} s after the end of {offer} "
+                f"(#{offer_op.call})"
             )
-            evidence = next(iter(shop.units[which].values()))
+            evidence = next(iter(shop.units[order_key].values()))
             yield Anomaly(
-                LATE, message, opened.ops + act.ops + (evidence.ops if evidence is not act else []), "late", offer, witness={"late": after}
+                LATE,
+                message,
+                offer_op.ops + act.ops + (evidence.ops if evidence is not act else []),
+                "late",
+                offer,
+                witness={"late": seconds_late},
             )
 
 
@@ -179,26 +186,26 @@ def find_missing(shop: Shop) -> Iterator[Anomaly]:
     """Yield one anomaly per acknowledged offer, order or text that a later read misses: lost if a final read misses it, else stale."""
     # Take each order's earliest acknowledgement: every read that begins after it must show the order.
     by_offer: dict[str, list[tuple[str, Act]]] = {}
-    for (offer, order), asked in shop.orders.items():
-        if acknowledged := [act for act in asked if act.ok]:
+    for (offer, order), attempts in shop.orders.items():
+        if acknowledged := [act for act in attempts if act.ok]:
             by_offer.setdefault(offer, []).append((order, min(acknowledged, key=lambda act: act.ret)))
     reported: dict[tuple[str | None, Order], Anomaly] = {}
     for read in shop.reads:
         for offer in read.asked["offers"]:
-            found = read.given["orders"].get(offer)
-            wrong = [((offer, ""), _check_missing_offer(shop, read, offer))] if found is None else []
-            wrong += [
-                ((offer, order), _check_missing_order(shop, read, (offer, order), act, found or {}))
+            shown_orders = read.given["orders"].get(offer)
+            candidates = [((offer, ""), _check_missing_offer(shop, read, offer))] if shown_orders is None else []
+            candidates += [
+                ((offer, order), _check_missing_order(shop, read, (offer, order), act, shown_orders or {}))
                 for order, act in by_offer.get(offer, ())
             ]
-            for what, anomaly in wrong:
+            for subject, anomaly in candidates:
                 if anomaly is None:
                     continue
                 # Report each missing thing once, by the first read that missed it. A loss replaces a stale read, as it is
                 # worse.
-                known = reported.get((anomaly.kind, what))
-                if known is None or (known.type == STALE and anomaly.type != STALE):
-                    reported[anomaly.kind, what] = anomaly
+                previous = reported.get((anomaly.kind, subject))
+                if previous is None or (previous.type == STALE and anomaly.type != STALE):
+                    reported[anomaly.kind, subject] = anomaly
     yield from reported.values()
 
 
@@ -211,27 +218,27 @@ def _check_missing_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
     return Anomaly(LOST if read.call in shop.final else STALE, message, act.ops + read.ops, "offer", offer)
 
 
-def _check_missing_order(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[str, Any]) -> Anomaly | None:
+def _check_missing_order(shop: Shop, read: Act, order_key: Order, act: Act, shown_orders: Mapping[str, Any]) -> Anomaly | None:
     """Return an anomaly if this read misses the order that `act` acknowledged, or its latest text.
 
     `shown_orders` is what the read returned for the offer: order -> {"unit", "text"}.
     """
-    (offer, order), final = which, read.call in shop.final
+    (offer, order), is_final = order_key, read.call in shop.final
     if act.ret > read.call:
         return None
-    if order not in found:
+    if order not in shown_orders:
         message = f"order {order} of {offer} was acknowledged (#{act.ret}), and read #{read.call}{read.place} does not show it"
-        return Anomaly(LOST if final else STALE, message, act.ops + read.ops, "order", offer)
-    text = found[order]["text"]
+        return Anomaly(LOST if is_final else STALE, message, act.ops + read.ops, "order", offer)
+    text = shown_orders[order]["text"]
     number = text if type(text) is int else 0
-    newer = [each for each in shop.changes.get(which, ()) if each.ok and each.ret < read.call and each.asked["text"] > number]
+    newer = [change for change in shop.changes.get(order_key, ()) if change.ok and change.ret < read.call and change.asked["text"] > number]
     if not newer:
         return None
     message = (
         f"order {order} of {offer} was given text {newer[-1].asked['text']} (acknowledged, #{newer[-1].ret}), "
         f"and read #{read.call}{read.place} shows {text}"
     )
-    return Anomaly(LOST_CHANGE if final else STALE, message, act.ops + newer[-1].ops + read.ops, "change", offer)
+    return Anomaly(LOST_CHANGE if is_final else STALE, message, act.ops + newer[-1].ops + read.ops, "change", offer)
 
 
 def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
@@ -240,65 +247,73 @@ def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
     An offer is skipped unless every node that made a final read has read it.
     """
     # Index the final reads by offer and node.
-    final: dict[str, dict[str, Act]] = {}
+    final_reads: dict[str, dict[str, Act]] = {}
     for read in shop.reads:
         for offer in read.asked["offers"] if read.call in shop.final and read.node else ():
-            final.setdefault(offer, {})[str(read.node)] = read
-    answered = {node for by_node in final.values() for node in by_node}
-    began = min((read.call for by_node in final.values() for read in by_node.values()), default=0)
+            final_reads.setdefault(offer, {})[str(read.node)] = read
+    answering_nodes = {node for by_node in final_reads.values() for node in by_node}
+    began = min((read.call for by_node in final_reads.values() for read in by_node.values()), default=0)
     offers, orders, texts = AtEnd("offers"), AtEnd("orders"), AtEnd("texts")
     # Count only the orders that were acknowledged before the first final read began, since all final reads must show
     # those.
-    asked: dict[str, list[str]] = {}
+    acknowledged_orders: dict[str, list[str]] = {}
     for (offer, order), tries in shop.orders.items():
         if any(act.ok and act.ret < began for act in tries):
-            asked.setdefault(offer, []).append(order)
-    for offer, by_node in final.items():
-        if by_node.keys() != answered:
+            acknowledged_orders.setdefault(offer, []).append(order)
+    for offer, by_node in final_reads.items():
+        if by_node.keys() != answering_nodes:
             continue
         # `AtEnd.add` takes the expected items and, for each node, the items that it has.
         shown = {node: read.given["orders"].get(offer) for node, read in by_node.items()}
-        opened = shop.offers.get(offer)
-        if opened is not None and opened.ok:
+        offer_op = shop.offers.get(offer)
+        if offer_op is not None and offer_op.ok:
             offers.add(
-                (offer,), {node: () if offer_orders is None else (offer,) for node, offer_orders in shown.items()}, [*answered, *nodes]
+                (offer,),
+                {node: () if offer_orders is None else (offer,) for node, offer_orders in shown.items()},
+                [*answering_nodes, *nodes],
             )
-        orders.add(asked.get(offer, ()), {node: offer_orders or () for node, offer_orders in shown.items()}, [*answered, *nodes])
-        for order in asked.get(offer, ()):
+        orders.add(
+            acknowledged_orders.get(offer, ()),
+            {node: offer_orders or () for node, offer_orders in shown.items()},
+            [*answering_nodes, *nodes],
+        )
+        for order in acknowledged_orders.get(offer, ()):
             latest = max((act.asked["text"] for act in shop.changes.get((offer, order), ()) if act.ok and act.ret < began), default=0)
-            having = {node: offer_orders[order]["text"] for node, offer_orders in shown.items() if offer_orders and order in offer_orders}
-            if latest and having:  # a missing order is counted as an order
-                newest = {node: (order,) if type(text) is int and text >= latest else () for node, text in having.items()}
+            text_by_node = {
+                node: offer_orders[order]["text"] for node, offer_orders in shown.items() if offer_orders and order in offer_orders
+            }
+            if latest and text_by_node:  # a missing order is counted as an order
+                newest = {node: (order,) if type(text) is int and text >= latest else () for node, text in text_by_node.items()}
                 texts.add((order,), newest, [])
-    return [one for one in (offers, orders, texts) if one.acknowledged]
+    return [summary for summary in (offers, orders, texts) if summary.acknowledged]
 
 
 def find_phantom_orders(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each order that a read shows although it was never placed, or was always refused."""
     for (offer, order), texts in shop.shown.items():
-        read, asked = next(iter(texts.values())), shop.orders.get((offer, order), [])
-        if not _is_accounted_for(asked, read):
-            refused = next((act for act in asked if act.outcome == FAIL), None)
+        read, attempts = next(iter(texts.values())), shop.orders.get((offer, order), [])
+        if not _is_accounted_for(attempts, read):
+            refused = next((act for act in attempts if act.outcome == FAIL), None)
             why = f"its customer was refused (#{refused.ret})" if refused is not None else "it was never placed"
             message = f"read #{read.call}{read.place} shows order {order} of {offer}, but {why}"
-            yield Anomaly(PHANTOM, message, read.ops + [op for act in asked for op in act.ops], "order from nowhere", offer)
+            yield Anomaly(PHANTOM, message, read.ops + [op for act in attempts for op in act.ops], "order from nowhere", offer)
 
 
 def find_phantom_changes(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each text that a read shows although no client wrote it, or only refused changes did."""
     for (offer, order), texts in shop.shown.items():
         for text, read in texts.items():
-            given = [act for act in shop.changes.get((offer, order), ()) if to_hashable(act.asked["text"]) == text]
-            if text != to_hashable(None) and not _is_accounted_for(given, read):
+            changes = [act for act in shop.changes.get((offer, order), ()) if to_hashable(act.asked["text"]) == text]
+            if text != to_hashable(None) and not _is_accounted_for(changes, read):
                 message = (
                     f"read #{read.call}{read.place} shows text {format_value(text)} of order {order} of {offer}, which was never written"
                 )
-                yield Anomaly(PHANTOM_CHANGE, message, read.ops + [op for act in given for op in act.ops], "text from nowhere", offer)
+                yield Anomaly(PHANTOM_CHANGE, message, read.ops + [op for act in changes for op in act.ops], "text from nowhere", offer)
 
 
-def _is_accounted_for(asked: Sequence[Act], read: Act) -> bool:
+def _is_accounted_for(attempts: Sequence[Act], read: Act) -> bool:
     """Return whether one of these ops may have caused what the read shows."""
-    return any(act.outcome != FAIL and act.call < read.ret for act in asked)
+    return any(act.outcome != FAIL and act.call < read.ret for act in attempts)
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -307,8 +322,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     If the rule depends on the absence of an op, all orders and changes of that offer are included.
     """
     all_ops = list_acts(history)
-    absent = anomaly.type in (LATE, PHANTOM, PHANTOM_CHANGE)
+    depends_on_absence = anomaly.type in (LATE, PHANTOM, PHANTOM_CHANGE)
     quoted = [
-        act for act in all_ops if act.call in anomaly.ops or (absent and act.f in ("order", "change") and act.asked["offer"] == anomaly.key)
+        act
+        for act in all_ops
+        if act.call in anomaly.ops or (depends_on_absence and act.f in ("order", "change") and act.asked["offer"] == anomaly.key)
     ]
-    return any((each.kind, each.key) == (anomaly.kind, anomaly.key) for each in Orders().broken(quoted, CheckContext()))
+    return any((repeated.kind, repeated.key) == (anomaly.kind, anomaly.key) for repeated in Orders().broken(quoted, CheckContext()))

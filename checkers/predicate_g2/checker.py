@@ -30,16 +30,16 @@ class PredicateG2:
         keys: dict[Hashable, list[Act]] = {}
         for act in list_acts(history):
             keys.setdefault(insert_key(act), []).append(act)
-        contested = done = 0
+        contested = ok_count = 0
         for key, tries in keys.items():
             ok = [act for act in tries if act.ok]
-            done += len(ok)
+            ok_count += len(ok)
             contested += bool(ok) and len(tries) > 1
             if len(ok) > 1:
                 first, second, kind = _choose_pair(ok, timed=not history.by_sessions)
                 findings.add(G2, violated_models(kind), partial(_explain, key, first, second, kind, len(ok)))
         unknown = "" if contested else "no key was contested: two inserts for one key, one of them with success, are needed"
-        return findings.verdict({"keys": len(keys), "ok": done, "contested": contested}, unknown)
+        return findings.verdict({"keys": len(keys), "ok": ok_count, "contested": contested}, unknown)
 
 
 def insert_key(act: Act) -> Hashable:
@@ -59,12 +59,12 @@ def violated_models(kind: str) -> tuple[str, ...]:
     return find_models_ruled_out(G2) if kind == "concurrent" else find_models_ruled_out(G2, f"G-single-{kind}")
 
 
-def _choose_pair(ok: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
+def _choose_pair(ok_inserts: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
     """Return the two inserts that rule out the most, and how they are ordered. With `timed`, positions show real time."""
-    by_call = sorted(ok, key=lambda act: act.call)
-    of_process: dict[int | str, Act] = {}
+    by_call = sorted(ok_inserts, key=lambda act: act.call)
+    first_by_process: dict[int | str, Act] = {}
     for act in by_call:  # a process has one op at a time
-        if (first := of_process.setdefault(act.process, act)) is not act:
+        if (first := first_by_process.setdefault(act.process, act)) is not act:
             return first, act, "process"
     # If any two inserts are ordered in real time, then so are the one that completed first and the one that began last.
     first, last = min(by_call, key=lambda act: act.ret), by_call[-1]
@@ -97,6 +97,6 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     if len(set(anomaly.witness["inserts"])) != 2 or not all(c.outcome == "ok" and c.invoke.f == "insert" for c in pair):
         return False
     ordered = pair[0].completion is not None and pair[0].completion.index < pair[1].invoke.index
-    same = pair[0].invoke.process == pair[1].invoke.process
-    proved = {"concurrent": True, "process": ordered and same, "realtime": ordered and not history.by_sessions}[anomaly.kind or ""]
+    same_process = pair[0].invoke.process == pair[1].invoke.process
+    proved = {"concurrent": True, "process": ordered and same_process, "realtime": ordered and not history.by_sessions}[anomaly.kind or ""]
     return proved and all(to_hashable(key) == to_hashable(anomaly.key) for key in keys)

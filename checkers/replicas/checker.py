@@ -86,13 +86,13 @@ def _parse_dump(act: Act) -> dict[Hashable, Hashable]:
 def _find_changing_keys(all_acts: Sequence[Act], dumps: Mapping[str, Dump]) -> dict[Any, Act]:
     """Map each key that may have changed between the first and the last dump to such a write. ALL_KEYS stands for unknown keys."""
     first, last = min(dump.act.call for dump in dumps.values()), max(dump.act.ret for dump in dumps.values())
-    listed = any(isinstance(dump.act.given, list) for dump in dumps.values())  # keys are positions: a write may move any of them
-    found: dict[Any, Act] = {}
+    has_list_dump = any(isinstance(dump.act.given, list) for dump in dumps.values())  # keys are positions: a write may move any of them
+    changing: dict[Any, Act] = {}
     for act in all_acts:
         if act.f not in READ_OPS and act.outcome != FAIL and act.call < last and act.ret > first:
-            for key in [ALL_KEYS] if listed else _written_keys(act):
-                found.setdefault(key, act)
-    return found
+            for key in [ALL_KEYS] if has_list_dump else _written_keys(act):
+                changing.setdefault(key, act)
+    return changing
 
 
 def _written_keys(act: Act) -> list[Any]:
@@ -134,7 +134,7 @@ def _format_short(value: Hashable) -> str:
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted dumps are in the history, belong to the named nodes, and differ in the key."""
     calls = {call.invoke.index: call for call in history.calls()}
-    seen = set()
+    distinct_values = set()
     for node, index in anomaly.witness["dumps"].items():
         call = calls[index]
         if (
@@ -146,9 +146,9 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
             return False
         value, key = call.completion.value, anomaly.witness["key"]
         if isinstance(value, list):
-            seen.add(to_hashable(value[key]) if key < len(value) else ABSENT)
+            distinct_values.add(to_hashable(value[key]) if key < len(value) else ABSENT)
         else:
-            seen.add(
+            distinct_values.add(
                 next((to_hashable(element) for name, element in (value or {}).items() if to_hashable(name) == to_hashable(key)), ABSENT)
             )
-    return len(seen) > 1
+    return len(distinct_values) > 1

@@ -129,8 +129,8 @@ class VersionIndex(NamedTuple):
 def check_register_columns(
     columns: TxnColumns,
     expected: str,
-    steps: OrderProblem | None = None,
-    ended: tuple[int, int] = (0, 0),
+    problem: OrderProblem | None = None,
+    failed_between: tuple[int, int] = (0, 0),
     few: int = MAX_TXNS_FOR_ALL_MODELS,
 ) -> Verdict | None:
     """Return the verdict for a history without a serial order, or None if it needs the plain rules or a complete search.
@@ -143,16 +143,20 @@ def check_register_columns(
         return None
     txns = ColumnTxns(columns)
     findings = _find_phenomena(columns, index, txns)
-    found = _infer_dependencies(columns, index, txns)
+    inferred = _infer_dependencies(columns, index, txns)
     fractured_reads = _find_fractured_reads(columns, index, txns)
-    if found is None or fractured_reads is None:
+    if inferred is None or fractured_reads is None:
         return None
-    parts, graphs = found
-    cycles = [] if parts is None else find_cycles_in(txns, _list_components(parts.component, parts.cyclic), parts.rank.tolist(), graphs)
+    components, graphs = inferred
+    cycles = (
+        []
+        if components is None
+        else find_cycles_in(txns, _list_components(components.component, components.cyclic), components.rank.tolist(), graphs)
+    )
     counts = Counter(finding.type for finding in findings)
     counts.update(cycle.type for cycle in cycles)
     counts.update({"fractured-read": len(fractured_reads)} if fractured_reads else {})
-    searched = SearchResult() if expected in ruled_out(counts) else _decide_open_model(txns, expected, steps, ended)
+    searched = SearchResult() if expected in ruled_out(counts) else _decide_open_model(txns, expected, problem, failed_between)
     if searched is None:
         return None
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
@@ -169,7 +173,9 @@ def check_register_columns(
     return build_verdict(counts, anomalies, expected, facts, DECIDED_WITHOUT_RW | searched.holds)
 
 
-def _decide_open_model(txns: ColumnTxns, expected: str, steps: OrderProblem | None, ended: tuple[int, int]) -> SearchResult | None:
+def _decide_open_model(
+    txns: ColumnTxns, expected: str, problem: OrderProblem | None, failed_between: tuple[int, int]
+) -> SearchResult | None:
     """Decide a model that the anomalies found do not rule out, or return None.
 
     It is violated if a small part of the history has no serial order. It holds if it ignores real time and the whole history has a serial
@@ -178,15 +184,15 @@ def _decide_open_model(txns: ColumnTxns, expected: str, steps: OrderProblem | No
     from splitbrain.checkers.rw_register.compiled import load_compiled_loops
     from splitbrain.checkers.rw_register.local_refutation import refute_locally
 
-    if steps is None:
+    if problem is None:
         return None
-    if expected == STRICT_SERIALIZABLE and (found := refute_locally(steps, txns, expected, ended)) is not None:
-        return SearchResult(anomalies=found[0], counts=found[1])
+    if expected == STRICT_SERIALIZABLE and (refutation := refute_locally(problem, txns, expected, failed_between)) is not None:
+        return SearchResult(anomalies=refutation[0], counts=refutation[1])
     if (
         len(txns) > MIN_TXNS_FOR_SLACK
         and expected != CAUSAL
         and find_searchable_model(expected) in UNTIMED_MODELS
-        and has_order_within_slack(steps, load_compiled_loops(), SLACKS)
+        and has_order_within_slack(problem, load_compiled_loops(), SLACKS)
     ):
         return SearchResult(set(implied(["serializable"])))
     return None
@@ -202,29 +208,55 @@ def _build_index(columns: TxnColumns) -> VersionIndex | None:
 
     if (columns.f == 1).any():
         return None
-    txns, keys, writes = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f))
-    row = (columns.first, columns.size, columns.f, columns.key)
-    table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int64)
-    of_key, of_value, of_txn = (np.empty(writes, np.int64) for _ in range(3))
-    final = np.empty(writes, np.bool_)
-    last, stamp = np.empty(keys, np.int64), np.full(keys, -1, np.int64)
-    if not index_writes(columns.outcome, *row, columns.value, NULL, table, of_key, of_value, of_txn, final, last, stamp):
+    txn_count, key_count, write_capacity = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f))
+    mop_arrays = (columns.first, columns.size, columns.f, columns.key)
+    write_table = np.full(1 << max(4, (2 * write_capacity).bit_length()), -1, np.int64)
+    write_key, write_value, write_txn = (np.empty(write_capacity, np.int64) for _ in range(3))
+    is_final = np.empty(write_capacity, np.bool_)
+    latest_write, last_txn_of_key = np.empty(key_count, np.int64), np.full(key_count, -1, np.int64)
+    if not index_writes(
+        columns.outcome,
+        *mop_arrays,
+        columns.value,
+        NULL,
+        write_table,
+        write_key,
+        write_value,
+        write_txn,
+        is_final,
+        latest_write,
+        last_txn_of_key,
+    ):
         return None
-    numbered = int((table >= 0).sum())  # the columns also hold micro-ops that no transaction refers to
-    of_key, of_value, of_txn, final = of_key[:numbered], of_value[:numbered], of_txn[:numbered], final[:numbered]
-    committed, shown, rank = np.zeros(txns, np.bool_), np.full(len(columns.f), UNREAD, np.int64), np.full(keys, -1, np.int64)
-    value_columns = (columns.value, columns.length, NULL, table, of_key, of_value, of_txn)
-    if not mark_committed(columns.outcome, *row, *value_columns, committed, shown, rank):
+    write_count = int((write_table >= 0).sum())  # the columns also hold micro-ops that no transaction refers to
+    write_key, write_value, write_txn, is_final = (
+        write_key[:write_count],
+        write_value[:write_count],
+        write_txn[:write_count],
+        is_final[:write_count],
+    )
+    committed, version_read, key_rank = (
+        np.zeros(txn_count, np.bool_),
+        np.full(len(columns.f), UNREAD, np.int64),
+        np.full(key_count, -1, np.int64),
+    )
+    value_columns = (columns.value, columns.length, NULL, write_table, write_key, write_value, write_txn)
+    if not mark_committed(columns.outcome, *mop_arrays, *value_columns, committed, version_read, key_rank):
         return None
-    kept = final & committed[of_txn]
-    before = np.empty(numbered, np.int64)
-    fill_read_before_write(*row, of_key, of_txn, kept, shown, before)
-    names = np.flatnonzero(rank >= 0)
-    names = names[np.argsort(rank[names])]
-    reader_at, reader = np.zeros(numbered + keys + 1, np.int64), np.empty(int((shown >= 0).sum()), np.int64)
-    met_at, met = np.zeros(len(names) + 1, np.int64), np.empty(numbered, np.int64)
-    fill_readers(*row[:2], columns.key, committed, shown, of_txn, reader_at, reader, met, met_at, rank)
-    return VersionIndex(of_key, of_value, of_txn, final, kept, committed, shown, before, (reader_at, reader), met_at, met, rank, names)
+    is_installed = is_final & committed[write_txn]
+    read_before_write = np.empty(write_count, np.int64)
+    fill_read_before_write(*mop_arrays, write_key, write_txn, is_installed, version_read, read_before_write)
+    keys_by_rank = np.flatnonzero(key_rank >= 0)
+    keys_by_rank = keys_by_rank[np.argsort(key_rank[keys_by_rank])]
+    reader_at, reader = np.zeros(write_count + key_count + 1, np.int64), np.empty(int((version_read >= 0).sum()), np.int64)
+    first_read_offset, first_read_order = np.zeros(len(keys_by_rank) + 1, np.int64), np.empty(write_count, np.int64)
+    fill_readers(
+        *mop_arrays[:2], columns.key, committed, version_read, write_txn, reader_at, reader, first_read_order, first_read_offset, key_rank
+    )
+    return VersionIndex(
+        write_key, write_value, write_txn, is_final, is_installed, committed, version_read, read_before_write, (reader_at, reader),
+        first_read_offset, first_read_order, key_rank, keys_by_rank,
+    )  # fmt: skip
 
 
 def _find_phenomena(columns: TxnColumns, index: VersionIndex, txns: ColumnTxns) -> list[Finding]:
@@ -235,32 +267,32 @@ def _find_phenomena(columns: TxnColumns, index: VersionIndex, txns: ColumnTxns) 
     from splitbrain.harness.history.arrays.columns import NULL
 
     suspect, bad_reads = np.zeros(len(txns), np.bool_), np.empty((int((index.shown >= -1).sum()), 2), np.int64)
-    count = mark_suspects(
+    row_count = mark_suspects(
         columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value, columns.length, NULL, index.committed,
         index.shown, index.of_txn, index.final, suspect, bad_reads,
     )  # fmt: skip
     findings = [finding for number in np.flatnonzero(suspect).tolist() for finding in find_txn_phenomena(txns[number])]
     # Build partial keys that hold only the reads of unwritten, aborted or intermediate values, and the writes of those.
     keys: dict[int, Key] = {}
-    for number, at in bad_reads[:count].tolist():
-        value = columns.element(columns.value[at])
-        known = _get_key(columns, keys, int(columns.key[at])).readers.setdefault(value, [])
-        if not known or known[-1] is not txns[number]:
-            known.append(txns[number])
-        if (write := int(index.shown[at])) >= 0:
-            keys[int(columns.key[at])].writes[value] = Write(txns[int(index.of_txn[write])], bool(index.final[write]))
+    for number, mop_index in bad_reads[:row_count].tolist():
+        value = columns.element(columns.value[mop_index])
+        readers = _get_key(columns, keys, int(columns.key[mop_index])).readers.setdefault(value, [])
+        if not readers or readers[-1] is not txns[number]:
+            readers.append(txns[number])
+        if (write := int(index.shown[mop_index])) >= 0:
+            keys[int(columns.key[mop_index])].writes[value] = Write(txns[int(index.of_txn[write])], bool(index.final[write]))
     # Lost updates: versions that several transactions read and then overwrote.
     updates = np.flatnonzero(index.kept & (index.before >= 0))
-    of_version = index.before[updates]
-    several = np.bincount(of_version, minlength=len(index.read_by[0]))[of_version] > 1
-    for write, version in zip(updates[several].tolist(), of_version[several].tolist(), strict=True):
+    overwritten_version = index.before[updates]
+    is_contested = np.bincount(overwritten_version, minlength=len(index.read_by[0]))[overwritten_version] > 1
+    for write, version in zip(updates[is_contested].tolist(), overwritten_version[is_contested].tolist(), strict=True):
         key = _get_key(columns, keys, int(index.of_key[write]))
         value = columns.element(index.of_value[version]) if version < len(index.of_txn) else None
         if value is not None and value not in key.writes:
             key.writes[value] = Write(txns[int(index.of_txn[version])], True)
-        known = key.readers.setdefault(value, [])
+        readers = key.readers.setdefault(value, [])
         if value is None or (key.writes[value].final and key.writes[value].txn.outcome != FAIL):  # else all its readers were added above
-            known.append(txns[int(index.of_txn[write])])
+            readers.append(txns[int(index.of_txn[write])])
     return findings + [
         finding for number in sorted(keys, key=lambda one: int(index.rank[one])) for finding in find_key_phenomena(keys[number])
     ]
@@ -277,23 +309,23 @@ def _infer_dependencies(columns: TxnColumns, index: VersionIndex, txns: ColumnTx
     import numpy as np
 
     # First pass: all edges, but only as (from, to, kind), which is enough to find the components.
-    plain = _collect_edge_rows(columns, index, np.empty(0, np.int32), 3)
-    if plain is None:
+    all_rows = _collect_edge_rows(columns, index, np.empty(0, np.int32), 3)
+    if all_rows is None:
         return None
-    graph = Graph(len(txns), plain[:, 0].astype(np.int32), plain[:, 1].astype(np.int32), plain[:, 2].astype(np.int8))
+    graph = Graph(len(txns), all_rows[:, 0].astype(np.int32), all_rows[:, 1].astype(np.int32), all_rows[:, 2].astype(np.int8))
     if is_acyclic(graph, columns.call, columns.ret):
         return None, Dependencies({}, {}, {}, [])
-    parts = find_components(graph, len(columns.kind), columns.call, columns.ret, index.committed)
+    components = find_components(graph, len(columns.kind), columns.call, columns.ret, index.committed)
     # Second pass: only the edges inside components, with their evidence. Column 3 says which of the three graphs each
     # belongs to.
-    rows = _collect_edge_rows(columns, index, parts.component, 7)
+    rows = _collect_edge_rows(columns, index, components.component, 7)
     if rows is None:
         return None
     graphs: list[Edges] = [{}, {}, {}]
-    for place, edges in enumerate(graphs):
-        add_edges(edges, _decode_edges(columns, index, txns, rows[rows[:, 3] == place]))
+    for graph_number, edges in enumerate(graphs):
+        add_edges(edges, _decode_edges(columns, index, txns, rows[rows[:, 3] == graph_number]))
     process = merge_edges(graphs[0], graphs[1])
-    return parts, Dependencies(graphs[0], process, merge_edges(process, graphs[2]), [])
+    return components, Dependencies(graphs[0], process, merge_edges(process, graphs[2]), [])
 
 
 def _collect_edge_rows(columns: TxnColumns, index: VersionIndex, component: Int32s, width: int) -> Ints | None:
@@ -306,35 +338,39 @@ def _collect_edge_rows(columns: TxnColumns, index: VersionIndex, component: Int3
     # Group the committed final writes by key, twice: in order of invocation, and in order of completion.
     finals = np.flatnonzero(index.kept)
     ranks = index.rank[index.of_key[finals]]
-    by_return = finals[np.lexsort((ret[index.of_txn[finals]], ranks))]
+    finals_by_return = finals[np.lexsort((ret[index.of_txn[finals]], ranks))]
     finals = finals[np.argsort(ranks, kind="stable")]
-    final_at = np.concatenate(([0], np.cumsum(np.bincount(ranks, minlength=len(index.names)))))
+    final_offset = np.concatenate(([0], np.cumsum(np.bincount(ranks, minlength=len(index.names)))))
     # Renumber the processes from 0, so that the kernel can use them as array indices.
     _, process = np.unique(columns.process[call], return_inverse=True)
-    starts = len(index.of_txn) + index.names
-    found = np.empty((1 << 16 if width > 3 else 2 * len(columns.f) + 1024, width), np.int64)
+    initial_version = len(index.of_txn) + index.names
+    rows = np.empty((1 << 16 if width > 3 else 2 * len(columns.f) + 1024, width), np.int64)
     while True:
-        count = collect_edges(
-            (call, ret, component), columns.outcome, process, index.of_txn, index.kept, index.before, index.read_by,
-            index.met, index.met_at, finals, by_return, final_at, starts, MAX_PAIRS, NEARBY_WRITERS, found,
+        row_count = collect_edges(
+            (call, ret, component), columns.outcome, process, index.of_txn, index.kept, index.before, index.read_by, index.met,
+            index.met_at, finals, finals_by_return, final_offset, initial_version, MAX_PAIRS, NEARBY_WRITERS, rows,
         )  # fmt: skip
-        if count > MAX_EDGES * (10 if width == 3 else 1):
+        if row_count > MAX_EDGES * (10 if width == 3 else 1):
             return None
-        if count <= len(found):
-            return found[:count]
-        found = np.empty((count, width), np.int64)
+        if row_count <= len(rows):
+            return rows[:row_count]
+        rows = np.empty((row_count, width), np.int64)
 
 
 def _decode_edges(columns: TxnColumns, index: VersionIndex, txns: ColumnTxns, rows: Ints) -> Iterator[Edge]:
     """Decode rows of the edge kernel into edges with their evidence."""
-    for source, target, kind, graph, by, after, before in rows.tolist():
-        key, value = columns.key_name(index.of_key[after]), columns.element(index.of_value[after])
-        if kind == WR or by == 0:
+    for source, target, kind, graph, reason, later_version, earlier_version in rows.tolist():
+        key, value = columns.key_name(index.of_key[later_version]), columns.element(index.of_value[later_version])
+        if kind == WR or reason == 0:
             yield txns[source], txns[target], Dependency(kind, key, value)
             continue
-        earlier, writer, following = columns.element(index.of_value[before]), int(index.of_txn[before]), txns[int(index.of_txn[after])]
-        source_of = (READ_BEFORE_WRITE, PROCESS_ORDER, REAL_TIME)[graph]
-        claim = OrderClaim(earlier, value, source_of, following if graph == 0 else txns[writer], following)
+        earlier, writer, later_writer = (
+            columns.element(index.of_value[earlier_version]),
+            int(index.of_txn[earlier_version]),
+            txns[int(index.of_txn[later_version])],
+        )
+        claim_source = (READ_BEFORE_WRITE, PROCESS_ORDER, REAL_TIME)[graph]
+        claim = OrderClaim(earlier, value, claim_source, later_writer if graph == 0 else txns[writer], later_writer)
         yield txns[source], txns[target], Dependency(kind, key, value, earlier, claim)
 
 
@@ -342,8 +378,8 @@ def _list_components(component: Int32s, cyclic: Flags) -> list[list[int]]:
     """Return the transactions of each cyclic component, in order of their first transaction."""
     groups: dict[int, list[int]] = {}
     members = cyclic.nonzero()[0]
-    for number, one in zip(members.tolist(), component[members].tolist(), strict=True):
-        groups.setdefault(one, []).append(number)
+    for number, label in zip(members.tolist(), component[members].tolist(), strict=True):
+        groups.setdefault(label, []).append(number)
     return list(groups.values())
 
 
@@ -352,39 +388,42 @@ def _find_fractured_reads(columns: TxnColumns, index: VersionIndex, txns: Column
     import numpy as np
 
     reader_at, reader = index.read_by
-    writes = len(index.of_txn)
+    write_count = len(index.of_txn)
     # Build the graph of wr edges and demands. `writer` is parallel to `reader`, up to the readers of null.
-    writer = index.of_txn[np.repeat(np.arange(writes), np.diff(reader_at[: writes + 1]))]
-    known = index.committed[writer]
-    seen = _collect_view_rows(columns, index)
-    demands = seen[seen[:, 1] >= 0]
-    source, target = np.concatenate((writer[known], demands[:, 0])), np.concatenate((reader[: len(writer)][known], demands[:, 1]))
+    writer = index.of_txn[np.repeat(np.arange(write_count), np.diff(reader_at[: write_count + 1]))]
+    writer_committed = index.committed[writer]
+    views = _collect_view_rows(columns, index)
+    demands = views[views[:, 1] >= 0]
+    source, target = (
+        np.concatenate((writer[writer_committed], demands[:, 0])),
+        np.concatenate((reader[: len(writer)][writer_committed], demands[:, 1])),
+    )
     component = label_components(len(txns), source.astype(np.int32), target.astype(np.int32))
     cyclic = np.bincount(component)[component] > 1
-    order: dict[tuple[int, int], Dependency | Demand] = {}
+    edges: dict[tuple[int, int], Dependency | Demand] = {}
     if cyclic.any():
         rows = _collect_edge_rows(columns, index, component, 7)
         if rows is None:
             return None
         reads: Edges = {}
         add_edges(reads, _decode_edges(columns, index, txns, rows[rows[:, 2] == WR]))
-        order.update(reads)
+        edges.update(reads)
     # Keep the reads of null and the demands on cycles, and visit them in the order of the plain rules.
-    relevant = seen[(seen[:, 1] < 0) | (component[seen[:, 0]] == component[seen[:, 1]])]
+    relevant = views[(views[:, 1] < 0) | (component[views[:, 0]] == component[views[:, 1]])]
     null_fractures: dict[int, FracturedRead] = {}
     ranks = index.rank[columns.key[relevant[:, 3]]]
     # Sort by reader, then by the writer that it saw. `collect_partial_views` describes the columns.
-    for first, other, number, at, other_mop in relevant[
+    for seen_writer, other_writer, reader_number, seeing_mop, other_mop in relevant[
         np.lexsort((relevant[:, 3], ranks, relevant[:, 4], relevant[:, 0], relevant[:, 2]))
     ].tolist():
         key, value = columns.key_name(columns.key[other_mop]), columns.element(columns.value[other_mop])
-        observed = ObservedWrite(txns[first], columns.key_name(columns.key[at]), columns.element(columns.value[at]))
-        if other >= 0:
-            order.setdefault((first, other), Demand(WW, key, value, txns[number], observed.key, observed.value))
-        elif number not in null_fractures:
-            own = next(mop.value for mop in reversed(observed.writer.mops) if mop.kind == WRITE and mop.key == key)
-            null_fractures[number] = build_null_fracture(observed, txns[number], key, own)
-    return [*null_fractures.values(), *find_demand_cycles(txns, order, _list_components(component, cyclic))]
+        observed = ObservedWrite(txns[seen_writer], columns.key_name(columns.key[seeing_mop]), columns.element(columns.value[seeing_mop]))
+        if other_writer >= 0:
+            edges.setdefault((seen_writer, other_writer), Demand(WW, key, value, txns[reader_number], observed.key, observed.value))
+        elif reader_number not in null_fractures:
+            missed_value = next(mop.value for mop in reversed(observed.writer.mops) if mop.kind == WRITE and mop.key == key)
+            null_fractures[reader_number] = build_null_fracture(observed, txns[reader_number], key, missed_value)
+    return [*null_fractures.values(), *find_demand_cycles(txns, edges, _list_components(component, cyclic))]
 
 
 def _collect_view_rows(columns: TxnColumns, index: VersionIndex) -> Ints:
@@ -393,10 +432,10 @@ def _collect_view_rows(columns: TxnColumns, index: VersionIndex) -> Ints:
 
     from splitbrain.checkers.rw_register.edge_kernels import collect_partial_views
 
-    found = np.empty((len(columns.call), 5), np.int64)
+    rows = np.empty((len(columns.call), 5), np.int64)
     while True:
-        row = (columns.first, columns.size, columns.f, columns.key)
-        count = collect_partial_views(*row, index.committed, index.shown, index.of_txn, found)
-        if count <= len(found):
-            return found[:count]
-        found = np.empty((count, 5), np.int64)
+        mop_arrays = (columns.first, columns.size, columns.f, columns.key)
+        row_count = collect_partial_views(*mop_arrays, index.committed, index.shown, index.of_txn, rows)
+        if row_count <= len(rows):
+            return rows[:row_count]
+        rows = np.empty((row_count, 5), np.int64)

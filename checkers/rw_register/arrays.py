@@ -22,58 +22,63 @@ def build_problem_from_columns(columns: TxnColumns) -> OrderProblem | None:
     from splitbrain.harness.history.arrays.columns import NULL
     from splitbrain.harness.history.arrays.txn_columns import NEVER
 
-    txns, keys, writes = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f == WRITE))
+    txn_count, key_count, write_capacity = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f == WRITE))
     if (columns.f == 1).any():  # an append: these are not registers
         return None
-    mops = (columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value)
-    table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int64)
-    of_key, of_value, of_txn = (np.empty(writes, np.int64) for _ in range(3))
-    final = np.empty(writes, np.bool_)
-    written = (table, of_key, of_value, of_txn, final)
-    last, stamp = np.empty(keys, np.int64), np.full(keys, -1, np.int64)
+    mop_arrays = (columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value)
+    write_table = np.full(1 << max(4, (2 * write_capacity).bit_length()), -1, np.int64)
+    write_key, write_value, write_txn = (np.empty(write_capacity, np.int64) for _ in range(3))
+    is_final = np.empty(write_capacity, np.bool_)
+    write_arrays = (write_table, write_key, write_value, write_txn, is_final)
+    key_scratch, last_txn_of_key = np.empty(key_count, np.int64), np.full(key_count, -1, np.int64)
     # The columns also hold micro-ops that no transaction refers to; those get no number.
-    if not index_writes(*mops, NULL, *written, last, stamp):
+    if not index_writes(*mop_arrays, NULL, *write_arrays, key_scratch, last_txn_of_key):
         return None
-    numbered = int((table >= 0).sum())
-    of_key, of_value, of_txn, final = of_key[:numbered], of_value[:numbered], of_txn[:numbered], final[:numbered]
+    write_count = int((write_table >= 0).sum())
+    write_key, write_value, write_txn, is_final = (
+        write_key[:write_count],
+        write_value[:write_count],
+        write_txn[:write_count],
+        is_final[:write_count],
+    )
     # Find the version that each read saw. The per-key scratch arrays are reused.
-    stamp[:] = -1
-    committed, read_at = np.zeros(txns, np.bool_), np.empty(txns + 1, np.int64)
+    last_txn_of_key[:] = -1
+    committed, read_at = np.zeros(txn_count, np.bool_), np.empty(txn_count + 1, np.int64)
     read = np.empty(int(columns.size.sum()), np.int64)
-    if not resolve_reads(*mops, columns.length, NULL, table, of_key, of_value, of_txn, final, last, stamp, committed, read_at, read):
+    if not resolve_reads(
+        *mop_arrays,
+        columns.length,
+        NULL,
+        write_table,
+        write_key,
+        write_value,
+        write_txn,
+        is_final,
+        key_scratch,
+        last_txn_of_key,
+        committed,
+        read_at,
+        read,
+    ):
         return None
-    read = read[: read_at[txns]]
+    read = read[: read_at[txn_count]]
     # A write installs a version only if it is its transaction's last write to the key and that transaction committed.
-    kept = final & committed[of_txn]
-    versions = numbered + keys
-    key, writer, first, latest, chain = (np.empty(versions, np.int64) for _ in range(5))
-    reader_at, reader = np.zeros(versions + 1, np.int64), np.empty(len(read), np.int64)
-    write_at, write = np.empty(txns + 1, np.int64), np.empty(numbered, np.int64)
+    is_installed = is_final & committed[write_txn]
+    version_count = write_count + key_count
+    key, writer, earliest_ret, latest_call, chain = (np.empty(version_count, np.int64) for _ in range(5))
+    reader_at, reader = np.zeros(version_count + 1, np.int64), np.empty(len(read), np.int64)
+    write_at, write = np.empty(txn_count + 1, np.int64), np.empty(write_count, np.int64)
     ok = columns.outcome == OK
     ret = np.where(ok, columns.ret, NEVER)
-    outputs = (key, writer, reader_at, reader, write_at, write, first, latest, chain)
-    count = fill_problem(columns.call, ret, of_key, of_txn, kept, read_at, read, *outputs, NEVER)
+    outputs = (key, writer, reader_at, reader, write_at, write, earliest_ret, latest_call, chain)
+    installed_count = fill_problem(columns.call, ret, write_key, write_txn, is_installed, read_at, read, *outputs, NEVER)
     # Group the versions by key, each key's in order of earliest completion.
-    ranked = np.flatnonzero(kept)
-    ranked = ranked[np.lexsort((first[ranked], of_key[ranked]))]
-    rank_at = np.concatenate(([0], np.cumsum(np.bincount(of_key[ranked], minlength=keys))))
+    versions_by_key = np.flatnonzero(is_installed)
+    versions_by_key = versions_by_key[np.lexsort((earliest_ret[versions_by_key], write_key[versions_by_key]))]
+    rank_at = np.concatenate(([0], np.cumsum(np.bincount(write_key[versions_by_key], minlength=key_count))))
     due = np.flatnonzero(ok)
     due = due[np.argsort(ret[due], kind="stable")]
     return OrderProblem(
-        columns.call,
-        ret,
-        due,
-        read_at,
-        read,
-        write_at,
-        write[:count],
-        reader_at,
-        reader,
-        key,
-        writer,
-        chain,
-        rank_at,
-        ranked,
-        first,
-        latest,
-    )
+        columns.call, ret, due, read_at, read, write_at, write[:installed_count], reader_at, reader, key, writer, chain, rank_at,
+        versions_by_key, earliest_ret, latest_call,
+    )  # fmt: skip

@@ -100,9 +100,9 @@ class RwRegister(InitialValueOption):
         # Try the array paths first. They need real time, and an initial value that the integer columns can represent.
         if not history.by_sessions and (self.initial is None or type(self.initial) is int):
             normalized = history if self.initial is None else _replace_initial(history, self.initial)
-            if (first := try_serial_order(normalized)).facts is not None:
-                return build_verdict(Counter(), [], expected, first.facts, DECIDED_MODELS)
-            if not self.assumed and (verdict := find_array_anomalies(normalized, expected, first)) is not None:
+            if (attempt := try_serial_order(normalized)).facts is not None:
+                return build_verdict(Counter(), [], expected, attempt.facts, DECIDED_MODELS)
+            if not self.assumed and (verdict := find_array_anomalies(normalized, expected, attempt)) is not None:
                 return self.add_initial_note(verdict)
         return self.add_initial_note(
             check_register_txns(self.replace_initial(read_register_txns(history)), expected, self.assumed, by_sessions=history.by_sessions)
@@ -118,7 +118,7 @@ def _replace_initial(history: History, initial: int) -> History:
 
 def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by_sessions: bool = False) -> Verdict:
     """Check the transactions with all rules and return the verdict. With `by_sessions`, positions say nothing about real time."""
-    timed = txns
+    original_txns = txns
     if by_sessions:
         # Without completions, no real-time edge can be inferred.
         txns = [txn._replace(ret=NEVER) for txn in txns]
@@ -132,33 +132,33 @@ def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[st
         "keys": len(versions.keys),
     }
     if versions.repeated is not None:
-        return _check_without_versions(timed, expected, facts, assumed, _format_repeated(versions), by_sessions=by_sessions)
+        return _check_without_versions(original_txns, expected, facts, assumed, _format_repeated(versions), by_sessions=by_sessions)
     if not by_sessions and has_serial_order(txns):
         return build_verdict(Counter(), [], expected, facts, DECIDED_MODELS)
     findings = find_phenomena(versions)
-    found = infer_dependencies(versions, assumed)
+    dependencies = infer_dependencies(versions, assumed)
     counts = Counter(finding.type for finding in findings)
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
-    _add_cycles(versions, found, counts, anomalies)
+    _add_cycles(versions, dependencies, counts, anomalies)
     if not counts and not any(reading.txn.outcome == OK for key in versions.keys.values() for reading in key.readings):
         return Verdict("unknown", reason="no transaction that read anything succeeded, so nothing was observed", facts=facts)
     violated = ruled_out(counts)
-    outcome = run_complete_searches(timed, expected, violated, assumed, by_sessions=by_sessions)
+    searched = run_complete_searches(original_txns, expected, violated, assumed, by_sessions=by_sessions)
     # The searches may find a type that the rules have already reported. Keep only the new types.
-    new_anomalies = [anomaly for anomaly in outcome.anomalies if anomaly.type not in counts]
-    counts.update({type_: count for type_, count in outcome.counts.items() if type_ not in counts})
+    new_anomalies = [anomaly for anomaly in searched.anomalies if anomaly.type not in counts]
+    counts.update({type_: count for type_, count in searched.counts.items() if type_ not in counts})
     decided = DECIDED_BY_CYCLES - NEED_REAL_TIME if by_sessions else DECIDED_BY_CYCLES
-    return build_verdict(counts, [*anomalies, *new_anomalies], expected, facts, decided | outcome.holds, outcome.undecided)
+    return build_verdict(counts, [*anomalies, *new_anomalies], expected, facts, decided | searched.holds, searched.undecided)
 
 
 def _check_without_versions(
     txns: Sequence[Txn], expected: str, facts: dict[str, Any], assumed: Sequence[str], reason: str, *, by_sessions: bool
 ) -> Verdict:
     """Check a history in which a value was written twice. The searches for an order need no versions and may still decide it."""
-    outcome = run_complete_searches(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
-    if outcome.counts or outcome.holds:
+    searched = run_complete_searches(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
+    if searched.counts or searched.holds:
         return build_verdict(
-            Counter(outcome.counts), outcome.anomalies, expected, facts, frozenset(outcome.holds), outcome.undecided or reason
+            Counter(searched.counts), searched.anomalies, expected, facts, frozenset(searched.holds), searched.undecided or reason
         )
     return Verdict("unknown", reason=reason, facts=facts)
 
@@ -176,17 +176,21 @@ def _format_repeated(versions: Versions) -> str:
     )
 
 
-def _add_cycles(versions: Versions, found: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
+def _add_cycles(versions: Versions, dependencies: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
     """Add the dependency cycles, contradictory version orders and fractured reads to `counts` and `anomalies`."""
-    cycles = find_cycles(versions.txns, versions.committed, found)
-    fractured_reads = find_fractured_reads(versions, found.always)
+    cycles = find_cycles(versions.txns, versions.committed, dependencies)
+    fractured_reads = find_fractured_reads(versions, dependencies.always)
     counts.update(cycle.type for cycle in cycles)
-    counts.update({"cyclic-versions": len(found.cyclic), "fractured-read": len(fractured_reads)})
+    counts.update({"cyclic-versions": len(dependencies.cyclic), "fractured-read": len(fractured_reads)})
     for type_ in [type_ for type_, count in counts.items() if not count]:
         del counts[type_]
-    by_suffix = {"process": found.process, "realtime": found.realtime}
-    anomalies += [explain_cyclic_versions(claims) for claims in found.cyclic[:MAX_SHOWN]]
+    by_suffix = {"process": dependencies.process, "realtime": dependencies.realtime}
+    anomalies += [explain_cyclic_versions(claims) for claims in dependencies.cyclic[:MAX_SHOWN]]
     anomalies += [
-        explain_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], found.always)) for cycle in select_cycles(cycles)
+        explain_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], dependencies.always))
+        for cycle in select_cycles(cycles)
     ]
-    anomalies += [explain_fractured_read(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:MAX_SHOWN]]
+    anomalies += [
+        explain_fractured_read(fracture)
+        for fracture in sorted(fractured_reads, key=lambda fracture_to_sort: len(fracture_to_sort.steps))[:MAX_SHOWN]
+    ]

@@ -37,9 +37,9 @@ def load_compiled_loops() -> Loops:
     )
 
 
-def problem_to_arrays(steps: OrderProblem) -> OrderProblem:
+def problem_to_arrays(problem: OrderProblem) -> OrderProblem:
     """Return the problem with its lists converted to arrays."""
-    return OrderProblem(*(np.array(column, np.int64) for column in steps))
+    return OrderProblem(*(np.array(column, np.int64) for column in problem))
 
 
 def _load_compiled_module(name: str) -> Any:

@@ -45,10 +45,10 @@ def run_complete_searches(
 ) -> SearchResult:
     """Decide the promised model unless it is already violated. For a small history, decide the other models too."""
     result = SearchResult()
-    wanted = [expected] if expected not in violated else []
+    models_to_decide = [expected] if expected not in violated else []
     if len(txns) <= MAX_TXNS_FOR_ALL_MODELS:
-        wanted += [model for model in (CAUSAL, *SEARCHABLE_MODELS) if model not in violated and model != expected]
-    for model in wanted:
+        models_to_decide += [model for model in (CAUSAL, *SEARCHABLE_MODELS) if model not in violated and model != expected]
+    for model in models_to_decide:
         if model in result.holds or model in violated:
             continue
         previous_reason = result.undecided
@@ -68,11 +68,11 @@ def _decide_causal(txns: Sequence[Txn], result: SearchResult, assumed: Sequence[
     from splitbrain.checkers.weak_isolation.checker import build_level_verdict
     from splitbrain.checkers.weak_isolation.levels import check_levels
 
-    judgement = check_levels(txns, sessions=False)
-    if judgement.violated_level is not None:
-        return _add_anomalies(result, build_level_verdict(judgement, CAUSAL, False))
-    if judgement.unclear is not None:  # an ambiguous read was left out, which can only hide an anomaly
-        result.undecided = f"whether {CAUSAL} holds is not known: {build_level_verdict(judgement, CAUSAL, False).reason}"
+    level_result = check_levels(txns, sessions=False)
+    if level_result.violated_level is not None:
+        return _add_anomalies(result, build_level_verdict(level_result, CAUSAL, False))
+    if level_result.unclear is not None:  # an ambiguous read was left out, which can only hide an anomaly
+        result.undecided = f"whether {CAUSAL} holds is not known: {build_level_verdict(level_result, CAUSAL, False).reason}"
         return frozenset()
     if not _satisfies_assumptions(CAUSAL, assumed):
         result.undecided = _format_assumption_reason(CAUSAL)
@@ -107,26 +107,26 @@ def _decide_by_order(
     """
     from splitbrain.checkers.serial.checker import check_serial
 
-    searched = find_searchable_model(model)
-    if searched is None:
+    searched_model = find_searchable_model(model)
+    if searched_model is None:
         return frozenset()
     # A large history is tried with the fast heuristic first. Any serial order, even one that bends real time, satisfies
     # these models.
     if (
         len(txns) > MIN_TXNS_FOR_SLACK
-        and searched in UNTIMED_MODELS
+        and searched_model in UNTIMED_MODELS
         and not by_sessions
-        and _satisfies_assumptions(searched, assumed)
+        and _satisfies_assumptions(searched_model, assumed)
         and has_serial_order(txns, SLACKS)
     ):
         result.holds |= implied(["serializable"])
         return frozenset()
-    verdict = check_serial(txns, searched, by_sessions=by_sessions)
-    held = implied(verdict.holds) if verdict.valid is True else frozenset()
-    kept = frozenset(one for one in held if _satisfies_assumptions(one, assumed))
-    result.holds |= implied(kept)
+    verdict = check_serial(txns, searched_model, by_sessions=by_sessions)
+    satisfied_models = implied(verdict.holds) if verdict.valid is True else frozenset()
+    compatible_models = frozenset(satisfied for satisfied in satisfied_models if _satisfies_assumptions(satisfied, assumed))
+    result.holds |= implied(compatible_models)
     if model == expected and model not in result.holds:
-        result.undecided = _format_undecided_reason(verdict, model, searched, bool(held))
+        result.undecided = _format_undecided_reason(verdict, model, searched_model, bool(satisfied_models))
     return _add_anomalies(result, verdict) if verdict.valid is False else frozenset()
 
 
@@ -145,9 +145,9 @@ def _add_anomalies(result: SearchResult, verdict: Verdict) -> frozenset[str]:
 
 def _satisfies_assumptions(model: str, assumed: Sequence[str]) -> bool:
     """Return whether every order that the model allows satisfies the assumptions. Every model satisfies wfr-keys."""
-    within = implied([model])
-    sessions = "strong-session-snapshot-isolation" in within
-    real_time = "strong-snapshot-isolation" in within
+    implied_models = implied([model])
+    sessions = "strong-session-snapshot-isolation" in implied_models
+    real_time = "strong-snapshot-isolation" in implied_models
     return (SEQUENTIAL not in assumed or sessions) and (LINEARIZABLE not in assumed or real_time)
 
 
@@ -155,11 +155,11 @@ def _format_assumption_reason(model: str) -> str:
     return f"no anomaly breaks {model}, and an order that explains all reads exists, but it may contradict what was assumed about the keys"
 
 
-def _format_undecided_reason(verdict: Verdict, model: str, searched: str, found: bool) -> str:
+def _format_undecided_reason(verdict: Verdict, model: str, searched_model: str, order_found: bool) -> str:
     if verdict.valid == "unknown":
-        return f"no anomaly breaks {model}; whether {searched} holds is unknown: {verdict.reason}"
-    if found:
+        return f"no anomaly breaks {model}; whether {searched_model} holds is unknown: {verdict.reason}"
+    if order_found:
         return _format_assumption_reason(model)
-    if model != searched:
-        return f"no anomaly breaks {model}, but {searched}, which would imply it, does not hold"
+    if model != searched_model:
+        return f"no anomaly breaks {model}, but {searched_model}, which would imply it, does not hold"
     return ""

@@ -18,45 +18,53 @@ from splitbrain.checkers.transactions.txns import Txn
 from splitbrain.harness.core.op import OK
 
 
-def find_cycles(txns: Sequence[Txn], committed: Sequence[bool], found: Dependencies) -> list[Cycle]:
+def find_cycles(txns: Sequence[Txn], committed: Sequence[bool], dependencies: Dependencies) -> list[Cycle]:
     """Return the cycles to report, component by component."""
-    nodes = [txn.number for txn in txns if committed[txn.number]]
-    process_pairs = _process_edges(txns, nodes)
-    groups = cyclic_components(with_real_time(txns, nodes, [*found.realtime, *process_pairs]), len(txns))
-    if not groups:
+    committed_numbers = [txn.number for txn in txns if committed[txn.number]]
+    process_pairs = _process_edges(txns, committed_numbers)
+    components = cyclic_components(with_real_time(txns, committed_numbers, [*dependencies.realtime, *process_pairs]), len(txns))
+    if not components:
         return []
     rank = strong_components(
-        with_real_time(txns, nodes, [*(pair for pair, why in found.realtime.items() if why.kind != RW), *process_pairs])
+        with_real_time(
+            txns,
+            committed_numbers,
+            [*(pair for pair, dependency in dependencies.realtime.items() if dependency.kind != RW), *process_pairs],
+        )
     )
-    return find_cycles_in(txns, groups, rank, found)
+    return find_cycles_in(txns, components, rank, dependencies)
 
 
-def find_cycles_in(txns: Sequence[Txn], groups: Sequence[Sequence[int]], rank: Sequence[int], found: Dependencies) -> list[Cycle]:
+def find_cycles_in(
+    txns: Sequence[Txn], components: Sequence[Sequence[int]], rank: Sequence[int], dependencies: Dependencies
+) -> list[Cycle]:
     """Return the cycles of these components. `rank` is each transaction's component in the graph without rw edges."""
-    inside = {member for members in groups for member in members}
-    always = group_by_source(found.always, inside)
-    process = always if found.process is found.always else group_by_source(found.process, inside)
-    realtime = process if found.realtime is found.process else group_by_source(found.realtime, inside)
+    on_cycles = {member for members in components for member in members}
+    always = group_by_source(dependencies.always, on_cycles)
+    process = always if dependencies.process is dependencies.always else group_by_source(dependencies.process, on_cycles)
+    realtime = process if dependencies.realtime is dependencies.process else group_by_source(dependencies.realtime, on_cycles)
     reported: list[Cycle] = []
-    for members in groups:
-        plain = ComponentGraph(txns, members, always, rank)
+    for members in components:
+        always_graph = ComponentGraph(txns, members, always, rank)
         # Equal graphs are passed as the same object, so that none is built or searched twice.
-        widened = plain if process is always else ComponentGraph(txns, members, process, rank)
-        reported += find_component_cycles(plain, widened, widened if realtime is process else ComponentGraph(txns, members, realtime, rank))
+        process_graph = always_graph if process is always else ComponentGraph(txns, members, process, rank)
+        reported += find_component_cycles(
+            always_graph, process_graph, process_graph if realtime is process else ComponentGraph(txns, members, realtime, rank)
+        )
     return reported
 
 
-def _process_edges(txns: Sequence[Txn], nodes: Sequence[int]) -> list[tuple[int, int]]:
+def _process_edges(txns: Sequence[Txn], committed_numbers: Sequence[int]) -> list[tuple[int, int]]:
     """Return edges from each acknowledged transaction to the next ones of its process.
 
     They matter only if the order is known within processes alone; otherwise real time implies them.
     """
-    last: dict[int, int] = {}
+    last_acknowledged: dict[int, int] = {}
     pairs: list[tuple[int, int]] = []
-    for node in nodes:
+    for node in committed_numbers:
         process = txns[node].process
-        if process in last:
-            pairs.append((last[process], node))
+        if process in last_acknowledged:
+            pairs.append((last_acknowledged[process], node))
         if txns[node].outcome == OK:
-            last[process] = node
+            last_acknowledged[process] = node
     return pairs

@@ -79,13 +79,13 @@ def infer_dependencies(versions: Versions, assumed: Sequence[str] = ()) -> Depen
     realtime: Edges = {}
     cyclic: list[CyclicVersions] = []
     for key in versions.keys.values():
-        claims = infer_assumed_claims(versions, key, assumed, cyclic)
-        own = list(infer_read_write_claims(versions, key))
+        assumed_claims = infer_assumed_claims(versions, key, assumed, cyclic)
+        read_write_claims = list(infer_read_write_claims(versions, key))
         add_edges(always, _infer_wr_edges(versions, key))
-        add_edges(always, _infer_claim_edges(versions, key, claims))
+        add_edges(always, _infer_claim_edges(versions, key, assumed_claims))
         # The ww edge of a read-before-write claim is already there as wr, so only its rw edges are added.
-        add_edges(always, (edge for edge in _infer_claim_edges(versions, key, own) if edge[2].kind == RW))
-        add_edges(always, _infer_initial_rw_edges(key, {claim.after for claim in (*claims, *own)}))
+        add_edges(always, (edge for edge in _infer_claim_edges(versions, key, read_write_claims) if edge[2].kind == RW))
+        add_edges(always, _infer_initial_rw_edges(key, {claim.after for claim in (*assumed_claims, *read_write_claims)}))
         add_edges(process, _infer_claim_edges(versions, key, infer_process_claims(key)))
         add_edges(realtime, _infer_claim_edges(versions, key, infer_realtime_claims(key)))
     process = merge_edges(always, process)
@@ -95,25 +95,25 @@ def infer_dependencies(versions: Versions, assumed: Sequence[str] = ()) -> Depen
 Edge = tuple[Txn, Txn, Dependency]
 
 
-def add_edges(edges: Edges, found: Iterable[Edge]) -> None:
+def add_edges(edges: Edges, new_edges: Iterable[Edge]) -> None:
     """Add the edges, skipping self-loops. Each pair of transactions keeps its first edge of the smallest kind."""
-    for first, second, evidence in found:
-        if first.number != second.number:
-            known = edges.get((first.number, second.number))
-            if known is None or evidence.kind < known.kind:
-                edges[first.number, second.number] = evidence
+    for source, target, evidence in new_edges:
+        if source.number != target.number:
+            existing = edges.get((source.number, target.number))
+            if existing is None or evidence.kind < existing.kind:
+                edges[source.number, target.number] = evidence
 
 
 def merge_edges(edges: Edges, more: Edges) -> Edges:
     """Return the union of two graphs. If `more` is empty, return `edges` itself."""
     if not more:
         return edges
-    both = dict(edges)
+    merged = dict(edges)
     for pair, evidence in more.items():
-        known = both.get(pair)
-        if known is None or evidence.kind < known.kind:
-            both[pair] = evidence
-    return both
+        existing = merged.get(pair)
+        if existing is None or evidence.kind < existing.kind:
+            merged[pair] = evidence
+    return merged
 
 
 def _infer_wr_edges(versions: Versions, key: Key) -> Iterator[Edge]:
@@ -127,28 +127,28 @@ def _infer_wr_edges(versions: Versions, key: Key) -> Iterator[Edge]:
 def _infer_claim_edges(versions: Versions, key: Key, claims: Iterable[OrderClaim]) -> Iterator[Edge]:
     """Yield the ww and rw edges that follow from these claims."""
     for claim in claims:
-        following = key.committed_writer(claim.after, versions.committed)
-        assert following is not None
+        later_writer = key.committed_writer(claim.after, versions.committed)
+        assert later_writer is not None
         writer = key.committed_writer(claim.before, versions.committed)
         if writer is not None:
-            yield writer, following, Dependency(WW, key.name, claim.after, claim.before, claim)
+            yield writer, later_writer, Dependency(WW, key.name, claim.after, claim.before, claim)
         for reader in key.readers.get(claim.before, ()):
-            yield reader, following, Dependency(RW, key.name, claim.after, claim.before, claim)
+            yield reader, later_writer, Dependency(RW, key.name, claim.after, claim.before, claim)
 
 
-def _infer_initial_rw_edges(key: Key, later: set[Hashable]) -> Iterator[Edge]:
+def _infer_initial_rw_edges(key: Key, has_predecessor: set[Hashable]) -> Iterator[Edge]:
     """Yield rw edges from the readers of null to the writers of the versions that no claim places after another.
 
     If there are too many pairs, each reader gets edges only to the earliest writers and to those near its own time. The complete searches
     decide the rest.
     """
-    versions = [(value, writer) for value, writer in key.finals if value not in later]
+    candidates = [(value, writer) for value, writer in key.finals if value not in has_predecessor]
     readers = key.readers.get(None, [])
-    calls = [writer.call for _, writer in versions]
+    calls = [writer.call for _, writer in candidates]
     for reader in readers:
-        chosen = versions
-        if len(versions) * len(readers) > MAX_PAIRS:
-            at = bisect_left(calls, reader.call)
-            chosen = [*versions[:NEARBY_WRITERS], *versions[max(NEARBY_WRITERS, at - NEARBY_WRITERS) : at + NEARBY_WRITERS]]
+        chosen = candidates
+        if len(candidates) * len(readers) > MAX_PAIRS:
+            position = bisect_left(calls, reader.call)
+            chosen = [*candidates[:NEARBY_WRITERS], *candidates[max(NEARBY_WRITERS, position - NEARBY_WRITERS) : position + NEARBY_WRITERS]]
         for value, writer in chosen:
             yield reader, writer, Dependency(RW, key.name, value)

@@ -35,17 +35,18 @@ MAX_ATTEMPTS, RESET_DISTANCE = 400, 100  # attempts at one dead end; the count r
 
 
 def execute(
-    call, ret, due, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, due_place,
-    rank_place, found, state, now, waiting, head, stack, soft, place, was, note, noted, of, following, given, waits,
+    call, ret, due, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, min_high, max_low,
+    first_initial, due_index, rank_index, order, state, current, next_reader, next_rank, stack, soft, position, replaced, pred_head,
+    pred_txn, succ_txn, pred_next, inferred_count, queue,
 ):  # fmt: skip
     """Fill `order` with a serial order and return its length, or -1 on giving up. The module docstring describes the arrays."""
-    count = at = attempt = farthest = tries = 0
-    notes = given
-    steps = len(found) * 30 + 1000  # a work limit that keeps the search linear
-    while at < len(due):
+    executed = next_due = attempt = farthest = dead_ends = 0
+    constraint_count = inferred_count
+    work_left = len(order) * 30 + 1000  # a work limit that keeps the search linear
+    while next_due < len(due):
         # The root is the next transaction to complete. It must take effect now, unless it already has as a prerequisite.
-        root = due[at]
-        at += 1
+        root = due[next_due]
+        next_due += 1
         if state[root] == 2:
             continue
         deadline = ret[root]
@@ -53,20 +54,20 @@ def execute(
         state[root] = 1
         depth = 1
         while depth:
-            steps -= 1
-            if steps < 0:
+            work_left -= 1
+            if work_left < 0:
                 return -1
             txn = stack[depth - 1]
             needed, current_version = find_prerequisite(
-                txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now,
-                waiting, head, note, noted, following,
+                txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, min_high, max_low,
+                first_initial, state, current, next_reader, next_rank, pred_head, pred_txn, pred_next,
             )  # fmt: skip
             # Nothing is missing: execute the top of the stack. Once well past the last dead end, forget the attempts spent on
             # it.
             if needed == -1:
-                apply_txn(txn, count, found, place, state, write_at, write, key, now, was)
-                count += 1
-                attempt = 0 if count > farthest + RESET_DISTANCE else attempt
+                apply_txn(txn, executed, order, position, state, write_at, write, key, current, replaced)
+                executed += 1
+                attempt = 0 if executed > farthest + RESET_DISTANCE else attempt
                 depth -= 1
                 continue
             soft[depth - 1] = current_version
@@ -77,41 +78,49 @@ def execute(
                 depth += 1
                 continue
             # A dead end: choose a soft dependency to reverse.
-            tries += 1
+            dead_ends += 1
             chosen = -1 if needed < 0 else choose_reversal(
-                needed, state, stack, soft, depth, starts, writer, place, read_at, read, write_at, write, key, first, last, note, noted,
-                following, waits, attempt, tries * 7919 + attempt,
+                needed, state, stack, soft, depth, first_initial, writer, position, read_at, read, write_at, write, key, min_high,
+                max_low, pred_head, pred_txn, pred_next, queue, attempt, dead_ends * 7919 + attempt,
             )  # fmt: skip
             if chosen < 0:
                 attempt += 1
-                farthest = max(farthest, count)
+                farthest = max(farthest, executed)
             # Give up if a version that is still needed was overwritten, if no constraint fits, or after too many attempts.
-            if needed < 0 or notes == len(noted) or attempt > MAX_ATTEMPTS:
+            if needed < 0 or constraint_count == len(pred_txn) or attempt > MAX_ATTEMPTS:
                 return -1
-            notes, until = revise_constraints(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt)
+            constraint_count, keep_count = revise_constraints(
+                chosen, executed, stack, soft, writer, position, pred_head, pred_txn, succ_txn, pred_next, inferred_count,
+                constraint_count, attempt,
+            )  # fmt: skip
             # Clear the stack and undo the executions from `keep_count` on. Resume at the earliest transaction that was undone.
-            for one in range(depth):
-                state[stack[one]] = 0
+            for i in range(depth):
+                state[stack[i]] = 0
             depth = 0
-            at -= 1
-            while count > until:
-                count -= 1
-                at = min(at, due_place[found[count]])
-                undo_txn(found[count], read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was)
-    return count
+            next_due -= 1
+            while executed > keep_count:
+                executed -= 1
+                next_due = min(next_due, due_index[order[executed]])
+                undo_txn(
+                    order[executed], read_at, read, write_at, write, reader_at, key, rank_index, state, current, next_reader, next_rank,
+                    replaced,
+                )  # fmt: skip
+    return executed
 
 
-def apply_txn(txn, count, found, place, state, write_at, write, key, now, was):
+def apply_txn(txn, executed, order, position, state, write_at, write, key, current, replaced):
     """Append the transaction to the order and apply its writes."""
     state[txn] = 2
-    found[count] = txn
-    place[txn] = count
+    order[executed] = txn
+    position[txn] = executed
     for at in range(write_at[txn], write_at[txn + 1]):
-        was[at] = now[key[write[at]]]
-        now[key[write[at]]] = write[at]
+        replaced[at] = current[key[write[at]]]
+        current[key[write[at]]] = write[at]
 
 
-def revise_constraints(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt):
+def revise_constraints(
+    chosen, executed, stack, soft, writer, position, pred_head, pred_txn, succ_txn, pred_next, inferred_count, constraint_count, attempt
+):
     """Record the reverse of the chosen soft dependency. Return the number of constraints and how many executed transactions to keep.
 
     If none was chosen, the latest constraints contradict each other. Some recent ones are then dropped, how many depending on `attempt`, so
@@ -119,48 +128,48 @@ def revise_constraints(chosen, count, stack, soft, writer, place, note, noted, o
     """
     if chosen < 0:
         # Back up by 50 to 350 transactions, and unlink the guessed constraints on those, newest first.
-        until = max(0, count - 50 - 20 * (attempt % 16))
-        while notes > given and place[of[notes - 1]] >= until:
-            notes -= 1
-            note[of[notes]] = following[notes]
-        return notes, until
+        keep_count = max(0, executed - 50 - 20 * (attempt % 16))
+        while constraint_count > inferred_count and position[succ_txn[constraint_count - 1]] >= keep_count:
+            constraint_count -= 1
+            pred_head[succ_txn[constraint_count]] = pred_next[constraint_count]
+        return constraint_count, keep_count
     # The waiting transaction now has to precede the writer of the current version, so that writer is undone.
-    late = writer[soft[chosen]]
-    noted[notes] = stack[chosen]
-    of[notes] = late
-    following[notes] = note[late]
-    note[late] = notes
-    return notes + 1, place[late]
+    current_writer = writer[soft[chosen]]
+    pred_txn[constraint_count] = stack[chosen]
+    succ_txn[constraint_count] = current_writer
+    pred_next[constraint_count] = pred_head[current_writer]
+    pred_head[current_writer] = constraint_count
+    return constraint_count + 1, position[current_writer]
 
 
-def replay(order, call, ret, due, read_at, read, write_at, write, key, now, done):
+def replay(order, call, ret, due, read_at, read, write_at, write, key, current, done):
     """Return whether the order is valid: each acknowledged transaction once, within its interval, and every read sees the last write."""
-    deadline = call[order[0]] if len(order) else 0
+    latest_call = call[order[0]] if len(order) else 0
     for txn in order:
-        deadline = max(deadline, call[txn])
+        latest_call = max(latest_call, call[txn])
         # Real time is violated if this transaction completed before an earlier one in the order was invoked.
-        if deadline >= ret[txn] or done[txn]:
+        if latest_call >= ret[txn] or done[txn]:
             return False
         done[txn] = 1
         for at in range(read_at[txn], read_at[txn + 1]):
-            if now[key[read[at]]] != read[at]:
+            if current[key[read[at]]] != read[at]:
                 return False
         for at in range(write_at[txn], write_at[txn + 1]):
-            now[key[write[at]]] = write[at]
+            current[key[write[at]]] = write[at]
     for txn in due:  # noqa: SIM110 - a generator is not compiled
         if not done[txn]:
             return False
     return True
 
 
-def places(due, rank, starts, due_place, rank_place, now):
+def places(due, rank, first_initial, due_index, rank_index, current):
     """Fill `due_index` and `rank_index` with the inverses of `due` and `rank`, and set each key in `current` to its initial version."""
-    for place in range(len(due)):
-        due_place[due[place]] = place
-    for place in range(len(rank)):
-        rank_place[rank[place]] = place
-    for key_number in range(len(now)):
-        now[key_number] = starts + key_number
+    for i in range(len(due)):
+        due_index[due[i]] = i
+    for i in range(len(rank)):
+        rank_index[rank[i]] = i
+    for key_number in range(len(current)):
+        current[key_number] = first_initial + key_number
 
 
 def choose_reversal(
@@ -169,22 +178,22 @@ def choose_reversal(
     stack,
     soft,
     depth,
-    starts,
+    first_initial,
     writer,
-    place,
+    position,
     read_at,
     read,
     write_at,
     write,
     key,
-    first,
-    last,
-    note,
-    noted,
-    following,
-    waits,
+    min_high,
+    max_low,
+    pred_head,
+    pred_txn,
+    pred_next,
+    queue,
     attempt,
-    drawn,
+    seed,
 ):
     """Return the stack position of the soft dependency to reverse, or -1 if none can be reversed.
 
@@ -195,65 +204,67 @@ def choose_reversal(
         while stack[begin] != needed:
             begin += 1
     chosen = -1
-    possible = 0
-    for at in range(begin, depth):
+    candidate_count = 0
+    for level in range(begin, depth):
         # Skip hard dependencies, and waits for the readers of an initial version, which nothing can precede.
-        if soft[at] < 0 or soft[at] >= starts:
+        if soft[level] < 0 or soft[level] >= first_initial:
             continue
-        late = writer[soft[at]]
-        if attempt == 0 and chosen >= 0 and place[late] < place[writer[soft[chosen]]]:
+        current_writer = writer[soft[level]]
+        if attempt == 0 and chosen >= 0 and position[current_writer] < position[writer[soft[chosen]]]:
             continue
         # It cannot be reversed if real time puts the current version first, or if the transaction depends on that writer.
         forced = False
-        for w in range(write_at[stack[at]], write_at[stack[at] + 1]):
-            forced = forced or (key[write[w]] == key[soft[at]] and first[soft[at]] < last[write[w]])
-        if not forced and not depends_on(stack[at], late, starts, writer, read_at, read, note, noted, following, waits):
-            possible += 1
-            drawn = (drawn * 1103515245 + 12345) & 0x7FFFFFFF
-            if attempt == 0 or (drawn >> 8) % possible == 0:  # reservoir sampling
-                chosen = at
+        for w in range(write_at[stack[level]], write_at[stack[level] + 1]):
+            forced = forced or (key[write[w]] == key[soft[level]] and min_high[soft[level]] < max_low[write[w]])
+        if not forced and not depends_on(
+            stack[level], current_writer, first_initial, writer, read_at, read, pred_head, pred_txn, pred_next, queue
+        ):
+            candidate_count += 1
+            seed = (seed * 1103515245 + 12345) & 0x7FFFFFFF
+            if attempt == 0 or (seed >> 8) % candidate_count == 0:  # reservoir sampling
+                chosen = level
     return chosen
 
 
-def depends_on(txn, other, starts, writer, read_at, read, note, noted, following, waits):
+def depends_on(txn, other, first_initial, writer, read_at, read, pred_head, pred_txn, pred_next, queue):
     """Return whether a bounded search finds that `txn` must follow `other`, by its reads or by constraints."""
-    waits[0] = txn
+    queue[0] = txn
     at, end = 0, 1
     while at < end:
-        one = waits[at]
+        visited = queue[at]
         at += 1
-        if one == other:
+        if visited == other:
             return True
         # The queue is nearly full: expand no further. A missed dependency only makes for a worse guess.
-        if end + 16 > len(waits):
+        if end + 16 > len(queue):
             continue
-        for place in range(read_at[one], read_at[one + 1]):
-            if read[place] < starts and end < len(waits):
-                waits[end] = writer[read[place]]
+        for i in range(read_at[visited], read_at[visited + 1]):
+            if read[i] < first_initial and end < len(queue):
+                queue[end] = writer[read[i]]
                 end += 1
-        before = note[one]
-        while before >= 0 and end < len(waits):
-            waits[end] = noted[before]
+        constraint = pred_head[visited]
+        while constraint >= 0 and end < len(queue):
+            queue[end] = pred_txn[constraint]
             end += 1
-            before = following[before]
+            constraint = pred_next[constraint]
     return False
 
 
-def undo_txn(txn, read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was):
+def undo_txn(txn, read_at, read, write_at, write, reader_at, key, rank_index, state, current, next_reader, next_rank, replaced):
     """Undo the execution of a transaction."""
     state[txn] = 0
     for at in range(write_at[txn], write_at[txn + 1]):
         key_number = key[write[at]]
-        now[key_number] = was[at]
-        head[key_number] = min(head[key_number], rank_place[write[at]])
+        current[key_number] = replaced[at]
+        next_rank[key_number] = min(next_rank[key_number], rank_index[write[at]])
     # It is a pending reader again, so the scans over the readers of its versions must start over.
     for at in range(read_at[txn], read_at[txn + 1]):
-        waiting[read[at]] = reader_at[read[at]]
+        next_reader[read[at]] = reader_at[read[at]]
 
 
 def find_prerequisite(
-    txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now, waiting,
-    head, note, noted, following,
+    txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, min_high, max_low, first_initial, state,
+    current, next_reader, next_rank, pred_head, pred_txn, pred_next,
 ):  # fmt: skip
     """Return (a transaction that must be executed before `txn`, the version that it has yet to read or -1).
 
@@ -263,34 +274,34 @@ def find_prerequisite(
     # First the writers of the versions that it reads.
     for at in range(read_at[txn], read_at[txn + 1]):
         version = read[at]
-        if now[key[version]] != version:
-            if version >= starts or state[writer[version]] == 2:
+        if current[key[version]] != version:
+            if version >= first_initial or state[writer[version]] == 2:
                 return -2, -1
             return writer[version], -1
     # Then the recorded constraints.
-    one = note[txn]
-    while one >= 0:
-        if state[noted[one]] != 2:
-            return noted[one], -1
-        one = following[one]
+    constraint = pred_head[txn]
+    while constraint >= 0:
+        if state[pred_txn[constraint]] != 2:
+            return pred_txn[constraint], -1
+        constraint = pred_next[constraint]
     for at in range(write_at[txn], write_at[txn + 1]):
         version = write[at]
         key_number = key[version]
-        while head[key_number] < rank_at[key_number + 1] and state[writer[rank[head[key_number]]]] == 2:
-            head[key_number] += 1
+        while next_rank[key_number] < rank_at[key_number + 1] and state[writer[rank[next_rank[key_number]]]] == 2:
+            next_rank[key_number] += 1
         # Then, for each key that it writes, the versions of other chains that real time puts first.
-        for place in range(head[key_number], rank_at[key_number + 1]):
-            other = rank[place]
-            if first[other] >= last[version]:
+        for i in range(next_rank[key_number], rank_at[key_number + 1]):
+            other = rank[i]
+            if min_high[other] >= max_low[version]:
                 break
             if chain[other] != chain[version] and state[writer[other]] != 2:
                 return writer[other], -1
         # Last, the remaining readers of the version that it would overwrite: the soft dependencies.
-        current_version = now[key_number]
-        while waiting[current_version] < reader_at[current_version + 1] and state[reader[waiting[current_version]]] == 2:
-            waiting[current_version] += 1
-        for place in range(waiting[current_version], reader_at[current_version + 1]):
-            other = reader[place]
+        current_version = current[key_number]
+        while next_reader[current_version] < reader_at[current_version + 1] and state[reader[next_reader[current_version]]] == 2:
+            next_reader[current_version] += 1
+        for i in range(next_reader[current_version], reader_at[current_version + 1]):
+            other = reader[i]
             if other != txn and state[other] != 2:
                 return other, current_version
     return -1, -1

@@ -52,56 +52,61 @@ def explain_cycle(cycle: Cycle, txns: Sequence[Txn], edges: Edges) -> Anomaly:
     """Return the anomaly for a cycle. `edges` is the dependency graph that belongs to the cycle's type."""
     steps: list[tuple[Txn, int, Dependency | Demand | None, Txn]] = []
     for source, kind, target in cycle.steps:
-        why = edges.get((source, target)) if kind < PROCESS else None
-        assert kind >= PROCESS or (why is not None and why.kind == kind)
-        steps.append((txns[source], kind, why, txns[target]))
+        evidence = edges.get((source, target)) if kind < PROCESS else None
+        assert kind >= PROCESS or (evidence is not None and evidence.kind == kind)
+        steps.append((txns[source], kind, evidence, txns[target]))
     return _explain_steps(cycle.type, steps)
 
 
 def explain_fractured_read(fracture: FracturedRead) -> Anomaly:
     """Return the anomaly for a fractured read."""
-    return _explain_steps("fractured-read", [(first, why.kind, why, second) for first, why, second in fracture.steps])
+    return _explain_steps("fractured-read", [(first, evidence.kind, evidence, second) for first, evidence, second in fracture.steps])
 
 
 def _explain_steps(type_: str, steps: Sequence[tuple[Txn, int, Dependency | Demand | None, Txn]]) -> Anomaly:
     involved = [first for first, _, _, _ in steps]
-    involved += [why.reader for _, _, why, _ in steps if isinstance(why, Demand)]
+    involved += [evidence.reader for _, _, evidence, _ in steps if isinstance(evidence, Demand)]
     names = _name_txns(involved)
-    witness_edges = [_build_witness_edge(first, kind, why, second, names) for first, kind, why, second in steps]
+    witness_edges = [_build_witness_edge(first, kind, evidence, second, names) for first, kind, evidence, second in steps]
     by_name = {names[txn.number]: txn for txn in involved}
     mentioned = ". ".join(format_txn(name, txn, format_mop) for name, txn in by_name.items())
     message = f"{mentioned}. {'; '.join(edge['why'] for edge in witness_edges)}: so T1 comes before itself, a contradiction."
     return build_anomaly(type_, message, by_name, _mop_to_json, {"edges": witness_edges})
 
 
-def _build_witness_edge(first: Txn, kind: int, why: Dependency | Demand | None, second: Txn, names: dict[int, str]) -> dict[str, Any]:
-    name, other = names[first.number], names[second.number]
-    edge: dict[str, Any] = {"from": name, "to": other, "kind": KINDS[kind], "key": None, "value": None}
-    if why is None:
-        return edge | {"why": explain_order_edge(kind, first, second, name, other)}
-    edge |= {"key": to_json_value(why.key), "value": _to_json(why.value)}
-    if isinstance(why, Demand):
-        reader = names[why.reader.number]
-        seen = f"{reader} saw {name}, whose {_format_register(why.shown)} it read in {format_value(why.seen)}"
-        read_other = f"and yet read {format_value(why.key)} as {_format_register(why.value)} of {other}, though {name} wrote there too"
-        through = {"kind": "demand", "through": reader, "seen": to_json_value(why.seen), "shown": _to_json(why.shown)}
-        return edge | through | {"why": f"{seen}, {read_other}: so {name} came before {other}"}
-    if why.kind == WR:
-        return edge | {"why": f"{other} read {_format_register(why.value)} in {format_value(why.key)}, which {name} wrote"}
-    shown = None if why.claim is None else [why.claim.first.call, why.claim.second.call]
-    edge |= {"before": _to_json(why.before), "by": why.source, "shown": shown}
-    return edge | {"why": _explain_overwrite(why, name, other)}
+def _build_witness_edge(first: Txn, kind: int, evidence: Dependency | Demand | None, second: Txn, names: dict[int, str]) -> dict[str, Any]:
+    source_name, target_name = names[first.number], names[second.number]
+    edge: dict[str, Any] = {"from": source_name, "to": target_name, "kind": KINDS[kind], "key": None, "value": None}
+    if evidence is None:
+        return edge | {"why": explain_order_edge(kind, first, second, source_name, target_name)}
+    edge |= {"key": to_json_value(evidence.key), "value": _to_json(evidence.value)}
+    if isinstance(evidence, Demand):
+        reader = names[evidence.reader.number]
+        seen = f"{reader} saw {source_name}, whose {_format_register(evidence.shown)} it read in {format_value(evidence.seen)}"
+        read_other = (
+            f"and yet read {format_value(evidence.key)} as {_format_register(evidence.value)} of {target_name}, though {source_name} "
+            "wrote there too"
+        )
+        demand_fields = {"kind": "demand", "through": reader, "seen": to_json_value(evidence.seen), "shown": _to_json(evidence.shown)}
+        return edge | demand_fields | {"why": f"{seen}, {read_other}: so {source_name} came before {target_name}"}
+    if evidence.kind == WR:
+        return edge | {
+            "why": f"{target_name} read {_format_register(evidence.value)} in {format_value(evidence.key)}, which {source_name} wrote"
+        }
+    claim_ops = None if evidence.claim is None else [evidence.claim.first.call, evidence.claim.second.call]
+    edge |= {"before": _to_json(evidence.before), "by": evidence.source, "shown": claim_ops}
+    return edge | {"why": _explain_overwrite(evidence, source_name, target_name)}
 
 
-def _explain_overwrite(why: Dependency, name: str, other: str) -> str:
-    key, before, value = format_value(why.key), _format_register(why.before), _format_register(why.value)
-    if why.source == INITIAL:
-        return f"{name} read {key} as null, its state at the start, which {other} ended by writing {value}"
-    assert why.claim is not None
-    reason = _explain_claim(why.claim)
-    if why.kind == RW:
-        return f"{name} read {key} as {before}, which {other} replaced by {value} ({reason})"
-    return f"{name} set {key} to {before}, {other} later to {value} ({reason})"
+def _explain_overwrite(evidence: Dependency, source_name: str, target_name: str) -> str:
+    key, before, value = format_value(evidence.key), _format_register(evidence.before), _format_register(evidence.value)
+    if evidence.source == INITIAL:
+        return f"{source_name} read {key} as null, its state at the start, which {target_name} ended by writing {value}"
+    assert evidence.claim is not None
+    reason = _explain_claim(evidence.claim)
+    if evidence.kind == RW:
+        return f"{source_name} read {key} as {before}, which {target_name} replaced by {value} ({reason})"
+    return f"{source_name} set {key} to {before}, {target_name} later to {value} ({reason})"
 
 
 def _explain_claim(claim: OrderClaim) -> str:
@@ -131,12 +136,12 @@ _CLAIM_EXPLAINERS: dict[str, Callable[[OrderClaim], str]] = {
 }
 
 
-def explain_cyclic_versions(found: CyclicVersions) -> Anomaly:
+def explain_cyclic_versions(contradiction: CyclicVersions) -> Anomaly:
     """Return the anomaly for contradictory claims about a version order."""
-    involved = [txn for claim in found.claims for txn in (claim.first, claim.second)]
+    involved = [txn for claim in contradiction.claims for txn in (claim.first, claim.second)]
     names = _name_txns(involved)
     by_name = {names[txn.number]: txn for txn in involved}
-    key = format_value(found.key)
+    key = format_value(contradiction.key)
     claims = [
         {
             "before": _to_json(claim.before),
@@ -145,13 +150,13 @@ def explain_cyclic_versions(found: CyclicVersions) -> Anomaly:
             "shown": [claim.first.call, claim.second.call],
             "why": f"{key} was {_format_register(claim.before)} before it was {_format_register(claim.after)}: {_explain_claim(claim)}",
         }
-        for claim in found.claims
+        for claim in contradiction.claims
     ]
     mentioned = ". ".join(format_txn(name, txn, format_mop) for name, txn in list(by_name.items())[:MAX_QUOTED])
-    null_note = " Nothing comes before null, the state at the start:" if found.claims[-1].after is None else ""
+    null_note = " Nothing comes before null, the state at the start:" if contradiction.claims[-1].after is None else ""
     message = f"{mentioned}.{null_note} {'; '.join(str(claim['why']) for claim in claims)}: a contradiction."
-    witness = {"edges": [], "key": to_json_value(found.key), "claims": claims}
-    return build_anomaly("cyclic-versions", message, by_name, _mop_to_json, witness, to_json_value(found.key))
+    witness = {"edges": [], "key": to_json_value(contradiction.key), "claims": claims}
+    return build_anomaly("cyclic-versions", message, by_name, _mop_to_json, witness, to_json_value(contradiction.key))
 
 
 def explain_finding(finding: Finding) -> Anomaly:

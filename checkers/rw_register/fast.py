@@ -27,42 +27,42 @@ def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
     A slack is the number of positions in the history by which a transaction may take effect outside its own interval. An order that only
     nearly respects real time is still a serial order, and few serializable systems deviate far from real time.
     """
-    steps = build_order_problem(txns)
-    if steps is None:
+    problem = build_order_problem(txns)
+    if problem is None:
         return False
     loops = PLAIN_LOOPS
     if len(txns) > MIN_TXNS_TO_COMPILE:
         try:
             from splitbrain.checkers.rw_register.compiled import load_compiled_loops, problem_to_arrays
 
-            loops, steps = load_compiled_loops(), problem_to_arrays(steps)
+            loops, problem = load_compiled_loops(), problem_to_arrays(problem)
         except RuntimeError:
             pass
-    return has_order_within_slack(steps, loops, slacks)
+    return has_order_within_slack(problem, loops, slacks)
 
 
-def has_order_within_slack(steps: OrderProblem, loops: Loops, slacks: Sequence[int]) -> bool:
+def has_order_within_slack(problem: OrderProblem, loops: Loops, slacks: Sequence[int]) -> bool:
     """Do the same as `has_serial_order` for a prepared problem."""
-    return any(_has_valid_order(_widen_intervals(steps, slack), loops) for slack in slacks)
+    return any(_has_valid_order(_widen_intervals(problem, slack), loops) for slack in slacks)
 
 
-def _widen_intervals(steps: OrderProblem, slack: int) -> OrderProblem:
+def _widen_intervals(problem: OrderProblem, slack: int) -> OrderProblem:
     """Return a copy in which each transaction may take effect up to `slack` positions before its invocation or after its completion."""
     # The search changes these three in place, so each attempt needs its own copies.
-    ranked, first, last = steps.rank.copy(), steps.first.copy(), steps.last.copy()
+    ranked, first, last = problem.rank.copy(), problem.first.copy(), problem.last.copy()
     if not slack:
-        return steps._replace(rank=ranked, first=first, last=last)
-    if isinstance(steps.call, list):
-        call = [at - slack for at in steps.call]
-        ret = [at if at == NEVER else at + slack for at in steps.ret]
+        return problem._replace(rank=ranked, first=first, last=last)
+    if isinstance(problem.call, list):
+        call = [position - slack for position in problem.call]
+        ret = [position if position == NEVER else position + slack for position in problem.ret]
     else:
-        call, ret = steps.call - slack, steps.ret + slack * (steps.ret < NEVER)
-    return steps._replace(call=call, ret=ret, rank=ranked, first=first, last=last)
+        call, ret = problem.call - slack, problem.ret + slack * (problem.ret < NEVER)
+    return problem._replace(call=call, ret=ret, rank=ranked, first=first, last=last)
 
 
-def _has_valid_order(steps: OrderProblem, loops: Loops) -> bool:
+def _has_valid_order(problem: OrderProblem, loops: Loops) -> bool:
     """Return whether something was read and a serial order explains all reads."""
-    if not len(steps.read):
+    if not len(problem.read):
         return False
-    order = find_serial_order(steps, loops)
-    return order is not None and is_valid_order(steps, order, loops)
+    order = find_serial_order(problem, loops)
+    return order is not None and is_valid_order(problem, order, loops)

@@ -62,91 +62,91 @@ class ObservedWrite(NamedTuple):
     value: Hashable
 
 
-def find_fractured_reads(versions: Versions, always: Edges) -> list[FracturedRead]:
+def find_fractured_reads(versions: Versions, dependencies: Edges) -> list[FracturedRead]:
     """Return the fractured reads: those with a read of null, one per reader, and then a shortest cycle for each component."""
-    wrote = _collect_final_writes(versions)
-    found: list[FracturedRead] = []
-    order: dict[tuple[int, int], Dependency | Demand] = {pair: evidence for pair, evidence in always.items() if evidence.kind != RW}
-    for number, seen in _find_observed_writes(versions).items():
+    final_writes = _collect_final_writes(versions)
+    fractures: list[FracturedRead] = []
+    edges: dict[tuple[int, int], Dependency | Demand] = {pair: evidence for pair, evidence in dependencies.items() if evidence.kind != RW}
+    for number, observed_writes in _find_observed_writes(versions).items():
         reader = versions.txns[number]
-        read = _list_external_reads(versions, reader)
+        external_reads = _list_external_reads(versions, reader)
         null_fracture: FracturedRead | None = None
         # For each writer that the reader saw, compare all its reads with what that writer wrote. A single read cannot be
         # fractured.
-        for observed in seen if len(read) > 1 else ():
-            own = wrote.get(observed.writer.number, {})
-            for key, value in read:
-                if key not in own:
+        for observed in observed_writes if len(external_reads) > 1 else ():
+            writer_values = final_writes.get(observed.writer.number, {})
+            for key, value in external_reads:
+                if key not in writer_values:
                     continue
                 if value is None:
-                    null_fracture = null_fracture or build_null_fracture(observed, reader, key, own[key])
+                    null_fracture = null_fracture or build_null_fracture(observed, reader, key, writer_values[key])
                     continue
                 write = versions.keys[key].writes.get(value)
                 if write is not None and write.txn is not observed.writer and versions.committed[write.txn.number]:
                     demand = Demand(WW, key, value, reader, observed.key, observed.value)
-                    order.setdefault((observed.writer.number, write.txn.number), demand)
+                    edges.setdefault((observed.writer.number, write.txn.number), demand)
         if null_fracture is not None:
-            found.append(null_fracture)
-    following: list[list[int]] = [[] for _ in versions.txns]
-    for source, target in order:
-        following[source].append(target)
-    return found + find_demand_cycles(versions.txns, order, cyclic_components(following, len(versions.txns)))
+            fractures.append(null_fracture)
+    successors: list[list[int]] = [[] for _ in versions.txns]
+    for source, target in edges:
+        successors[source].append(target)
+    return fractures + find_demand_cycles(versions.txns, edges, cyclic_components(successors, len(versions.txns)))
 
 
 def _find_observed_writes(versions: Versions) -> dict[int, list[ObservedWrite]]:
     """Map each reader to the committed transactions that it read from, each with the first such read."""
-    sights: dict[int, dict[int, ObservedWrite]] = {}
+    observed_by_reader: dict[int, dict[int, ObservedWrite]] = {}
     for key in versions.keys.values():
         for reading in key.readings:
             write = key.writes.get(reading.value) if reading.value is not None else None
             if write is not None and versions.committed[write.txn.number]:
-                seen = sights.setdefault(reading.txn.number, {})
-                seen.setdefault(write.txn.number, ObservedWrite(write.txn, key.name, reading.value))
-    return {reader: [seen[writer] for writer in sorted(seen)] for reader, seen in sorted(sights.items())}
+                by_writer = observed_by_reader.setdefault(reading.txn.number, {})
+                by_writer.setdefault(write.txn.number, ObservedWrite(write.txn, key.name, reading.value))
+    return {reader: [by_writer[writer] for writer in sorted(by_writer)] for reader, by_writer in sorted(observed_by_reader.items())}
 
 
 def _collect_final_writes(versions: Versions) -> dict[int, dict[Hashable, Hashable]]:
     """Map each committed transaction to its final value for each key that it wrote."""
-    wrote: dict[int, dict[Hashable, Hashable]] = {}
+    final_writes: dict[int, dict[Hashable, Hashable]] = {}
     for key in versions.keys.values():
         for value, txn in key.finals:
-            wrote.setdefault(txn.number, {})[key.name] = value
-    return wrote
+            final_writes.setdefault(txn.number, {})[key.name] = value
+    return final_writes
 
 
 def _list_external_reads(versions: Versions, reader: Txn) -> list[tuple[Hashable, Hashable]]:
     """Return the (key, value) pairs that a transaction read from other transactions, including reads of null."""
-    found: list[tuple[Hashable, Hashable]] = []
+    reads: list[tuple[Hashable, Hashable]] = []
     for mop in reader.mops:
         if mop.kind == READ and mop.value is not UNSEEN:
             write = versions.keys[mop.key].writes.get(mop.value)
             if write is None or write.txn is not reader:
-                found.append((mop.key, mop.value))
-    return list(dict.fromkeys(found))
+                reads.append((mop.key, mop.value))
+    return list(dict.fromkeys(reads))
 
 
-def build_null_fracture(sight: ObservedWrite, reader: Txn, key: Hashable, value: Hashable) -> FracturedRead:
+def build_null_fracture(observed: ObservedWrite, reader: Txn, key: Hashable, value: Hashable) -> FracturedRead:
     """Return the fractured read of a reader that saw a transaction, yet read null from a key to which it had written `value`."""
     return FracturedRead(
         [
-            (sight.writer, Dependency(WR, sight.key, sight.value), reader),
-            (reader, Dependency(RW, key, value), sight.writer),
+            (observed.writer, Dependency(WR, observed.key, observed.value), reader),
+            (reader, Dependency(RW, key, value), observed.writer),
         ]
     )
 
 
 def find_demand_cycles(
-    txns: Sequence[Txn], order: Mapping[tuple[int, int], Dependency | Demand], groups: Sequence[Sequence[int]]
+    txns: Sequence[Txn], edges: Mapping[tuple[int, int], Dependency | Demand], components: Sequence[Sequence[int]]
 ) -> list[FracturedRead]:
     """Return a shortest cycle for each of these components of the graph `edges`, if that cycle contains a demand."""
-    found: list[FracturedRead] = []
-    grouped = group_by_source(order, {member for members in groups for member in members})
-    for members in groups:
-        path = find_shortest_ww_wr_cycle(ComponentGraph(txns, members, grouped, range(len(txns))))
+    fractures: list[FracturedRead] = []
+    edges_by_source = group_by_source(edges, {member for members in components for member in members})
+    for members in components:
+        path = find_shortest_ww_wr_cycle(ComponentGraph(txns, members, edges_by_source, range(len(txns))))
         assert path is not None
-        first = path.index(min(path))
-        steps = [(members[source], members[target]) for source, _, target in path[first:] + path[:first]]
-        explained_steps = [(txns[source], order[source, target], txns[target]) for source, target in steps]
+        smallest_step = path.index(min(path))
+        steps = [(members[source], members[target]) for source, _, target in path[smallest_step:] + path[:smallest_step]]
+        explained_steps = [(txns[source], edges[source, target], txns[target]) for source, target in steps]
         if any(isinstance(evidence, Demand) for _, evidence, _ in explained_steps):
-            found.append(FracturedRead(explained_steps))
-    return found
+            fractures.append(FracturedRead(explained_steps))
+    return fractures

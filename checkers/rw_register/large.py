@@ -44,18 +44,18 @@ def try_serial_order(history: History) -> OrderAttempt:
         loops = load_compiled_loops()
     except RuntimeError:  # no writable folder for compiled code
         return OrderAttempt()
-    steps = build_problem_from_columns(columns)
-    if steps is None or not len(steps.read):
+    problem = build_problem_from_columns(columns)
+    if problem is None or not len(problem.read):
         return OrderAttempt()
-    order, ended = search_serial_order(steps, loops)
-    if order is None or not is_valid_order(steps, order, loops):
-        return OrderAttempt(None, steps, ended)
+    order, failed_between = search_serial_order(problem, loops)
+    if order is None or not is_valid_order(problem, order, loops):
+        return OrderAttempt(None, problem, failed_between)
     count, ok, fail = len(columns.call), int((columns.outcome == 1).sum()), int((columns.outcome == 2).sum())
     facts = {"txns": count, "ok": ok, "fail": fail, "info": count - ok - fail, "keys": len(columns.key_texts[0])}
-    return OrderAttempt(facts, steps)
+    return OrderAttempt(facts, problem)
 
 
-def find_array_anomalies(history: History, expected: str, before: OrderAttempt) -> Verdict | None:
+def find_array_anomalies(history: History, expected: str, attempt: OrderAttempt) -> Verdict | None:
     """Return the verdict for a history in columns that has no serial order, or None if it needs the plain rules.
 
     `attempt` is the result of the failed search for an order.
@@ -63,7 +63,7 @@ def find_array_anomalies(history: History, expected: str, before: OrderAttempt) 
     if history.txns is None:
         return None
     try:
-        return check_register_columns(history.txns, expected, before.steps, before.ended)
+        return check_register_columns(history.txns, expected, attempt.steps, attempt.ended)
     except RuntimeError:  # no writable folder for compiled code
         return None
 
@@ -84,11 +84,11 @@ def compile_all() -> None:
     from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 
     line = '{"index":%d,"time":0,"process":%d,"type":"%s","f":"txn","value":[["r",1,%s],["w",1,%d]]}\n'
-    for seen in ("1", "null"):
-        ops = [(0, 0, "invoke", "null", 1), (1, 1, "invoke", "null", 2), (2, 0, "ok", "null", 1), (3, 1, "ok", seen, 2)]
+    for second_read in ("1", "null"):
+        ops = [(0, 0, "invoke", "null", 1), (1, 1, "invoke", "null", 2), (2, 0, "ok", "null", 1), (3, 1, "ok", second_read, 2)]
         columns = read_txn_columns("".join(line % op for op in ops).encode(), 0, edn=False, ours=False)
         assert columns is not None, "the small history is of the usual kind"
         history = History([])
         history.txns = columns
-        assert (facts_if_serial(history) is None) == (seen == "null"), "only the first is valid"
+        assert (facts_if_serial(history) is None) == (second_read == "null"), "only the first is valid"
     assert columns is not None and check_register_columns(columns, "serializable", few=0) is not None, "the second is refuted"

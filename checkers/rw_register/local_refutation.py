@@ -22,16 +22,16 @@ MAX_CONFLICTS = 2_000  # per search
 
 
 def refute_locally(
-    steps: OrderProblem, txns: Sequence[Txn], expected: str, ended: tuple[int, int]
+    problem: OrderProblem, txns: Sequence[Txn], expected: str, failed_between: tuple[int, int]
 ) -> tuple[list[Anomaly], dict[str, int]] | None:
     """Search around the positions where the order search failed. Return (anomalies, counts), or None if no part is refuted."""
     import numpy as np
 
     for margin in MARGINS:
-        begin, end = min(ended) - margin, max(ended) + margin
+        begin, end = min(failed_between) - margin, max(failed_between) + margin
         # Take the transactions that overlap begin..end, except those that began before it and end long after it or never.
-        chosen = np.flatnonzero((steps.call <= end) & (steps.ret >= begin) & ((steps.ret <= end + margin) | (steps.call >= begin)))
-        part = [txns[number]._replace(number=at) for at, number in enumerate(chosen.tolist())]
+        chosen = np.flatnonzero((problem.call <= end) & (problem.ret >= begin) & ((problem.ret <= end + margin) | (problem.call >= begin)))
+        part = [txns[number]._replace(number=new_number) for new_number, number in enumerate(chosen.tolist())]
         decision = decide_model(_drop_outside_reads(part), expected, budget=MAX_CONFLICTS)
         if decision.valid is False:
             return explain_decision(decision, part)

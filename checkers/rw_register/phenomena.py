@@ -35,13 +35,13 @@ class Finding(NamedTuple):
 
 def find_phenomena(versions: Versions) -> list[Finding]:
     """Return all anomalies without a cycle, by transaction and by key in history order."""
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for txn in versions.txns:
         if versions.committed[txn.number]:
-            found += find_txn_phenomena(txn)
+            findings += find_txn_phenomena(txn)
     for key in versions.keys.values():
-        found += find_key_phenomena(key)
-    return found
+        findings += find_key_phenomena(key)
+    return findings
 
 
 def find_txn_phenomena(txn: Txn) -> Iterator[Finding]:
@@ -59,24 +59,24 @@ def find_key_phenomena(key: Key) -> Iterator[Finding]:
 
 def _find_internal(txn: Txn) -> Iterator[Finding]:
     """Replay the transaction and yield the first mismatch for each key."""
-    known: dict[Hashable, Hashable] = {}
+    last_value: dict[Hashable, Hashable] = {}
     reported: set[Hashable] = set()
     for mop in txn.mops:
         if mop.kind != WRITE and mop.value is UNSEEN:
             continue
-        if mop.kind != WRITE and known.get(mop.key, mop.value) != mop.value and mop.key not in reported:
+        if mop.kind != WRITE and last_value.get(mop.key, mop.value) != mop.value and mop.key not in reported:
             reported.add(mop.key)
-            yield Finding("internal", (txn,), mop.key, mop.value, known[mop.key])
-        known[mop.key] = mop.value
+            yield Finding("internal", (txn,), mop.key, mop.value, last_value[mop.key])
+        last_value[mop.key] = mop.value
 
 
 def _find_future_reads(txn: Txn) -> Iterator[Finding]:
-    later: set[tuple[Hashable, Hashable]] = set()
+    later_writes: set[tuple[Hashable, Hashable]] = set()
     reported: set[tuple[Hashable, Hashable]] = set()
     for mop in reversed(txn.mops):
         if mop.kind == WRITE:
-            later.add((mop.key, mop.value))
-        elif (mop.key, mop.value) in later and (mop.key, mop.value) not in reported:
+            later_writes.add((mop.key, mop.value))
+        elif (mop.key, mop.value) in later_writes and (mop.key, mop.value) not in reported:
             reported.add((mop.key, mop.value))
             yield Finding("future-read", (txn,), mop.key, mop.value)
 
@@ -111,6 +111,6 @@ def _find_dirty_updates(key: Key) -> Iterator[Finding]:
 
 def _find_lost_updates(key: Key) -> Iterator[Finding]:
     for value in key.readers:
-        updates = _find_updaters(key, value)
-        if len(updates) > 1:
-            yield Finding("lost-update", tuple(updates), key.name, value)
+        updaters = _find_updaters(key, value)
+        if len(updaters) > 1:
+            yield Finding("lost-update", tuple(updaters), key.name, value)

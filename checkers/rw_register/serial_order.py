@@ -62,33 +62,33 @@ class OrderProblem(NamedTuple):
 
 def build_order_problem(txns: Sequence[Txn]) -> OrderProblem | None:
     """Return the input of the search, or None if a read has no possible writer or a value has several."""
-    numbers: dict[tuple[Hashable, Hashable], int] = {}
-    keys: dict[Hashable, int] = {}
+    write_numbers: dict[tuple[Hashable, Hashable], int] = {}
+    key_numbers: dict[Hashable, int] = {}
     writers: list[Txn] = []
-    final: list[bool] = []
+    is_final: list[bool] = []
     for txn in txns:
-        last: dict[Hashable, int] = {}
+        latest_write: dict[Hashable, int] = {}
         for mop in txn.mops:
-            keys.setdefault(mop.key, len(keys))
+            key_numbers.setdefault(mop.key, len(key_numbers))
             if mop.kind == WRITE:
-                if mop.value is None or (mop.key, mop.value) in numbers:
+                if mop.value is None or (mop.key, mop.value) in write_numbers:
                     return None
-                if mop.key in last:
-                    final[last[mop.key]] = False
-                last[mop.key] = numbers[mop.key, mop.value] = len(writers)
+                if mop.key in latest_write:
+                    is_final[latest_write[mop.key]] = False
+                latest_write[mop.key] = write_numbers[mop.key, mop.value] = len(writers)
                 writers.append(txn)
-                final.append(True)
+                is_final.append(True)
     # The writes are numbered. Now find the version that each read saw; its writer has then committed, whatever its
     # outcome.
     committed = [txn.outcome == OK for txn in txns]
     reads: list[list[int]] = [[] for _ in txns]
     for txn in txns:
         if txn.outcome == OK:
-            found = _resolve_external_reads(txn, numbers, keys, writers, final)
-            if found is None:
+            versions_read = _resolve_external_reads(txn, write_numbers, key_numbers, writers, is_final)
+            if versions_read is None:
                 return None
-            reads[txn.number] = found
-            for version in found:
+            reads[txn.number] = versions_read
+            for version in versions_read:
                 if version < len(writers):
                     committed[writers[version].number] = True
     for txn in txns:
@@ -96,78 +96,82 @@ def build_order_problem(txns: Sequence[Txn]) -> OrderProblem | None:
         if committed[txn.number] and txn.outcome == INFO and any(m.kind != WRITE and m.value is not UNSEEN for m in txn.mops):
             return None
     return _assemble_problem(
-        txns, numbers, keys, [final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads
+        txns, write_numbers, key_numbers, [is_final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads
     )
 
 
 def _resolve_external_reads(
-    txn: Txn, numbers: dict[tuple[Hashable, Hashable], int], keys: dict[Hashable, int], writers: Sequence[Txn], final: Sequence[bool]
+    txn: Txn,
+    write_numbers: dict[tuple[Hashable, Hashable], int],
+    key_numbers: dict[Hashable, int],
+    writers: Sequence[Txn],
+    is_final: Sequence[bool],
 ) -> list[int] | None:
     """Return the versions that an acknowledged transaction read from others.
 
     Return None if a value is not a valid version, or if the transaction contradicts itself.
     """
-    state: dict[Hashable, Hashable] = {}
-    found: list[int] = []
+    current_value: dict[Hashable, Hashable] = {}
+    versions_read: list[int] = []
     for mop in txn.mops:
         if mop.kind != WRITE:
             # After the transaction's first access to a key, its reads must repeat what it last saw or wrote.
-            if mop.key in state:
-                if state[mop.key] != mop.value:
+            if mop.key in current_value:
+                if current_value[mop.key] != mop.value:
                     return None
                 continue
-            version = len(writers) + keys[mop.key] if mop.value is None else numbers.get((mop.key, mop.value), -1)
+            version = len(writers) + key_numbers[mop.key] if mop.value is None else write_numbers.get((mop.key, mop.value), -1)
             if version < 0:
                 return None
-            if version < len(writers) and (not final[version] or writers[version] is txn or writers[version].outcome == FAIL):
+            if version < len(writers) and (not is_final[version] or writers[version] is txn or writers[version].outcome == FAIL):
                 return None
-            found.append(version)
-        state[mop.key] = mop.value
-    return found
+            versions_read.append(version)
+        current_value[mop.key] = mop.value
+    return versions_read
 
 
 def _assemble_problem(
     txns: Sequence[Txn],
-    numbers: dict[tuple[Hashable, Hashable], int],
-    keys: dict[Hashable, int],
-    kept: Sequence[bool],
+    write_numbers: dict[tuple[Hashable, Hashable], int],
+    key_numbers: dict[Hashable, int],
+    is_installed: Sequence[bool],
     writers: Sequence[Txn],
     reads: Sequence[Sequence[int]],
 ) -> OrderProblem:
     """Lay out the writes and reads as an `OrderProblem`. `is_installed` marks the final writes of committed transactions."""
-    count = len(writers) + len(keys)
-    key, writer = [0] * count, [-1] * count
+    version_count = len(writers) + len(key_numbers)
+    key, writer = [0] * version_count, [-1] * version_count
     writes: list[list[int]] = [[] for _ in txns]
-    readers: list[list[int]] = [[] for _ in range(count)]
-    first, last = [NEVER] * count, [-1] * count
-    ranked: list[list[int]] = [[] for _ in keys]
-    for number in range(len(keys)):
+    readers: list[list[int]] = [[] for _ in range(version_count)]
+    earliest_ret, latest_call = [NEVER] * version_count, [-1] * version_count
+    versions_by_key: list[list[int]] = [[] for _ in key_numbers]
+    for number in range(len(key_numbers)):
         key[len(writers) + number] = number
-    for (name, _), version in numbers.items():
-        key[version] = keys[name]
-        if kept[version]:
+    for (name, _), version in write_numbers.items():
+        key[version] = key_numbers[name]
+        if is_installed[version]:
             txn = writers[version]
             writer[version] = txn.number
             writes[txn.number].append(version)
-            ranked[keys[name]].append(version)
-            first[version], last[version] = txn.ret, txn.call
+            versions_by_key[key_numbers[name]].append(version)
+            earliest_ret[version], latest_call[version] = txn.ret, txn.call
     for number, versions in enumerate(reads):
         for version in versions:
             readers[version].append(number)
-            first[version] = min(first[version], txns[number].ret)
-            last[version] = max(last[version], txns[number].call)
+            earliest_ret[version] = min(earliest_ret[version], txns[number].ret)
+            latest_call[version] = max(latest_call[version], txns[number].call)
     # Gather the bounds at each chain's representative, then copy them to all its members.
     chain = _find_chains(reads, writes, key)
-    for version, head in enumerate(chain):
-        first[head], last[head] = min(first[head], first[version]), max(last[head], last[version])
-    for version, head in enumerate(chain):
-        first[version], last[version] = first[head], last[head]
-    for versions in ranked:
-        versions.sort(key=first.__getitem__)
+    for version, root in enumerate(chain):
+        earliest_ret[root], latest_call[root] = min(earliest_ret[root], earliest_ret[version]), max(latest_call[root], latest_call[version])
+    for version, root in enumerate(chain):
+        earliest_ret[version], latest_call[version] = earliest_ret[root], latest_call[root]
+    for versions in versions_by_key:
+        versions.sort(key=earliest_ret.__getitem__)
     due = sorted((txn.number for txn in txns if txn.outcome == OK), key=lambda number: txns[number].ret)
     return OrderProblem(
-        [txn.call for txn in txns], [txn.ret if txn.outcome == OK else NEVER for txn in txns], due,
-        *_flatten(reads), *_flatten(writes), *_flatten(readers), key, writer, chain, *_flatten(ranked), first, last,
+        [txn.call for txn in txns], [txn.ret if txn.outcome == OK else NEVER for txn in txns], due, *_flatten(reads), *_flatten(writes),
+        *_flatten(readers), key, writer, chain, *_flatten(versions_by_key), earliest_ret, latest_call,
     )  # fmt: skip
 
 
@@ -175,7 +179,7 @@ def _find_chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]
     """Return the representative of each version's chain. A transaction that reads a version and writes the key writes the next one."""
     chain = list(range(len(key)))
 
-    def head(version: int) -> int:
+    def find_root(version: int) -> int:
         while chain[version] != version:
             chain[version] = chain[chain[version]]
             version = chain[version]
@@ -185,18 +189,18 @@ def _find_chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]
         for written in versions:
             for read in reads[txn]:
                 if key[read] == key[written]:
-                    chain[head(written)] = head(read)
-    return [head(version) for version in range(len(key))]
+                    chain[find_root(written)] = find_root(read)
+    return [find_root(version) for version in range(len(key))]
 
 
 def _flatten(lists: Sequence[Sequence[int]]) -> tuple[list[int], list[int]]:
     """Flatten the lists and return (offsets, items)."""
-    at: list[int] = [0]
+    offsets: list[int] = [0]
     flat: list[int] = []
-    for one in lists:
-        flat += one
-        at.append(len(flat))
-    return at, flat
+    for items in lists:
+        flat += items
+        offsets.append(len(flat))
+    return offsets, flat
 
 
 class Loops(NamedTuple):
@@ -237,67 +241,84 @@ PLAIN_LOOPS = Loops(
 )
 
 
-def find_serial_order(steps: OrderProblem, loops: Loops = PLAIN_LOOPS) -> Any:
+def find_serial_order(problem: OrderProblem, loops: Loops = PLAIN_LOOPS) -> Any:
     """Return the transactions in a serial order, or None if none was found. The cost is nearly linear."""
-    return search_serial_order(steps, loops)[0]
+    return search_serial_order(problem, loops)[0]
 
 
-def search_serial_order(steps: OrderProblem, loops: Loops = PLAIN_LOOPS) -> tuple[Any, tuple[int, int]]:
+def search_serial_order(problem: OrderProblem, loops: Loops = PLAIN_LOOPS) -> tuple[Any, tuple[int, int]]:
     """Return (a serial order or None, the positions in the history between which the search failed)."""
-    txns, versions, keys = len(steps.call), len(steps.key), len(steps.rank_at) - 1
-    starts, max_constraints, filled = versions - keys, 8 * txns + 100, loops.filled
+    txn_count, version_count, key_count = len(problem.call), len(problem.key), len(problem.rank_at) - 1
+    first_initial, max_constraints, filled = version_count - key_count, 8 * txn_count + 100, loops.filled
     # The windows start as the call intervals. Each round narrows them and infers more constraints.
-    low, high = steps.call.copy(), steps.ret.copy()
-    of_reads, of_writes, of_readers = (steps.read_at, steps.read), (steps.write_at, steps.write), (steps.reader_at, steps.reader)
-    ranked = (steps.chain, steps.rank_at, steps.rank, steps.first, steps.last, starts)
-    note, noted, of, following = filled(txns, -1), filled(max_constraints, 0), filled(max_constraints, 0), filled(max_constraints, 0)
-    notes = known = 0
-    for number in range(MAX_ROUNDS):
-        narrowings = MAX_NARROWINGS if number else FIRST_NARROWINGS
-        loops.tighten(low, high, *of_reads, *of_readers, steps.writer, *ranked, noted, of, notes, narrowings)
+    low, high = problem.call.copy(), problem.ret.copy()
+    read_arrays, write_arrays, reader_arrays = (
+        (problem.read_at, problem.read),
+        (problem.write_at, problem.write),
+        (problem.reader_at, problem.reader),
+    )
+    version_arrays = (problem.chain, problem.rank_at, problem.rank, problem.first, problem.last, first_initial)
+    pred_head, pred_txn, succ_txn, pred_next = (
+        filled(txn_count, -1),
+        filled(max_constraints, 0),
+        filled(max_constraints, 0),
+        filled(max_constraints, 0),
+    )
+    constraint_count = previous_count = 0
+    for round_number in range(MAX_ROUNDS):
+        narrowings = MAX_NARROWINGS if round_number else FIRST_NARROWINGS
+        loops.tighten(
+            low, high, *read_arrays, *reader_arrays, problem.writer, *version_arrays, pred_txn, succ_txn, constraint_count, narrowings
+        )
         if (txn := loops.crossed(low, high)) >= 0:
             return None, (int(high[txn]), int(low[txn]))
-        notes = loops.infer(
-            low, high, *of_reads, *of_writes, *of_readers, steps.key, steps.writer, *ranked, note, noted, of, following, notes
-        )
-        converged = notes == known
-        if converged or not number:  # the first windows are usually narrow enough
+        constraint_count = loops.infer(
+            low, high, *read_arrays, *write_arrays, *reader_arrays, problem.key, problem.writer, *version_arrays, pred_head, pred_txn,
+            succ_txn, pred_next, constraint_count,
+        )  # fmt: skip
+        converged = constraint_count == previous_count
+        if converged or not round_number:  # the first windows are usually narrow enough
             # Pass copies: the execution adds guessed constraints, which must not be taken as facts in the next round.
-            found = _execute_in_windows(steps, high, [one.copy() for one in (note, noted, of, following)], notes, loops)
-            if found[0] is not None or converged:
-                return found
-        known = notes
-    return _execute_in_windows(steps, high, [note, noted, of, following], notes, loops)
+            result = _execute_in_windows(
+                problem, high, [array.copy() for array in (pred_head, pred_txn, succ_txn, pred_next)], constraint_count, loops
+            )
+            if result[0] is not None or converged:
+                return result
+        previous_count = constraint_count
+    return _execute_in_windows(problem, high, [pred_head, pred_txn, succ_txn, pred_next], constraint_count, loops)
 
 
-def _execute_in_windows(steps: OrderProblem, high: Any, known: Sequence[Any], notes: int, loops: Loops) -> tuple[Any, tuple[int, int]]:
+def _execute_in_windows(
+    problem: OrderProblem, high: Any, constraints: Sequence[Any], constraint_count: int, loops: Loops
+) -> tuple[Any, tuple[int, int]]:
     """Execute the transactions within these windows. Return (the order or None, where the search failed).
 
     `constraints` holds the four constraint arrays that windows.py describes.
     """
-    txns, versions, keys, filled = len(steps.call), len(steps.key), len(steps.rank_at) - 1, loops.filled
-    starts = versions - keys
-    loops.by_first(steps.rank, steps.rank_at, steps.first)
-    steps = steps._replace(ret=high, due=loops.sort(steps.due, high))
-    due_place, rank_place, now = filled(txns, NEVER), filled(versions, 0), filled(keys, 0)
-    loops.places(steps.due, steps.rank, starts, due_place, rank_place, now)
-    found, state = filled(txns, 0), filled(txns, 0)
+    txn_count, version_count, key_count, filled = len(problem.call), len(problem.key), len(problem.rank_at) - 1, loops.filled
+    first_initial = version_count - key_count
+    loops.by_first(problem.rank, problem.rank_at, problem.first)
+    problem = problem._replace(ret=high, due=loops.sort(problem.due, high))
+    due_index, rank_index, current = filled(txn_count, NEVER), filled(version_count, 0), filled(key_count, 0)
+    loops.places(problem.due, problem.rank, first_initial, due_index, rank_index, current)
+    order, state = filled(txn_count, 0), filled(txn_count, 0)
     count = loops.execute(
-        *steps, starts, due_place, rank_place, found, state, now, steps.reader_at[:versions].copy(), steps.rank_at[:keys].copy(),
-        filled(txns + 1, 0), filled(txns + 1, 0), filled(txns, 0), filled(len(steps.write), 0), *known, notes, filled(200, 0),
+        *problem, first_initial, due_index, rank_index, order, state, current, problem.reader_at[:version_count].copy(),
+        problem.rank_at[:key_count].copy(), filled(txn_count + 1, 0), filled(txn_count + 1, 0), filled(txn_count, 0),
+        filled(len(problem.write), 0), *constraints, constraint_count, filled(200, 0),
     )  # fmt: skip
     if count >= 0:
-        return found[:count], (0, 0)
+        return order[:count], (0, 0)
     # Report the invocation of the last transaction that was executed (state 2).
-    last = int(steps.call[found[max(0, sum(one == 2 for one in state) - 1)]]) if txns else 0
-    return None, (last, last)
+    stuck_at = int(problem.call[order[max(0, sum(txn_state == 2 for txn_state in state) - 1)]]) if txn_count else 0
+    return None, (stuck_at, stuck_at)
 
 
-def is_valid_order(steps: OrderProblem, order: Any, loops: Loops = PLAIN_LOOPS) -> bool:
+def is_valid_order(problem: OrderProblem, order: Any, loops: Loops = PLAIN_LOOPS) -> bool:
     """Return whether the order has each acknowledged transaction once, within its interval, and every read sees the last write. O(n)."""
-    keys = len(steps.rank_at) - 1
-    starts = len(steps.key) - keys
-    now, done = loops.filled(keys, 0), loops.filled(len(steps.call), 0)
-    loops.places(steps.due[:0], steps.rank[:0], starts, now, now, now)  # only sets `current` to the initial versions
-    of_txns = (steps.call, steps.ret, steps.due, steps.read_at, steps.read, steps.write_at, steps.write)
-    return bool(loops.replay(order, *of_txns, steps.key, now, done))
+    key_count = len(problem.rank_at) - 1
+    first_initial = len(problem.key) - key_count
+    current, done = loops.filled(key_count, 0), loops.filled(len(problem.call), 0)
+    loops.places(problem.due[:0], problem.rank[:0], first_initial, current, current, current)  # only sets `current` to the initial versions
+    txn_arrays = (problem.call, problem.ret, problem.due, problem.read_at, problem.read, problem.write_at, problem.write)
+    return bool(loops.replay(order, *txn_arrays, problem.key, current, done))

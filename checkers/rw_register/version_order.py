@@ -54,29 +54,29 @@ class CyclicVersions(NamedTuple):
     claims: list[OrderClaim]
 
 
-def infer_assumed_claims(versions: Versions, key: Key, assumed: Sequence[str], cyclic: list[CyclicVersions]) -> list[OrderClaim]:
+def infer_assumed_claims(versions: Versions, key: Key, assumed: Sequence[str], contradictions: list[CyclicVersions]) -> list[OrderClaim]:
     """Return the claims of the assumed sources. A source that causes a cycle is dropped, and the cycle added to `contradictions`."""
     sources: dict[str, Callable[[Versions, Key], Iterable[OrderClaim]]] = {
         WFR: _wfr_claims,
         SEQUENTIAL: _sequential_claims,
         LINEARIZABLE: _linearizable_claims,
     }
-    kept: list[OrderClaim] = []
+    accepted: list[OrderClaim] = []
     for source in ASSUMABLE:
         if source not in assumed:
             continue
-        known = {(claim.before, claim.after) for claim in kept}
+        accepted_pairs = {(claim.before, claim.after) for claim in accepted}
         new_claims: dict[tuple[Hashable, Hashable], OrderClaim] = {}
         for claim in sources[source](versions, key):
-            if (claim.before, claim.after) not in known:
+            if (claim.before, claim.after) not in accepted_pairs:
                 new_claims.setdefault((claim.before, claim.after), claim)
-        combined = [*kept, *new_claims.values()]
+        combined = [*accepted, *new_claims.values()]
         contradiction = _find_claim_cycle(key, combined)
         if contradiction is None:
-            kept = combined
+            accepted = combined
         else:
-            cyclic.append(CyclicVersions(key.name, contradiction))
-    return kept
+            contradictions.append(CyclicVersions(key.name, contradiction))
+    return accepted
 
 
 def infer_read_write_claims(versions: Versions, key: Key) -> Iterator[OrderClaim]:
@@ -93,7 +93,7 @@ def infer_process_claims(key: Key) -> Iterator[OrderClaim]:
     for value, txn in key.finals:
         sessions.setdefault(txn.process, []).append((value, txn))
     for session in sessions.values():
-        session.sort(key=lambda version: version[1].call)
+        session.sort(key=lambda known_version_or_unseen: known_version_or_unseen[1].call)
         for (before, first), (after, second) in _pair_with_acknowledged(session):
             yield OrderClaim(before, after, PROCESS_ORDER, first, second)
 
@@ -115,15 +115,15 @@ def realtime_pairs(txns: Iterable[Txn]) -> Iterator[tuple[Txn, Txn]]:
     events += [(txn.ret, txn) for _, txn in list(events) if txn.ret != NEVER]
     events.sort(key=lambda event: event[0])
     # Sweep the events. Invariant: the frontier holds the completed transactions that no other completed one follows.
-    newest: list[Txn] = []
-    for at, txn in events:
-        if at == txn.call:
-            for before in newest:
+    frontier: list[Txn] = []
+    for position, txn in events:
+        if position == txn.call:
+            for before in frontier:
                 yield before, txn
         else:
             # Those that completed before this one was invoked now reach later ones through it.
-            newest = [before for before in newest if before.ret > txn.call]
-            newest.append(txn)
+            frontier = [before for before in frontier if before.ret > txn.call]
+            frontier.append(txn)
 
 
 def _pair_with_acknowledged(session: Sequence[tuple[Hashable, Txn]]) -> Iterator[tuple[tuple[Hashable, Txn], tuple[Hashable, Txn]]]:
@@ -131,12 +131,12 @@ def _pair_with_acknowledged(session: Sequence[tuple[Hashable, Txn]]) -> Iterator
 
     A transaction with unknown outcome may take effect later, so it precedes nothing.
     """
-    last: tuple[Hashable, Txn] | None = None
-    for version in session:
-        if last is not None:
-            yield last, version
-        if version[1].outcome == OK:
-            last = version
+    last_acknowledged: tuple[Hashable, Txn] | None = None
+    for known_version_or_unseen in session:
+        if last_acknowledged is not None:
+            yield last_acknowledged, known_version_or_unseen
+        if known_version_or_unseen[1].outcome == OK:
+            last_acknowledged = known_version_or_unseen
 
 
 def _wfr_claims(versions: Versions, key: Key) -> Iterator[OrderClaim]:
@@ -174,76 +174,82 @@ def _list_accesses(versions: Versions, key: Key) -> list[_KeyAccess]:
     """Return the first and last version of the key for each transaction that uses it, in order of invocation."""
 
     # Aborted, intermediate and unwritten values are not versions, so no claim is made about them.
-    def version(value: Hashable) -> Hashable:
+    def known_version_or_unseen(value: Hashable) -> Hashable:
         return value if value is None or key.committed_writer(value, versions.committed) is not None else UNSEEN
 
     accesses = []
     for txn in _txns_using_key(versions, key):
         read, written = external_read(txn, key.name), external_write(txn, key.name)
-        accesses.append(_KeyAccess(txn, version(written if read is UNSEEN else read), version(read if written is UNSEEN else written)))
+        accesses.append(
+            _KeyAccess(
+                txn,
+                known_version_or_unseen(written if read is UNSEEN else read),
+                known_version_or_unseen(read if written is UNSEEN else written),
+            )
+        )
     return accesses
 
 
 def _successive_claims(accesses: Sequence[_KeyAccess], source: str) -> Iterator[OrderClaim]:
     """Yield the claims within each transaction and from it to its direct successors, omitting implied claims."""
 
-    def end(txn: Txn) -> int:
+    def end_position(txn: Txn) -> int:
         return NEVER if txn.outcome != OK else txn.call if source == SEQUENTIAL else txn.ret  # one process's calls never overlap
 
-    targets = [one for one in accesses if one.first is not UNSEEN]
-    calls = [one.txn.call for one in targets]
-    for one in accesses:
-        if one.last is UNSEEN:
+    targets = [access for access in accesses if access.first is not UNSEEN]
+    calls = [access.txn.call for access in targets]
+    for access in accesses:
+        if access.last is UNSEEN:
             continue
-        if one.first is not UNSEEN and one.first is not None and one.first != one.last:
-            yield OrderClaim(one.first, one.last, source, one.txn, one.txn)
+        if access.first is not UNSEEN and access.first is not None and access.first != access.last:
+            yield OrderClaim(access.first, access.last, source, access.txn, access.txn)
         # `earliest_end` is the first completion among the successors so far. Anything invoked after it is not a direct
         # successor.
         earliest_end = NEVER
-        for at in range(bisect_right(calls, end(one.txn)), len(targets)):
-            target = targets[at]
+        for i in range(bisect_right(calls, end_position(access.txn)), len(targets)):
+            target = targets[i]
             if target.txn.call > earliest_end:
                 break
-            if target.first != one.last:
-                yield OrderClaim(one.last, target.first, source, one.txn, target.txn)
-            earliest_end = min(earliest_end, end(target.txn))  # a transaction with a first version has a last one
+            if target.first != access.last:
+                yield OrderClaim(access.last, target.first, source, access.txn, target.txn)
+            earliest_end = min(earliest_end, end_position(target.txn))  # a transaction with a first version has a last one
 
 
 def _find_claim_cycle(key: Key, claims: Sequence[OrderClaim]) -> list[OrderClaim] | None:
     """Return a shortest cycle of claims, or None. A claim that something precedes null is a contradiction by itself."""
-    values: dict[Hashable, int] = {None: 0}
+    version_numbers: dict[Hashable, int] = {None: 0}
     for claim in claims:
-        values.setdefault(claim.before, len(values))
-        values.setdefault(claim.after, len(values))
+        version_numbers.setdefault(claim.before, len(version_numbers))
+        version_numbers.setdefault(claim.after, len(version_numbers))
     for claim in claims:
         if claim.after is None:
             return [claim]
-    following: list[list[int]] = [[] for _ in values]
+    successors: list[list[int]] = [[] for _ in version_numbers]
     claim_of: dict[tuple[int, int], OrderClaim] = {}
     for claim in claims:
-        pair = values[claim.before], values[claim.after]
-        following[pair[0]].append(pair[1])
+        pair = version_numbers[claim.before], version_numbers[claim.after]
+        successors[pair[0]].append(pair[1])
         claim_of.setdefault(pair, claim)
-    component = strong_components(following)
+    component = strong_components(successors)
     sizes: dict[int, int] = {}
     for number in component:
         sizes[number] = sizes.get(number, 0) + 1
     best: list[int] | None = None
-    for start in range(len(values)):
+    for start in range(len(version_numbers)):
         if sizes[component[start]] > 1:
-            path = _shortest_cycle_through(following, component, start)
+            path = _shortest_cycle_through(successors, component, start)
             best = path if best is None or len(path) < len(best) else best
     return None if best is None else [claim_of[pair] for pair in pairwise([*best, best[0]])]
 
 
-def _shortest_cycle_through(following: Sequence[Sequence[int]], component: Sequence[int], start: int) -> list[int]:
+def _shortest_cycle_through(successors: Sequence[Sequence[int]], component: Sequence[int], start: int) -> list[int]:
     """Return a shortest cycle through `start`, whose component must have more than one vertex."""
     parent: dict[int, int] = {}
     frontier = [start]
     while True:
         reached: list[int] = []
         for vertex in frontier:
-            for target in following[vertex]:
+            for target in successors[vertex]:
                 if target == start:
                     path = [vertex]
                     while path[-1] != start:

@@ -59,9 +59,9 @@ class Key:
         """Fill `readers` and `finals`, after all reads have been added."""
         self.readings.sort(key=lambda reading: (reading.txn.number, reading.at))
         for reading in self.readings:
-            known = self.readers.setdefault(reading.value, [])
-            if not known or known[-1] is not reading.txn:
-                known.append(reading.txn)
+            readers = self.readers.setdefault(reading.value, [])
+            if not readers or readers[-1] is not reading.txn:
+                readers.append(reading.txn)
         self.finals = [(value, write.txn) for value, write in self.writes.items() if write.final and committed[write.txn.number]]
 
     def committed_writer(self, value: Hashable, committed: Sequence[bool]) -> Txn | None:
@@ -89,27 +89,27 @@ class Versions:
             key.build_index(self.committed)
 
     def _record_writes(self, txn: Txn) -> None:
-        last: dict[Hashable, Hashable] = {}
+        last_value_by_key: dict[Hashable, Hashable] = {}
         for mop in txn.mops:
             key = self.keys.get(mop.key)
             if key is None:
                 key = self.keys[mop.key] = Key(mop.key)
             if mop.kind != WRITE:
                 continue
-            before = key.writes.get(mop.value)
-            if self.repeated is None and (before is not None or mop.value is None):
-                self.repeated = RepeatedWrite(mop.key, mop.value, None if before is None else before.txn.call, txn.call)
+            earlier_write = key.writes.get(mop.value)
+            if self.repeated is None and (earlier_write is not None or mop.value is None):
+                self.repeated = RepeatedWrite(mop.key, mop.value, None if earlier_write is None else earlier_write.txn.call, txn.call)
             # The transaction's previous write to this key turns out not to be its final one.
-            if mop.key in last:
-                key.writes[last[mop.key]] = Write(txn, False)
-            last[mop.key] = mop.value
+            if mop.key in last_value_by_key:
+                key.writes[last_value_by_key[mop.key]] = Write(txn, False)
+            last_value_by_key[mop.key] = mop.value
             key.writes[mop.value] = Write(txn, True)
 
     def _record_readings(self, txns: Iterable[Txn]) -> None:
         """Record these transactions' reads. If a read shows that a writer with unknown outcome committed, record its reads too."""
         waiting = list(txns)
         while waiting:
-            found: list[Txn] = []
+            newly_committed: list[Txn] = []
             for txn in waiting:
                 for at, mop in enumerate(txn.mops):
                     if mop.kind == WRITE or mop.value is UNSEEN:
@@ -121,8 +121,8 @@ class Versions:
                     key.readings.append(Reading(txn, at, mop.value))
                     if write is not None and write.txn.outcome == INFO and not self.committed[write.txn.number]:
                         self.committed[write.txn.number] = True
-                        found.append(write.txn)
-            waiting = found
+                        newly_committed.append(write.txn)
+            waiting = newly_committed
 
 
 def external_read(txn: Txn, key: Hashable) -> Hashable:

@@ -103,29 +103,31 @@ class _MemoryModelChecker:
     def _check_views(self, program: Program, sources: Sources) -> Verdict:
         if sources.unwritten:
             return self._build_invalid_verdict(program, {sources.unwritten[0]})
-        found = find_view_violation(program, sources, self.checked_model)
-        if found is not None:
-            return self._build_invalid_verdict(program, found.graph.find_support(found.cycle))
+        violation = find_view_violation(program, sources, self.checked_model)
+        if violation is not None:
+            return self._build_invalid_verdict(program, violation.graph.find_support(violation.cycle))
         if sources.ambiguous:
             node = program.nodes[sources.ambiguous[0]]
-            what = (
+            reason_clause = (
                 "was refused"
                 if node.op.f == FAILED_CAS
                 else "saw a string"
                 if self._has_appends(program)
                 else "saw a value with several writers"
             )
-            unsure = f"{format_count(len(sources.ambiguous), 'operation')}, first #{node.op.index}, {what}"
-            reason = f"{unsure}: what they saw is not certain; nothing certain is wrong"
+            ambiguous_clause = f"{format_count(len(sources.ambiguous), 'operation')}, first #{node.op.index}, {reason_clause}"
+            reason = f"{ambiguous_clause}: what they saw is not certain; nothing certain is wrong"
             return Verdict("unknown", reason=reason)
         return Verdict(True, holds=[self.checked_model] if self.checked_model in load_model_table().implies else [])
 
     def _has_appends(self, program: Program) -> bool:
         return any(node.op.f == APPEND for node in program.nodes)
 
-    def _build_invalid_verdict(self, program: Program, start: set[int]) -> Verdict:
-        part = shrink_violation(program, self.checked_model, start) if len(start) <= MAX_OPS_TO_SHRINK else program.restrict(start)
-        names = _list_ruled_out(self.checked_model)
+    def _build_invalid_verdict(self, program: Program, suspects: set[int]) -> Verdict:
+        shrunk = (
+            shrink_violation(program, self.checked_model, suspects) if len(suspects) <= MAX_OPS_TO_SHRINK else program.restrict(suspects)
+        )
+        ruled_out = _list_ruled_out(self.checked_model)
         quoted = [
             {
                 "f": node.op.f,
@@ -135,24 +137,30 @@ class _MemoryModelChecker:
                 "process": node.process,
                 "index": node.op.index,
             }
-            for node in part.nodes
+            for node in shrunk.nodes
         ]
         witness: dict[str, Any] = {"operations": quoted, "register": self.register, "keyed": self.keyed}
         witness |= {"failed_cas": self.failed_cas, "initial": thaw(self.initial)}
-        ops = sorted({index for node in part.nodes for index in (node.op.index, node.op.done) if index >= 0})
-        keys = {node.key for node in part.nodes}
+        ops = sorted({index for node in shrunk.nodes for index in (node.op.index, node.op.done) if index >= 0})
+        keys = {node.key for node in shrunk.nodes}
         key = thaw(next(iter(keys))) if len(keys) == 1 else None
         anomaly = Anomaly(
-            ANOMALY_TYPES[self.checked_model], explain_violation(part, self.checked_model), ops, self.checked_model, key, names, witness
+            ANOMALY_TYPES[self.checked_model],
+            explain_violation(shrunk, self.checked_model),
+            ops,
+            self.checked_model,
+            key,
+            ruled_out,
+            witness,
         )
-        return Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}, not_models=weakest(names))
+        return Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}, not_models=weakest(ruled_out))
 
 
 def _list_ruled_out(model: str) -> list[str]:
     """Return the model and all that imply it. Convergent causal consistency is not in the table, so sequential stands in for it."""
-    known = load_model_table().implies
-    named = model if model in known else SEQUENTIAL
-    return sorted(other for other, implied in known.items() if named in implied)
+    implies = load_model_table().implies
+    named = model if model in implies else SEQUENTIAL
+    return sorted(other for other, implied in implies.items() if named in implied)
 
 
 class SequentialRegister(_MemoryModelChecker):

@@ -34,17 +34,17 @@ def explain_violation(program: Program, model: str) -> str:
     if model == SEQUENTIAL:
         graph, cycle = build_forced_order(program, sources)
     else:
-        found = find_view_violation(program, sources, model)
-        assert found is not None, "the smallest part of a history that breaks a model breaks it"
-        graph, cycle = found.graph, found.cycle
-        who = f"process {found.process}" if found.process is not None else "anybody"
-    head = HEADLINES[model].format(who=who)
+        violation = find_view_violation(program, sources, model)
+        assert violation is not None, "the smallest part of a history that breaks a model breaks it"
+        graph, cycle = violation.graph, violation.cycle
+        who = f"process {violation.process}" if violation.process is not None else "anybody"
+    headline = HEADLINES[model].format(who=who)
     if cycle is None:
         descriptions = [node.text() for node in program.nodes]
         if len(descriptions) > MAX_OPS_IN_MESSAGE:
             descriptions = [*descriptions[:MAX_OPS_IN_MESSAGE], f"… {len(descriptions) - MAX_OPS_IN_MESSAGE} more"]
-        return f"{head}; each way to order these fails: {'; '.join(descriptions)}."
-    return f"{head}: {'; '.join(_CycleExplainer(graph).explain_cycle(cycle))}."
+        return f"{headline}; each way to order these fails: {'; '.join(descriptions)}."
+    return f"{headline}: {'; '.join(_CycleExplainer(graph).explain_cycle(cycle))}."
 
 
 class _CycleExplainer:
@@ -57,8 +57,8 @@ class _CycleExplainer:
     def explain_cycle(self, cycle: list[int]) -> list[str]:
         for before, after in zip(cycle, cycle[1:] + cycle[:1], strict=True):
             self._explain_edge(before, after)
-        around = " < ".join(self._number(place) for place in [*cycle, cycle[0]])
-        return [*self.lines, f"a circle: {around}"]
+        cycle_text = " < ".join(self._number(place) for place in [*cycle, cycle[0]])
+        return [*self.lines, f"a circle: {cycle_text}"]
 
     def _number(self, place: int) -> str:
         return f"#{self.graph.program.nodes[place].op.index}"
@@ -74,8 +74,8 @@ class _CycleExplainer:
             return
         self.explained.add((before, after))
         reason, premise = self.graph.into[after][before], self.graph.find_premise(before, after)
-        for one, two in itertools.pairwise(premise):
-            self._explain_edge(one, two)
+        for earlier, later in itertools.pairwise(premise):
+            self._explain_edge(earlier, later)
         steps = " < ".join(map(self._number, premise))
         if reason.rule == PROCESS:
             first = self._name(before)

@@ -63,17 +63,17 @@ class Graph:
         self.into: dict[int, dict[int, EdgeReason]] = {place: {} for place in self.nodes}
         self.clock: dict[int, list[int]] = {}
         self.round = 0
-        of_process: dict[Any, int] = {}
+        chain_of_process: dict[Any, int] = {}
         for place in self.nodes:
             node = program.nodes[place]
-            chain = of_process.get(node.process)
+            chain = chain_of_process.get(node.process)
             before = self._find_predecessor(place)
             # A crashed op precedes nothing in its process, so it cannot be part of that process's chain.
             if node.op.crashed or chain is None:
                 chain = len(self.chains)
                 self.chains.append([])
                 if not node.op.crashed:
-                    of_process[node.process] = chain
+                    chain_of_process[node.process] = chain
             self.chain[place], self.position[place] = chain, len(self.chains[chain])
             self.chains[chain].append(place)
             if before >= 0:
@@ -91,9 +91,9 @@ class Graph:
         """Set the nodes that certainly change their key. Only these count as writes in the rules."""
         self.on_key = {}
         for place in sorted(writes):
-            positions, places = self.on_key.setdefault((self.program.nodes[place].key, self.chain[place]), ([], []))
+            positions, chain_writes = self.on_key.setdefault((self.program.nodes[place].key, self.chain[place]), ([], []))
             positions.append(self.position[place])
-            places.append(place)
+            chain_writes.append(place)
 
     def add_reads_from(self, reads: Iterable[int]) -> None:
         """Add an edge to each read from the write that it saw. A read of the initial value precedes each chain's first write of its key."""
@@ -109,20 +109,20 @@ class Graph:
                         self.add(read, other, EdgeReason(AFTER, -1, read))
                         break
 
-    def add(self, before: int, after: int, why: EdgeReason) -> bool:
+    def add(self, before: int, after: int, reason: EdgeReason) -> bool:
         """Add an edge, and return whether it is new."""
         if before in self.into[after]:
             return False
-        self.into[after][before] = why
+        self.into[after][before] = reason
         return True
 
     def compute_clocks(self) -> list[int] | None:
         """Compute all clocks in topological order and return None. If there is no such order, return a short cycle instead."""
-        out: dict[int, list[int]] = {place: [] for place in self.nodes}
+        successors: dict[int, list[int]] = {place: [] for place in self.nodes}
         in_degree = {place: len(self.into[place]) for place in self.nodes}
         for place in self.nodes:
             for before in self.into[place]:
-                out[before].append(place)
+                successors[before].append(place)
         ready = [place for place in self.nodes if not in_degree[place]]
         heapify(ready)
         self.clock = {}
@@ -140,56 +140,56 @@ class Graph:
                     clock[self.chain[before]] = self.position[before]
             self.clock[place] = clock
             self.sorted.append(place)
-            for after in out[place]:
+            for after in successors[place]:
                 in_degree[after] -= 1
                 if not in_degree[after]:
                     heappush(ready, after)
         # Nodes that the sort never reached are on a cycle, or come after one.
         if len(self.sorted) == len(self.nodes):
             return None
-        return self._find_short_cycle({place for place in self.nodes if in_degree[place]}, out)
+        return self._find_short_cycle({place for place in self.nodes if in_degree[place]}, successors)
 
-    def _find_short_cycle(self, left: set[int], out: dict[int, list[int]]) -> list[int]:
+    def _find_short_cycle(self, unsorted: set[int], successors: dict[int, list[int]]) -> list[int]:
         """Return a shortest cycle through one of the first 200 unsorted nodes, preferring the earliest; failing that, any cycle."""
         best: list[int] = []
-        for start in sorted(left)[:200]:
+        for start in sorted(unsorted)[:200]:
             # Search breadth first until an edge leads back to `start`, then follow the parents to recover the cycle.
             parent = {start: -1}
             waiting = [start]
-            found = -1
-            while waiting and found < 0:
-                following = []
+            closing_node = -1
+            while waiting and closing_node < 0:
+                next_level = []
                 for place in waiting:
-                    for after in out[place]:
+                    for after in successors[place]:
                         if after == start:
-                            found = place
+                            closing_node = place
                             break
-                        if after in left and after not in parent:
+                        if after in unsorted and after not in parent:
                             parent[after] = place
-                            following.append(after)
-                    if found >= 0:
+                            next_level.append(after)
+                    if closing_node >= 0:
                         break
-                waiting = following
+                waiting = next_level
             path = []
-            while found >= 0:
-                path.append(found)
-                found = parent[found]
+            while closing_node >= 0:
+                path.append(closing_node)
+                closing_node = parent[closing_node]
             if path and (not best or len(path) < len(best)):
                 best = path[::-1]
             # No cycle is shorter.
             if len(best) == 2:
                 break
-        return best if best else self._find_any_cycle(left)
+        return best if best else self._find_any_cycle(unsorted)
 
-    def _find_any_cycle(self, left: set[int]) -> list[int]:
+    def _find_any_cycle(self, unsorted: set[int]) -> list[int]:
         """Return some cycle. Every unsorted node has an unsorted predecessor, so walking backwards must repeat a node."""
-        place = min(left)
+        place = min(unsorted)
         seen: dict[int, int] = {}
         path: list[int] = []
         while place not in seen:
             seen[place] = len(path)
             path.append(place)
-            place = min(before for before in self.into[place] if before in left)
+            place = min(before for before in self.into[place] if before in unsorted)
         return path[seen[place] :][::-1]
 
     def precedes(self, before: int, after: int) -> bool:
@@ -198,7 +198,7 @@ class Graph:
 
     def derive(self, reads: Collection[int], *, later: bool) -> bool:
         """Apply one round of the rule BEFORE, and of AFTER if `later`, to these reads. Return whether an edge was added."""
-        new = False
+        added = False
         self.round += 1
         for read in reads:
             write, key, clock = self.sources.source[read], self.program.nodes[read].key, self.clock[read]
@@ -208,28 +208,28 @@ class Graph:
                 writes = self.on_key.get((key, chain))
                 if writes is None:
                     continue
-                positions, places = writes
+                positions, chain_writes = writes
                 # Only the chain's last write before the read needs an edge; its earlier ones follow by program order.
-                at = bisect_right(positions, clock[chain]) - 1
+                i = bisect_right(positions, clock[chain]) - 1
                 # A cas is both a read and a write. It is not "another write" for its own read.
-                while at >= 0 and places[at] == read:
-                    at -= 1
-                if at >= 0 and places[at] != write and not self.precedes(places[at], write):
-                    new |= self.add(places[at], write, EdgeReason(BEFORE, write, read, self.round))
+                while i >= 0 and chain_writes[i] == read:
+                    i -= 1
+                if i >= 0 and chain_writes[i] != write and not self.precedes(chain_writes[i], write):
+                    added |= self.add(chain_writes[i], write, EdgeReason(BEFORE, write, read, self.round))
                 if later:
-                    new |= self._derive_after(read, write, places)
-        return new
+                    added |= self._derive_after(read, write, chain_writes)
+        return added
 
-    def _derive_after(self, read: int, write: int, places: list[int]) -> bool:
+    def _derive_after(self, read: int, write: int, chain_writes: list[int]) -> bool:
         """Apply the rule AFTER to one chain's writes of the key. Return whether an edge was added."""
         write_chain, position = self.chain[write], self.position[write]
         # Clocks grow along a chain, so a binary search finds its first write that follows `write`.
-        at = bisect_left(places, position, key=lambda place: self.clock[place][write_chain])
-        while at < len(places) and places[at] in (read, write):
-            at += 1
+        i = bisect_left(chain_writes, position, key=lambda place: self.clock[place][write_chain])
+        while i < len(chain_writes) and chain_writes[i] in (read, write):
+            i += 1
         # One edge to that write is enough: the chain's later writes follow it by program order.
-        if at < len(places) and not self.precedes(read, places[at]):
-            return self.add(read, places[at], EdgeReason(AFTER, write, read, self.round))
+        if i < len(chain_writes) and not self.precedes(read, chain_writes[i]):
+            return self.add(read, chain_writes[i], EdgeReason(AFTER, write, read, self.round))
         return False
 
     def saturate(self, reads: Collection[int], *, later: bool, rounds: int = 1 << 30) -> list[int] | None:
@@ -242,19 +242,19 @@ class Graph:
                 return cycle
             rounds -= 1
 
-    def find_path(self, before: int, after: int, rounds: int) -> list[int]:
+    def find_path(self, before: int, after: int, round_limit: int) -> list[int]:
         """Return a shortest path between two nodes over edges found before round `round_limit`, or [] if there is none."""
         # Search backwards from `after`, so that following `parent` from `before` gives the path in forward order.
         parent = {after: after}
         waiting = [after]
         while waiting and before not in parent:
-            following = []
+            next_level = []
             for place in waiting:
                 for other, reason in self.into[place].items():
-                    if reason.round < rounds and other not in parent:
+                    if reason.round < round_limit and other not in parent:
                         parent[other] = place
-                        following.append(other)
-            waiting = following
+                        next_level.append(other)
+            waiting = next_level
         if before not in parent:
             return []
         route = [before]
@@ -276,20 +276,20 @@ class Graph:
         """Return all nodes that are needed to derive the edges of a cycle."""
         nodes = set(cycle)
         waiting = list(zip(cycle, cycle[1:] + cycle[:1], strict=True))
-        done = set(waiting)
+        visited_edges = set(waiting)
         while waiting:
             before, after = waiting.pop()
             reason = self.into[after][before]
             nodes.update(place for place in (before, after, reason.write, reason.read) if place >= 0)
             # A derived edge rests on its premise and on the reads-from edge of its read. Those may be derived in turn.
             route = self.find_premise(before, after)
-            more = list(itertools.pairwise(route))
+            premise_edges = list(itertools.pairwise(route))
             if reason.rule == BEFORE:
-                more.append((after, reason.read))
+                premise_edges.append((after, reason.read))
             if reason.write >= 0 and reason.rule == AFTER:
-                more.append((reason.write, before))
-            for edge in more:
-                if edge not in done and edge[0] in self.into[edge[1]]:
-                    done.add(edge)
+                premise_edges.append((reason.write, before))
+            for edge in premise_edges:
+                if edge not in visited_edges and edge[0] in self.into[edge[1]]:
+                    visited_edges.add(edge)
                     waiting.append(edge)
         return nodes

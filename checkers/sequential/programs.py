@@ -50,31 +50,31 @@ class Program(NamedTuple):
     def restrict(self, kept: Iterable[int], as_writes: frozenset[int] = frozenset()) -> Program:
         """Return the program of only the `kept` nodes, with program order preserved. Each cas in `as_writes` is relaxed to a write."""
         places = sorted(kept)
-        new = {old: place for place, old in enumerate(places)}
+        new_place = {old_place: place for place, old_place in enumerate(places)}
         nodes = []
-        for old in places:
-            node = self.nodes[old]
+        for old_place in places:
+            node = self.nodes[old_place]
             after = node.after
             # If the predecessor was dropped, link to the nearest earlier node of the process that was kept.
-            while after >= 0 and after not in new:
+            while after >= 0 and after not in new_place:
                 after = self.nodes[after].after
-            op = node.op._replace(f=WRITE, a=node.op.b, b=None) if old in as_writes else node.op
-            nodes.append(node._replace(op=op, after=new.get(after, -1)))
+            op = node.op._replace(f=WRITE, a=node.op.b, b=None) if old_place in as_writes else node.op
+            nodes.append(node._replace(op=op, after=new_place.get(after, -1)))
         return Program(nodes, self.initial)
 
 
 def read_program(history: History, keyed: str, failed_cas: str, model: str, initial: Any) -> Program:
     """Return the program of a history. Raises HistoryError for an operation whose value does not fit its function."""
     process = {call.invoke.index: call.invoke.process for call in history.calls()}
-    found = [(op, key) for key, ops in operations_by_key(history, keyed, failed_cas, model).items() for op in _drop_needless(ops)]
-    found.sort(key=lambda pair: pair[0].call)
-    last: dict[Any, list[int]] = {}
+    keyed_ops = [(op, key) for key, ops in operations_by_key(history, keyed, failed_cas, model).items() for op in _drop_needless(ops)]
+    keyed_ops.sort(key=lambda pair: pair[0].call)
+    completed_by_process: dict[Any, list[int]] = {}
     nodes: list[Node] = []
-    for op, key in found:
-        who = process[op.index]
-        nodes.append(Node(op, key, who, last.get(who, [-1])[-1]))
+    for op, key in keyed_ops:
+        process_id = process[op.index]
+        nodes.append(Node(op, key, process_id, completed_by_process.get(process_id, [-1])[-1]))
         if not op.crashed:
-            last.setdefault(who, [-1]).append(len(nodes) - 1)
+            completed_by_process.setdefault(process_id, [-1]).append(len(nodes) - 1)
     return Program(nodes, initial)
 
 

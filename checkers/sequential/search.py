@@ -50,8 +50,8 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
         state = search.advance(stack.pop())
         if search.is_complete(state):
             return True
-        lines, used, values = state
-        masks = seen.setdefault((lines, values), [])
+        progress, used, values = state
+        masks = seen.setdefault((progress, values), [])
         # Crashed ops need not take effect, so an earlier visit that used a subset of them could do all that this one can.
         if any(not mask & ~used for mask in masks):
             continue
@@ -120,59 +120,59 @@ class _Search:
 
     def _list_preconditions(self, place: int, graph: Graph) -> list[tuple[int, int]]:
         """Return the node's preconditions outside its own line: each is (line, minimum position), or (-1, bit of a crashed op)."""
-        needs = []
+        preconditions = []
         # Program order needs no precondition, because a line is applied in order. A crashed op is in no line, so it needs
         # one.
-        for before, why in graph.into[place].items():
+        for before, reason in graph.into[place].items():
             if before in self.bit:
-                needs.append((-1, self.bit[before]))
-            elif why.rule != "process" or self.nodes[place].op.crashed:
+                preconditions.append((-1, self.bit[before]))
+            elif reason.rule != "process" or self.nodes[place].op.crashed:
                 line, position = self.place[before]
-                needs.append((line, position + 1))
-        return needs
+                preconditions.append((line, position + 1))
+        return preconditions
 
     def is_complete(self, state: State) -> bool:
         return all(at == len(line) for at, line in zip(state[0], self.lines, strict=True))
 
     def advance(self, state: State) -> State:
         """Return the state after applying all operations that can take effect without a choice."""
-        lines, used, values = list(state[0]), state[1], list(state[2])
+        progress, used, values = list(state[0]), state[1], list(state[2])
         moved = True
         # A step in one line can enable a step in another, so repeat until no line moves.
         while moved:
             moved = False
             for line, ops in enumerate(self.lines):
-                while lines[line] < len(ops) and self._is_eager(ops[lines[line]], line, lines, used, values):
-                    node = self.nodes[ops[lines[line]]]
+                while progress[line] < len(ops) and self._is_eager(ops[progress[line]], line, progress, used, values):
+                    node = self.nodes[ops[progress[line]]]
                     values[self.keys[node.key]] = step(values[self.keys[node.key]], node.op)[1]
-                    lines[line] += 1
+                    progress[line] += 1
                     moved = True
-        return tuple(lines), used, tuple(values)
+        return tuple(progress), used, tuple(values)
 
-    def _is_eager(self, place: int, line: int, lines: list[int], used: int, values: list[Any]) -> bool:
+    def _is_eager(self, place: int, line: int, progress: list[int], used: int, values: list[Any]) -> bool:
         """Return whether the next operation of a line can take effect now without losing a solution."""
         node = self.nodes[place]
         legal, _after = step(values[self.keys[node.key]], node.op)
-        if not legal or not self._meets_preconditions(place, lines, used):
+        if not legal or not self._meets_preconditions(place, progress, used):
             return False
         if node.op.f in (READ, FAILED_CAS) or (node.op.f == CAS and node.op.a == node.op.b):
             return True
-        return self._is_safe_write(place, line, lines, used, values)
+        return self._is_safe_write(place, line, progress, used, values)
 
-    def _meets_preconditions(self, place: int, lines: list[int] | tuple[int, ...], used: int) -> bool:
-        return all((used & required) if line < 0 else lines[line] >= required for line, required in self.forced.get(place, ()))
+    def _meets_preconditions(self, place: int, progress: list[int] | tuple[int, ...], used: int) -> bool:
+        return all((used & required) if line < 0 else progress[line] >= required for line, required in self.forced.get(place, ()))
 
-    def _is_safe_write(self, place: int, line: int, lines: list[int], used: int, values: list[Any]) -> bool:
+    def _is_safe_write(self, place: int, line: int, progress: list[int], used: int, values: list[Any]) -> bool:
         """Return whether all other remaining writes of the key must come later, and no remaining op observes its current value."""
         graph, key = self.graph, self.nodes[place].key
         if graph is None or key in self.appended_keys or key in self.failed_cas_keys:
             return False
-        if self._has_remaining(self.readers, (key, values[self.keys[key]]), lines, place):
+        if self._has_remaining(self.readers, (key, values[self.keys[key]]), progress, place):
             return False
         # In each other line, the first remaining change of the key must be forced to come later. Its further changes then
         # are too.
         for other, positions in self.changes[key].items():
-            at = bisect_left(positions, lines[other])
+            at = bisect_left(positions, progress[other])
             if at < len(positions) and other != line and not graph.precedes(place, self.lines[other][positions[at]]):
                 return False
         # The same must hold for every unused crashed op on the key.
@@ -181,12 +181,12 @@ class _Search:
         )
 
     def _has_remaining(
-        self, table: dict[tuple[Any, Any], dict[int, list[int]]], value: tuple[Any, Any], lines: list[int], but: int = -1
+        self, table: dict[tuple[Any, Any], dict[int, list[int]]], value: tuple[Any, Any], progress: list[int], excluded: int = -1
     ) -> bool:
         """Return whether a remaining operation other than `excluded` is listed for the (key, value) in an index, `readers` or `writers`."""
         for line, positions in table.get(value, {}).items():
-            at = bisect_left(positions, lines[line])
-            while at < len(positions) and self.lines[line][positions[at]] == but:
+            at = bisect_left(positions, progress[line])
+            while at < len(positions) and self.lines[line][positions[at]] == excluded:
                 at += 1
             if at < len(positions):
                 return True
@@ -194,72 +194,74 @@ class _Search:
 
     def list_successors(self, state: State) -> list[State]:
         """Return the states after one more write, cas or append: first those that a next operation waits for, then by invocation."""
-        lines, used, values = list(state[0]), state[1], state[2]
-        fronts = [ops[at] for at, ops in zip(lines, self.lines, strict=True) if at < len(ops)]
-        found: list[tuple[int, State]] = []
+        progress, used, values = list(state[0]), state[1], state[2]
+        next_ops = [ops[at] for at, ops in zip(progress, self.lines, strict=True) if at < len(ops)]
+        successors: list[tuple[int, State]] = []
         # The (key, value) pairs that some line is waiting to observe. Writes of these are tried first.
-        wanted = {(self.nodes[place].key, self.nodes[place].op.a) for place in fronts if self.nodes[place].op.f in (READ, CAS)}
-        for place in fronts:
+        wanted = {(self.nodes[place].key, self.nodes[place].op.a) for place in next_ops if self.nodes[place].op.f in (READ, CAS)}
+        for place in next_ops:
             node = self.nodes[place]
             key = self.keys[node.key]
             legal, after = step(values[key], node.op)
-            if not legal or node.op.f in (READ, FAILED_CAS) or not self._meets_preconditions(place, lines, used):
+            if not legal or node.op.f in (READ, FAILED_CAS) or not self._meets_preconditions(place, progress, used):
                 continue
             # Advance the line for the moment, so that this op no longer counts as remaining.
             line = self.place[place][0]
-            lines[line] += 1
-            if not self._loses_needed_value(node.key, values[key], after, lines, used):
+            progress[line] += 1
+            if not self._loses_needed_value(node.key, values[key], after, progress, used):
                 rank = place if (node.key, after) in wanted else place + len(self.nodes)
-                found.append((rank, (tuple(lines), used, (*values[:key], after, *values[key + 1 :]))))
-            lines[line] -= 1
-        found += self._list_crashed_successors(lines, used, values, fronts)
-        return [state for _, state in sorted(found, key=lambda pair: pair[0])]
+                successors.append((rank, (tuple(progress), used, (*values[:key], after, *values[key + 1 :]))))
+            progress[line] -= 1
+        successors += self._list_crashed_successors(progress, used, values, next_ops)
+        return [state for _, state in sorted(successors, key=lambda pair: pair[0])]
 
-    def _list_crashed_successors(self, lines: list[int], used: int, values: tuple[Any, ...], fronts: list[int]) -> list[tuple[int, State]]:
+    def _list_crashed_successors(
+        self, progress: list[int], used: int, values: tuple[Any, ...], next_ops: list[int]
+    ) -> list[tuple[int, State]]:
         """Return (rank, state) for each crashed operation that can usefully take effect now. `next_ops` has the next op of each line."""
-        found: list[tuple[int, State]] = []
+        successors: list[tuple[int, State]] = []
         tried: set[tuple[Any, ...]] = set()
         for place in self.crashed:
             node = self.nodes[place]
             # Equal crashed ops that may take effect now are interchangeable, so only one of them is tried.
-            kind = (node.key, node.op.f, node.op.a, node.op.b)
+            signature = (node.key, node.op.f, node.op.a, node.op.b)
             if (
                 used & self.bit[place]
-                or kind in tried
-                or not self._has_passed(node.after, lines)
-                or not self._meets_preconditions(place, lines, used)
+                or signature in tried
+                or not self._has_passed(node.after, progress)
+                or not self._meets_preconditions(place, progress, used)
             ):
                 continue
             key = self.keys[node.key]
             legal, after = step(values[key], node.op)
             # A crashed op can always wait, so use it only if it changes the value to one that a next op observes.
-            if not legal or after == values[key] or not self._is_observed_next(node.key, after, fronts, used):
+            if not legal or after == values[key] or not self._is_observed_next(node.key, after, next_ops, used):
                 continue
-            tried.add(kind)
+            tried.add(signature)
             new_used = used | self.bit[place]
-            if not self._loses_needed_value(node.key, values[key], after, lines, new_used):
-                found.append((place, (tuple(lines), new_used, (*values[:key], after, *values[key + 1 :]))))
-        return found
+            if not self._loses_needed_value(node.key, values[key], after, progress, new_used):
+                successors.append((place, (tuple(progress), new_used, (*values[:key], after, *values[key + 1 :]))))
+        return successors
 
-    def _has_passed(self, after: int, lines: list[int]) -> bool:
+    def _has_passed(self, predecessor: int, progress: list[int]) -> bool:
         """Return whether a crashed operation's predecessor in its process (-1 for none) has taken effect."""
-        if after < 0:
+        if predecessor < 0:
             return True
-        line, position = self.place[after]
-        return lines[line] > position
+        line, position = self.place[predecessor]
+        return progress[line] > position
 
-    def _is_observed_next(self, key: Any, value: Any, fronts: list[int], used: int) -> bool:
+    def _is_observed_next(self, key: Any, value: Any, next_ops: list[int], used: int) -> bool:
         """Return whether an operation that may be next observes the value."""
         if key in self.appended_keys:
             return True
-        candidates = [*fronts, *(place for place in self.crashed if not used & self.bit[place])]
+        candidates = [*next_ops, *(place for place in self.crashed if not used & self.bit[place])]
         return any(
             node.key == key and ((node.op.f in (READ, CAS) and node.op.a == value) or (node.op.f == FAILED_CAS and node.op.a != value))
             for node in (self.nodes[place] for place in candidates)
         )
 
-    def _loses_needed_value(self, key: Any, before: Any, after: Any, lines: list[int], used: int) -> bool:
+    def _loses_needed_value(self, key: Any, before: Any, after: Any, progress: list[int], used: int) -> bool:
         """Return whether a remaining operation observes the overwritten value, and none can write it again."""
-        if key in self.appended_keys or before == after or not self._has_remaining(self.readers, (key, before), lines):
+        if key in self.appended_keys or before == after or not self._has_remaining(self.readers, (key, before), progress):
             return False
-        return not (self._has_remaining(self.writers, (key, before), lines) or self.crashed_writers.get((key, before), 0) & ~used)
+        return not (self._has_remaining(self.writers, (key, before), progress) or self.crashed_writers.get((key, before), 0) & ~used)

@@ -24,9 +24,9 @@ def build_forced_order(program: Program, sources: Sources) -> tuple[Graph, list[
     """Return the saturated order that sequential consistency forces, and its cycle or None."""
     graph = Graph(program, sources)
     graph.set_writes(sources.list_certain_writes(program))
-    known = sorted(sources.source)
-    graph.add_reads_from(known)
-    return graph, graph.saturate(known, later=True)
+    sourced_reads = sorted(sources.source)
+    graph.add_reads_from(sourced_reads)
+    return graph, graph.saturate(sourced_reads, later=True)
 
 
 def violates_model(program: Program, model: str, budget: int) -> bool:
@@ -45,26 +45,26 @@ def violates_model(program: Program, model: str, budget: int) -> bool:
         return False
 
 
-def shrink_violation(program: Program, model: str, start: set[int]) -> Program:
+def shrink_violation(program: Program, model: str, suspects: set[int]) -> Program:
     """Return a small part of the program, starting from the nodes in `suspects`, that still violates the model.
 
     The cost is bounded by MAX_ATTEMPTS and MAX_STATES.
     """
     # A read without its writers would look like a violation of its own. If the suspects do not show the violation, start
     # from everything.
-    kept = _add_writers(program, start)
+    kept = _add_writers(program, suspects)
     if not violates_model(program.restrict(kept), model, MAX_STATES):
         kept = set(range(len(program.nodes)))
-    tries, effort = MAX_ATTEMPTS, MAX_STATES
+    tries, budget_left = MAX_ATTEMPTS, MAX_STATES
     as_writes: set[int] = set()
 
     def fails(part: set[int], relaxed: set[int]) -> bool:
-        nonlocal tries, effort
-        if tries <= 0 or effort <= 0:
+        nonlocal tries, budget_left
+        if tries <= 0 or budget_left <= 0:
             return False
         tries -= 1
-        max_states = min(effort, 20 * len(part) + 500)
-        effort -= len(part)
+        max_states = min(budget_left, 20 * len(part) + 500)
+        budget_left -= len(part)
         return violates_model(program.restrict(part, frozenset(relaxed)), model, max_states)
 
     # Drop nodes in ever smaller chunks. When no single one can go, relax cas to writes, which may free more.
@@ -91,7 +91,7 @@ def shrink_violation(program: Program, model: str, start: set[int]) -> Program:
             return program.restrict(kept, frozenset(as_writes))
 
 
-def _add_writers(program: Program, start: set[int]) -> set[int]:
+def _add_writers(program: Program, suspects: set[int]) -> set[int]:
     """Return the nodes with all writers of the values that they observe.
 
     A failed cas depends on every writer of its key, so it is kept only if `suspects` is the whole program.
@@ -101,8 +101,8 @@ def _add_writers(program: Program, start: set[int]) -> set[int]:
     for place, node in enumerate(program.nodes):
         if node.op.f not in (READ, FAILED_CAS):
             writers.setdefault(node.key if node.key in appended else (node.key, node.op.written), []).append(place)
-    everything = len(start) == len(program.nodes)
-    kept = {place for place in start if everything or program.nodes[place].op.f != FAILED_CAS}
+    is_whole_program = len(suspects) == len(program.nodes)
+    kept = {place for place in suspects if is_whole_program or program.nodes[place].op.f != FAILED_CAS}
     waiting = sorted(kept)
     # An added cas observes a value too, so follow writers transitively. On a key with appends, every change counts as a
     # writer.

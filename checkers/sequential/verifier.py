@@ -35,19 +35,19 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """
     witness = anomaly.witness
     keys = operations_by_key(history, witness["keyed"], witness["failed_cas"], witness["register"])
-    named = {freeze(quote["key"]) for quote in witness["operations"]}  # ops on other keys cannot matter
+    quoted_keys = {freeze(quote["key"]) for quote in witness["operations"]}  # ops on other keys cannot matter
     process = _index_processes(history)
-    recorded = {op.index: _Quoted(op, key, process[op.index]) for key in named for op in keys.get(key, ())}
+    recorded = {op.index: _Quoted(op, key, process[op.index]) for key in quoted_keys for op in keys.get(key, ())}
     quoted = [_match_quote(recorded, quote) for quote in witness["operations"]]
-    ops = [one for one in quoted if one is not None]
-    if not ops or len(ops) < len(quoted) or len({one.op.index for one in ops}) < len(ops) or not _are_omissions_safe(recorded, ops):
+    ops = [entry for entry in quoted if entry is not None]
+    if not ops or len(ops) < len(quoted) or len({entry.op.index for entry in ops}) < len(ops) or not _are_omissions_safe(recorded, ops):
         return False
     initial, model = freeze(witness["initial"]), anomaly.kind
     if model == "sequential":
         return not _has_legal_order(ops, _program_order(ops), initial, set(range(len(ops))))
     if model == "convergent":
         return not _has_convergent_order(ops, initial)
-    return any(not _has_view(ops, viewer, model == "causal", initial) for viewer in dict.fromkeys(one.process for one in ops))
+    return any(not _has_view(ops, viewer, model == "causal", initial) for viewer in dict.fromkeys(entry.process for entry in ops))
 
 
 @cached_parser
@@ -60,26 +60,30 @@ def _match_quote(recorded: Mapping[int, _Quoted], quote: Mapping[str, Any]) -> _
 
     `recorded` maps indices to operations. `quote` has the keys index, process, key, f, a and b.
     """
-    one = recorded.get(quote["index"])
-    if one is None or one.process != quote["process"] or freeze(quote["key"]) != one.key:
+    entry = recorded.get(quote["index"])
+    if entry is None or entry.process != quote["process"] or freeze(quote["key"]) != entry.key:
         return None
-    same = (quote["f"], freeze(quote["a"]), freeze(quote["b"])) == (one.op.f, one.op.a, one.op.b)
-    as_write = quote["f"] == WRITE and one.op.f == CAS and freeze(quote["a"]) == one.op.b
+    same = (quote["f"], freeze(quote["a"]), freeze(quote["b"])) == (entry.op.f, entry.op.a, entry.op.b)
+    as_write = quote["f"] == WRITE and entry.op.f == CAS and freeze(quote["a"]) == entry.op.b
     if not (same or as_write):
         return None
-    return one._replace(op=one.op._replace(f=quote["f"], a=freeze(quote["a"]), b=freeze(quote["b"])))
+    return entry._replace(op=entry.op._replace(f=quote["f"], a=freeze(quote["a"]), b=freeze(quote["b"])))
 
 
 def _are_omissions_safe(recorded: Mapping[int, _Quoted], quoted: Sequence[_Quoted]) -> bool:
-    quoted_indices = {one.op.index for one in quoted}
-    needed = {(one.key, one.op.a) for one in quoted if one.op.f in (READ, CAS)}
-    observed_keys = {one.key for one in quoted if one.op.f in (READ, CAS, FAILED_CAS)}
-    strict = {one.key for one in quoted if one.op.f == FAILED_CAS}
-    strings = {one.key for one in recorded.values() if one.op.f == APPEND}
-    for index, one in recorded.items():
-        if index in quoted_indices or one.op.f in (READ, FAILED_CAS):
+    quoted_indices = {entry.op.index for entry in quoted}
+    needed = {(entry.key, entry.op.a) for entry in quoted if entry.op.f in (READ, CAS)}
+    observed_keys = {entry.key for entry in quoted if entry.op.f in (READ, CAS, FAILED_CAS)}
+    failed_cas_keys = {entry.key for entry in quoted if entry.op.f == FAILED_CAS}
+    appended_keys = {entry.key for entry in recorded.values() if entry.op.f == APPEND}
+    for index, entry in recorded.items():
+        if index in quoted_indices or entry.op.f in (READ, FAILED_CAS):
             continue
-        if one.key in strict or (one.key in strings and one.key in observed_keys) or (one.key, one.op.written) in needed:
+        if (
+            entry.key in failed_cas_keys
+            or (entry.key in appended_keys and entry.key in observed_keys)
+            or (entry.key, entry.op.written) in needed
+        ):
             return False
     return True
 
@@ -94,17 +98,17 @@ def _has_legal_order(ops: Sequence[_Quoted], order: set[tuple[int, int]], initia
     """Return whether some total order extends `order` and explains the results of the ops in `answering`. Crashed ops may be left out."""
     dead_ends: set[tuple[frozenset[int], tuple[tuple[str, Any], ...]]] = set()
 
-    def can_complete(left: frozenset[int], values: dict[Any, Any]) -> bool:
-        if all(ops[i].op.crashed for i in left):
+    def can_complete(remaining: frozenset[int], values: dict[Any, Any]) -> bool:
+        if all(ops[i].op.crashed for i in remaining):
             return True
-        state = (left, tuple((repr(key), values[key]) for key in sorted(values, key=repr)))
+        state = (remaining, tuple((repr(key), values[key]) for key in sorted(values, key=repr)))
         if state in dead_ends:
             return False
-        for i in left:
-            if any((j, i) in order for j in left):
+        for i in remaining:
+            if any((j, i) in order for j in remaining):
                 continue
             legal, after = _step(values.get(ops[i].key, initial), ops[i].op, i in answering)
-            if legal and can_complete(left - {i}, {**values, ops[i].key: after}):
+            if legal and can_complete(remaining - {i}, {**values, ops[i].key: after}):
                 return True
         dead_ends.add(state)
         if len(dead_ends) > MAX_STATES:
@@ -114,76 +118,78 @@ def _has_legal_order(ops: Sequence[_Quoted], order: set[tuple[int, int]], initia
     return can_complete(frozenset(range(len(ops))), {})
 
 
-def _step(state: Any, op: Operation, answers: bool) -> tuple[bool, Any]:
+def _step(state: Any, op: Operation, check_result: bool) -> tuple[bool, Any]:
     if op.f == READ:
-        return not answers or state == op.a, state
+        return not check_result or state == op.a, state
     if op.f == WRITE:
         return True, op.a
     if op.f == CAS:
-        return not answers or state == op.a, op.b
+        return not check_result or state == op.a, op.b
     if op.f == FAILED_CAS:
-        return not answers or state != op.a, state
+        return not check_result or state != op.a, state
     return True, state + op.a
 
 
 def _compute_causality(ops: Sequence[_Quoted], order: set[tuple[int, int]]) -> set[tuple[int, int]] | None:
     """Return the transitive closure of program order and reads-from, or None if a read has several possible writers."""
-    found = set(order)
-    for i, one in enumerate(ops):
-        if one.op.f == READ or (one.op.f == CAS and not one.op.crashed):
+    closure = set(order)
+    for i, entry in enumerate(ops):
+        if entry.op.f == READ or (entry.op.f == CAS and not entry.op.crashed):
             writers = [
                 j
                 for j, other in enumerate(ops)
-                if j != i and other.key == one.key and other.op.f in (WRITE, CAS) and other.op.written == one.op.a
+                if j != i and other.key == entry.key and other.op.f in (WRITE, CAS) and other.op.written == entry.op.a
             ]
             if len(writers) > 1:
                 return None
-            found |= {(j, i) for j in writers}
+            closure |= {(j, i) for j in writers}
     # Add the pairs that follow by transitivity until there are none.
-    while more := {(i, k) for i, j in found for j2, k in found if j == j2} - found:
-        found |= more
-    return found
+    while more := {(i, k) for i, j in closure for j2, k in closure if j == j2} - closure:
+        closure |= more
+    return closure
 
 
 def _has_view(ops: Sequence[_Quoted], viewer: Any, causal: bool, initial: Any) -> bool:
     """Return whether a process has a legal order of all writes and its own reads. If causality is ambiguous, assume that it has."""
     order = _program_order(ops)
-    closed = _compute_causality(ops, order) if causal else order
-    if closed is None or any((i, i) in closed for i in range(len(ops))):
-        return closed is None
+    happens_before = _compute_causality(ops, order) if causal else order
+    if happens_before is None or any((i, i) in happens_before for i in range(len(ops))):
+        return happens_before is None
     # A view has all writes and the viewer's own ops. Only the viewer's results must be explained.
-    visible = [i for i, one in enumerate(ops) if one.op.f in (WRITE, CAS) or one.process == viewer]
+    visible = [i for i, entry in enumerate(ops) if entry.op.f in (WRITE, CAS) or entry.process == viewer]
     answering = {n for n, i in enumerate(visible) if ops[i].process == viewer and not ops[i].op.crashed}
     seen = {(ops[i].key, ops[i].op.a) for i in range(len(ops)) if ops[i].op.f in (READ, CAS)}
     # A return position of -1 makes an op count as completed, so that the order must include it.
-    part = []
+    view_ops = []
     for i in visible:  # a crashed write whose value was seen did take effect
         op = ops[i].op
-        part.append(ops[i]._replace(op=op._replace(ret=-1)) if op.crashed and (ops[i].key, op.written) in seen else ops[i])
+        view_ops.append(ops[i]._replace(op=op._replace(ret=-1)) if op.crashed and (ops[i].key, op.written) in seen else ops[i])
     return _has_legal_order(
-        part, {(visible.index(i), visible.index(j)) for i, j in closed if i in visible and j in visible}, initial, answering
+        view_ops, {(visible.index(i), visible.index(j)) for i, j in happens_before if i in visible and j in visible}, initial, answering
     )
 
 
 def _has_convergent_order(ops: Sequence[_Quoted], initial: Any) -> bool:
     """Return whether some order of the writes gives each read the last of those that causally precede it."""
-    closed = _compute_causality(ops, _program_order(ops))
-    if closed is None:
+    happens_before = _compute_causality(ops, _program_order(ops))
+    if happens_before is None:
         return True
-    if any((i, i) in closed for i in range(len(ops))):
+    if any((i, i) in happens_before for i in range(len(ops))):
         return False
-    reads = [i for i, one in enumerate(ops) if one.op.f == READ or (one.op.f == CAS and not one.op.crashed)]
+    reads = [i for i, entry in enumerate(ops) if entry.op.f == READ or (entry.op.f == CAS and not entry.op.crashed)]
 
     def explains(placed: list[int]) -> bool:
         for read in reads:
-            before = [i for i in placed if (i, read) in closed and ops[i].key == ops[read].key]
+            before = [i for i in placed if (i, read) in happens_before and ops[i].key == ops[read].key]
             if (ops[before[-1]].op.written if before else initial) != ops[read].op.a:
                 return False
         return True
 
-    def place(left: list[int], placed: list[int]) -> bool:
-        if not left:
+    def place(remaining: list[int], placed: list[int]) -> bool:
+        if not remaining:
             return explains(placed)
-        return any(place([j for j in left if j != i], [*placed, i]) for i in left if not any((j, i) in closed for j in left))
+        return any(
+            place([j for j in remaining if j != i], [*placed, i]) for i in remaining if not any((j, i) in happens_before for j in remaining)
+        )
 
-    return place([i for i, one in enumerate(ops) if one.op.f in (WRITE, CAS)], [])
+    return place([i for i, entry in enumerate(ops) if entry.op.f in (WRITE, CAS)], [])

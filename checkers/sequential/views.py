@@ -42,15 +42,15 @@ class ViewViolation(NamedTuple):
 
 def find_view_violation(program: Program, sources: Sources, model: str) -> ViewViolation | None:
     """Return the violation of the first process, in order of invocation, whose view has a cycle; None if no violation is certain."""
-    happened = sources.list_certain_writes(program)
-    writes, known = set(happened), sorted(sources.source)
+    certain_writes = sources.list_certain_writes(program)
+    writes, sourced_reads = set(certain_writes), sorted(sources.source)
     # Causality is program order plus reads-from. PRAM ignores it. If it has a cycle, no process has a view.
     if model == PRAM:
         causality = None
     else:
         causality = Graph(program, sources)
-        causality.set_writes(happened)
-        for read in known:
+        causality.set_writes(certain_writes)
+        for read in sourced_reads:
             if (write := sources.source[read]) >= 0:
                 causality.add(write, read, EdgeReason(READS))
         cycle = causality.compute_clocks()
@@ -58,12 +58,12 @@ def find_view_violation(program: Program, sources: Sources, model: str) -> ViewV
             return ViewViolation(None, causality, cycle)
     if model == CONVERGENT:
         assert causality is not None
-        return _check_convergence(causality, known)
+        return _check_convergence(causality, sourced_reads)
     # Each process gets a graph of its own, because different views may order concurrent writes differently.
-    of_process: dict[Any, list[int]] = {}
-    for read in known:
-        of_process.setdefault(program.nodes[read].process, []).append(read)
-    for process, reads in of_process.items():
+    reads_by_process: dict[Any, list[int]] = {}
+    for read in sourced_reads:
+        reads_by_process.setdefault(program.nodes[read].process, []).append(read)
+    for process, reads in reads_by_process.items():
         graph = _build_view(program, sources, writes, reads, causality)
         cycle = graph.saturate(reads, later=False)
         if cycle is not None:

@@ -34,44 +34,44 @@ class Execution(NamedTuple):
     absent: list[int]
 
 
-def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: dict[int, bool]) -> Execution:
+def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], chosen_outcomes: dict[int, bool]) -> Execution:
     """Execute an order and return its errors, in O(reads + writes).
 
     Each step is (transaction, whether it starts, whether it commits); under serializability it does both at once. An optional transaction
     is one with unknown outcome that need not have committed (problem.py). `chosen_outcomes` says which of them the search chose to commit.
     The other optional ones commit if their reads are right.
     """
-    current: dict[Hashable, int] = {}
-    writing: dict[Hashable, int] = {}
-    wrong: list[OrderError] = []
+    current_writer: dict[Hashable, int] = {}
+    uncommitted_writer: dict[Hashable, int] = {}
+    errors: list[OrderError] = []
     absent: set[int] = set()
     for number, starts, commits in steps:
-        body = problem.bodies[number]
+        effect = problem.bodies[number]
         if starts:
             # A transaction reads from the snapshot at its start. Each key's current writer must be one that the read can have
             # seen.
-            found = [
-                OrderError(number, read.key, current.get(read.key, START), read.sources[0])
+            read_errors = [
+                OrderError(number, read.key, current_writer.get(read.key, START), read.sources[0])
                 for read in problem.reads[number]
-                if current.get(read.key, START) not in read.sources
+                if current_writer.get(read.key, START) not in read.sources
             ]
             optional = number in problem.optional
-            if optional and (not decided[number] if number in decided else bool(found)):
+            if optional and (not chosen_outcomes[number] if number in chosen_outcomes else bool(read_errors)):
                 absent.add(number)
                 continue
-            wrong += found
-            for key in body.writes:
+            errors += read_errors
+            for key in effect.writes:
                 # Another writer of this key has started but not yet committed, so the two overlap.
-                if key in writing:
-                    wrong.append(OrderError(None, key, writing[key], number))
+                if key in uncommitted_writer:
+                    errors.append(OrderError(None, key, uncommitted_writer[key], number))
                 if not commits:
-                    writing[key] = number
+                    uncommitted_writer[key] = number
         if commits and number not in absent:
-            for key in body.writes:
-                current[key] = number
-                if writing.get(key) == number:
-                    del writing[key]
-    return Execution(wrong, sorted(absent))
+            for key in effect.writes:
+                current_writer[key] = number
+                if uncommitted_writer.get(key) == number:
+                    del uncommitted_writer[key]
+    return Execution(errors, sorted(absent))
 
 
 class OrderStep(NamedTuple):
@@ -83,7 +83,7 @@ class OrderStep(NamedTuple):
 
 
 def verify_order(
-    txns: Sequence[Txn], moments: Sequence[OrderStep], *, snapshots: bool, sessions: bool, real_time: bool, first: int | None = None
+    txns: Sequence[Txn], steps: Sequence[OrderStep], *, snapshots: bool, sessions: bool, real_time: bool, first: int | None = None
 ) -> bool:
     """Return whether an order is valid: it has all ok transactions and no failed one, explains every read and keeps the required orders.
 
@@ -91,52 +91,56 @@ def verify_order(
     keys. With `snapshots`, a transaction may start and commit in separate steps. The transaction `first`, if given, must commit before any
     other starts.
     """
-    started: dict[int, int] = {}
-    ended: dict[int, int] = {}
+    started_at: dict[int, int] = {}
+    committed_at: dict[int, int] = {}
     database: dict[Hashable, Hashable] = {}
-    written: dict[Hashable, int] = {}
-    for step, (number, starts, commits) in enumerate(moments):
-        body = external_effect(txns[number])
+    last_commit_of_key: dict[Hashable, int] = {}
+    for position, (number, starts, commits) in enumerate(steps):
+        effect = external_effect(txns[number])
         if starts:
-            if number in started or body.trouble or any(database.get(key) != value for key, value in body.reads.items()):
+            if number in started_at or effect.trouble or any(database.get(key) != value for key, value in effect.reads.items()):
                 return False
-            started[number] = step
+            started_at[number] = position
         if commits:
-            if number not in started or number in ended or (not snapshots and not starts):
+            if number not in started_at or number in committed_at or (not snapshots and not starts):
                 return False
             # First committer wins: nobody may have committed a write to these keys since this transaction started.
-            if any(written.get(key, -1) > started[number] for key in body.writes):
+            if any(last_commit_of_key.get(key, -1) > started_at[number] for key in effect.writes):
                 return False
-            ended[number] = step
-            database.update(body.writes)
-            written.update(dict.fromkeys(body.writes, step))
-    if started.keys() != ended.keys() or any(txns[number].outcome == FAIL for number in started):
+            committed_at[number] = position
+            database.update(effect.writes)
+            last_commit_of_key.update(dict.fromkeys(effect.writes, position))
+    if started_at.keys() != committed_at.keys() or any(txns[number].outcome == FAIL for number in started_at):
         return False
-    if any(txn.outcome == OK and txn.number not in ended for txn in txns):
+    if any(txn.outcome == OK and txn.number not in committed_at for txn in txns):
         return False
-    committed_txns = [txn for txn in txns if txn.number in ended]
-    if first is not None and first in ended and any(started[t.number] < ended[first] for t in committed_txns if t.number != first):
+    committed_txns = [txn for txn in txns if txn.number in committed_at]
+    if (
+        first is not None
+        and first in committed_at
+        and any(started_at[t.number] < committed_at[first] for t in committed_txns if t.number != first)
+    ):
         return False
-    return not (sessions and _starts_too_early(committed_txns, started, ended, by_process=True)) and not (
-        real_time and _starts_too_early(committed_txns, started, ended, by_process=False)
+    return not (sessions and _starts_too_early(committed_txns, started_at, committed_at, by_process=True)) and not (
+        real_time and _starts_too_early(committed_txns, started_at, committed_at, by_process=False)
     )
 
 
-def respects_time_order(txns: Sequence[Txn], moments: Sequence[OrderStep], *, by_process: bool) -> bool:
+def respects_time_order(txns: Sequence[Txn], steps: Sequence[OrderStep], *, by_process: bool) -> bool:
     """Return whether an order respects session order (`by_process`) or else real-time order."""
-    started = {number: step for step, (number, starts, _) in enumerate(moments) if starts}
-    ended = {number: step for step, (number, _, commits) in enumerate(moments) if commits}
-    return not _starts_too_early([txn for txn in txns if txn.number in ended], started, ended, by_process=by_process)
+    started_at = {number: position for position, (number, starts, _) in enumerate(steps) if starts}
+    committed_at = {number: position for position, (number, _, commits) in enumerate(steps) if commits}
+    return not _starts_too_early([txn for txn in txns if txn.number in committed_at], started_at, committed_at, by_process=by_process)
 
 
-def _starts_too_early(txns: Collection[Txn], started: dict[int, int], ended: dict[int, int], *, by_process: bool) -> bool:
+def _starts_too_early(txns: Collection[Txn], started_at: dict[int, int], committed_at: dict[int, int], *, by_process: bool) -> bool:
     """Return whether some transaction starts before one that must precede it has committed."""
-    newest: dict[int, int] = {}  # by process: the latest commit so far
-    moments = [(txn.call, True, txn) for txn in txns] + [(txn.ret, False, txn) for txn in txns if txn.outcome == OK and txn.ret < NEVER]
-    for _, begins, txn in sorted(moments, key=lambda moment: moment[0]):
+    latest_commit: dict[int, int] = {}  # by process: the latest commit so far
+    events = [(txn.call, True, txn) for txn in txns] + [(txn.ret, False, txn) for txn in txns if txn.outcome == OK and txn.ret < NEVER]
+    for _, is_invocation, txn in sorted(events, key=lambda moment: moment[0]):
         group = txn.process if by_process else 0
-        if begins and started[txn.number] < newest.get(group, -1):
+        if is_invocation and started_at[txn.number] < latest_commit.get(group, -1):
             return True
-        if not begins:
-            newest[group] = max(newest.get(group, -1), ended[txn.number])
+        if not is_invocation:
+            latest_commit[group] = max(latest_commit.get(group, -1), committed_at[txn.number])
     return False

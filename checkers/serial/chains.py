@@ -68,22 +68,22 @@ class Chains:
     def _classify_reads(self) -> None:
         """Record each read in `ambiguous`, `seen_by` or `after`, and find the lost updates."""
         bodies, optional = self.problem.bodies, self.problem.optional
-        rivals: dict[tuple[Hashable, int], list[int]] = {}
+        rival_updaters: dict[tuple[Hashable, int], list[int]] = {}
         for number in self.problem.taken:
-            for place, read in enumerate(self.problem.reads[number]):
+            for read_index, read in enumerate(self.problem.reads[number]):
                 if number in optional or len(read.sources) > 1:
-                    self.ambiguous.setdefault(number, []).append(place)
+                    self.ambiguous.setdefault(number, []).append(read_index)
                     continue
                 version = (read.key, read.sources[0])
                 if read.key not in bodies[number].writes:
                     self.seen_by.setdefault(version, []).append(number)
                 elif version in self.after:
-                    rivals.setdefault(version, [self.after[version]]).append(number)
+                    rival_updaters.setdefault(version, [self.after[version]]).append(number)
                 else:
                     self.after[version] = number
-        for (key, source), updates in rivals.items():
+        for (key, source), updaters in rival_updaters.items():
             value = None if source == START else bodies[source].writes[key]
-            self.findings.append(Finding("lost-update", tuple(updates), key, value))
+            self.findings.append(Finding("lost-update", tuple(updaters), key, value))
 
     def _link(self, key: Hashable, writers: list[int]) -> None:
         """Build the chains of a key: the initial one first, then by the number of their first writer.
@@ -94,16 +94,16 @@ class Chains:
             self._add(key, tuple(writers), self.after.get((key, START)) == writers[0])
             return
         # A chain begins at each writer that follows no other version, and at the one that overwrote the initial null.
-        follows = {self.after[key, writer] for writer in (START, *writers) if (key, writer) in self.after}
-        heads = [writer for writer in writers if writer not in follows]
-        first = self.after.get((key, START))
+        has_predecessor = {self.after[key, writer] for writer in (START, *writers) if (key, writer) in self.after}
+        heads = [writer for writer in writers if writer not in has_predecessor]
+        initial_head = self.after.get((key, START))
         linked: set[int] = set()
-        for head in ([] if first is None else [first]) + heads:
+        for head in ([] if initial_head is None else [initial_head]) + heads:
             members = [head]
             while (key, members[-1]) in self.after:
                 members.append(self.after[key, members[-1]])
             linked.update(members)
-            self._add(key, tuple(members), head == first)
+            self._add(key, tuple(members), head == initial_head)
         for writer in writers:
             if writer not in linked:
                 self._add(key, (writer,), False)

@@ -86,8 +86,8 @@ def check_serial(
     With `by_sessions`, only the order within each process is known. `first` is a transaction that precedes all others, if there is one.
     """
     outcomes = Counter(txn.outcome for txn in txns)
-    keys = len({mop.key for txn in txns for mop in txn.mops})
-    facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes["ok"], "fail": outcomes["fail"], "info": outcomes["info"], "keys": keys}
+    key_count = len({mop.key for txn in txns for mop in txn.mops})
+    facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes["ok"], "fail": outcomes["fail"], "info": outcomes["info"], "keys": key_count}
     if expected not in MODELS:
         return Verdict("unknown", reason=f"this checker decides {', '.join(MODELS)}, not {expected}", facts=facts)
     if not any(txn.outcome == OK and any(m.kind != WRITE and m.value is not UNSEEN for m in txn.mops) for txn in txns):
@@ -97,25 +97,27 @@ def check_serial(
     if decision.valid is None:
         hint = f"give more with -o budget={10 * max(budget, 1)}"
         return Verdict("unknown", reason=f"the search was given up after {decision.conflicts} conflicts; {hint}", facts=facts)
-    held: frozenset[str] = frozenset()
+    holding: frozenset[str] = frozenset()
     if decision.valid:
-        held = satisfied_models(txns, decision, by_sessions=by_sessions)
+        holding = satisfied_models(txns, decision, by_sessions=by_sessions)
         if by_sessions and MODELS[expected].real_time:
             reason = f"the file has only the order of sessions, which is kept; {expected} also promises the order of real time"
-            return Verdict("unknown", reason=reason, holds=strongest(held), facts=facts)
-        return Verdict(True, holds=strongest(held), facts=facts)
+            return Verdict("unknown", reason=reason, holds=strongest(holding), facts=facts)
+        return Verdict(True, holds=strongest(holding), facts=facts)
     anomalies, counts = explain_decision(decision, txns)
     violated = models_implying(expected).union(*(anomaly.rules_out for anomaly in anomalies))
     # For a small history, also decide the remaining models, so that the verdict says which of them still hold.
     if len(txns) <= MAX_TXNS_FOR_OTHER_MODELS and decision.refutation is not None:
         for model in MODELS:
             if model not in violated and not (by_sessions and MODELS[model].real_time):
-                side = decide_model(txns, model, by_sessions=by_sessions, first=first, budget=OTHER_MODEL_BUDGET)
-                if side.valid:
-                    held |= satisfied_models(txns, side, by_sessions=by_sessions)
-                elif side.valid is False:
+                other_decision = decide_model(txns, model, by_sessions=by_sessions, first=first, budget=OTHER_MODEL_BUDGET)
+                if other_decision.valid:
+                    holding |= satisfied_models(txns, other_decision, by_sessions=by_sessions)
+                elif other_decision.valid is False:
                     violated |= models_implying(model)
-    return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(violated), holds=strongest(held - violated), facts=facts)
+    return Verdict(
+        False, anomalies=anomalies, counts=counts, not_models=weakest(violated), holds=strongest(holding - violated), facts=facts
+    )
 
 
 def models_implying(model: str) -> frozenset[str]:
@@ -128,11 +130,11 @@ def satisfied_models(txns: Sequence[Txn], decision: Decision, *, by_sessions: bo
     serial = all(starts and commits for _, starts, commits in decision.moments)
     sessions = respects_time_order(txns, decision.moments, by_process=True)
     real_time = not by_sessions and respects_time_order(txns, decision.moments, by_process=False)
-    found: set[str] = set()
+    satisfied: set[str] = set()
     for name, model in MODELS.items():
         if (serial or model.snapshots) and (sessions or not model.sessions) and (real_time or not model.real_time):
-            found |= {weaker for weaker in load_model_table().implies[name] if prohibited(weaker)}
-    return frozenset(found)
+            satisfied |= {weaker for weaker in load_model_table().implies[name] if prohibited(weaker)}
+    return frozenset(satisfied)
 
 
 def explain_decision(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anomaly], dict[str, int]]:
@@ -143,7 +145,14 @@ def explain_decision(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anom
         explanations.append(explain_refutation(decision.refutation, txns))
         counts[explanations[-1].type] = 1
     return [
-        Anomaly(one.type, one.message, one.ops, rules_out=sort_weakest_first(one.models), witness=one.witness) for one in explanations
+        Anomaly(
+            explanation.type,
+            explanation.message,
+            explanation.ops,
+            rules_out=sort_weakest_first(explanation.models),
+            witness=explanation.witness,
+        )
+        for explanation in explanations
     ], counts
 
 

@@ -60,34 +60,34 @@ class Choices:
         self.number: dict[Choice, int] = {}
 
     def _add_variable(self, choice: Choice, when_true: list[tuple[int, int]], when_false: list[tuple[int, int]]) -> int:
-        number = self.search.add_variable(when_true, when_false)
+        variable = self.search.add_variable(when_true, when_false)
         self.all.append(choice)
-        self.number[choice] = number
-        return number
+        self.number[choice] = variable
+        return variable
 
     def chosen_outcome(self, txn: int) -> bool | None:
         """Return whether an optional transaction was chosen to commit, or None if that is not a variable yet."""
-        number = self.number.get(Committed(txn))
-        return None if number is None else self.search.value[number] == 1
+        variable = self.number.get(Committed(txn))
+        return None if variable is None else self.search.value[variable] == 1
 
     def order_literal(self, a: Chain, b: Chain) -> int:
         """Return the literal for "a precedes b"."""
         # One variable serves both orders of a pair. It is true if the chain with the smaller number comes first.
         first, second = (a, b) if a.number < b.number else (b, a)
         choice = ChainOrder(first.number, second.number)
-        number = self.number.get(choice)
-        if number is None:
-            true = [edge[:2] for edge in self.events.edges_if_before(first, second)]
-            false = [edge[:2] for edge in self.events.edges_if_before(second, first)]
-            number = self._add_variable(choice, true, false)
-        return 2 * number + (first is not a)
+        variable = self.number.get(choice)
+        if variable is None:
+            edges_if_true = [edge[:2] for edge in self.events.edges_if_before(first, second)]
+            edges_if_false = [edge[:2] for edge in self.events.edges_if_before(second, first)]
+            variable = self._add_variable(choice, edges_if_true, edges_if_false)
+        return 2 * variable + (first is not a)
 
     def commit_literal(self, txn: int) -> int | None:
         """Return the literal for "txn committed", or None if the transaction is not optional."""
         if txn not in self.events.problem.optional:
             return None
-        number = self.number.get(Committed(txn))
-        return 2 * (self._add_variable(Committed(txn), [], []) if number is None else number)
+        variable = self.number.get(Committed(txn))
+        return 2 * (self._add_variable(Committed(txn), [], []) if variable is None else variable)
 
     def add_read_choice(self, read: Read) -> bool:
         """Add the choice of which writer a read saw. Return False if it exists already."""
@@ -99,13 +99,13 @@ class Choices:
             edges = [] if writer == START else [(events.commit[writer], events.start[read.txn])]
             literal = 2 * self._add_variable(ReadFrom(read.txn, read.key, writer), edges, [])
             clause.append(literal)
-            committed = None if writer == START else self.commit_literal(writer)
-            if committed is not None:
+            writer_committed = None if writer == START else self.commit_literal(writer)
+            if writer_committed is not None:
                 # Reading from an optional writer means that it committed.
-                self.search.add_clause([negated(literal), committed])
-        needed = self.commit_literal(read.txn)
+                self.search.add_clause([negated(literal), writer_committed])
+        reader_committed = self.commit_literal(read.txn)
         # The read saw one of its possible writers, unless the reader did not commit.
-        self.search.add_clause(clause if needed is None else [negated(needed), *clause])
+        self.search.add_clause(clause if reader_committed is None else [negated(reader_committed), *clause])
         return True
 
     def add_overwritten(self, saw: ReadFrom, writer: int) -> bool:
@@ -113,8 +113,8 @@ class Choices:
         choice = Overwritten(saw, writer)
         if choice in self.number:
             return False
-        implied = 2 * self._add_variable(choice, [(self.events.start[saw.reader], self.events.commit[writer])], [])
-        self.search.add_clause([*map(negated, self.causes(choice)), implied])
+        edge_literal = 2 * self._add_variable(choice, [(self.events.start[saw.reader], self.events.commit[writer])], [])
+        self.search.add_clause([*map(negated, self.causes(choice)), edge_literal])
         return True
 
     def required_order(self, choice: Overwritten) -> ChainOrder | None:
@@ -122,8 +122,10 @@ class Choices:
         saw, chains = choice.saw, self.events.chains
         if saw.writer == START:
             return None
-        mine, other = chains.of[saw.key, saw.writer].number, chains.of[saw.key, choice.writer].number
-        return None if mine == other else ChainOrder(min(mine, other), max(mine, other))
+        seen_chain, overwriting_chain = chains.of[saw.key, saw.writer].number, chains.of[saw.key, choice.writer].number
+        return (
+            None if seen_chain == overwriting_chain else ChainOrder(min(seen_chain, overwriting_chain), max(seen_chain, overwriting_chain))
+        )
 
     def causes(self, choice: Overwritten) -> list[int]:
         """Return the literals that together imply this edge."""
@@ -140,19 +142,21 @@ class Choices:
 
     def _preferred_value(self, variable: int) -> bool:
         """Return the value to try first for a variable: the one that changes the current order least."""
-        choice, place = self.all[variable], self.graph.place
+        choice, position = self.all[variable], self.graph.place
         if isinstance(choice, ReadFrom):
             return self._is_nearest_writer(choice)
         if not isinstance(choice, ChainOrder):
             return False
         # For each value, measure how far its worst edge points backwards in the current order.
-        moved = [max(place[a] - place[b] for a, b in self.search.edges[2 * variable + side]) for side in (0, 1)]
-        return moved[0] <= moved[1]
+        worst_backward_span = [max(position[a] - position[b] for a, b in self.search.edges[2 * variable + side]) for side in (0, 1)]
+        return worst_backward_span[0] <= worst_backward_span[1]
 
     def _is_nearest_writer(self, choice: ReadFrom) -> bool:
         """Return whether this writer is the last of the read's possible writers before the reader in the current order."""
-        events, place = self.events, self.graph.place
+        events, position = self.events, self.graph.place
         read = next(read for read in events.problem.reads[choice.reader] if read.key == choice.key)
-        here = place[events.start[choice.reader]]
-        before = [(place[events.commit[w]], w) for w in read.sources if w != START and place[events.commit[w]] < here]
-        return choice.writer == (max(before)[1] if before else read.sources[0])
+        reader_position = position[events.start[choice.reader]]
+        earlier_writers = [
+            (position[events.commit[w]], w) for w in read.sources if w != START and position[events.commit[w]] < reader_position
+        ]
+        return choice.writer == (max(earlier_writers)[1] if earlier_writers else read.sources[0])

@@ -88,26 +88,26 @@ def decide_model(
     chains = Chains(problem)
     if chains.findings:
         return Decision(False, findings=chains.findings)
-    wanted = MODELS[model]
-    sessions, real_time = wanted.sessions or (wanted.real_time and by_sessions), wanted.real_time and not by_sessions
+    requirements = MODELS[model]
+    sessions, real_time = requirements.sessions or (requirements.real_time and by_sessions), requirements.real_time and not by_sessions
     # The strictest order is real time or, if the history has none, session order.
     required, strictest = RequiredOrder(sessions, real_time, first), RequiredOrder(by_sessions, not by_sessions, first)
     # Most systems are stricter than required, and a stricter order is easier to find.
-    tries = [(False, strictest), (wanted.snapshots, strictest)]
+    attempts = [(False, strictest), (requirements.snapshots, strictest)]
     if strictest.real_time and not real_time:
-        tries += [(wanted.snapshots, RequiredOrder(sessions, True, first, lag)) for lag in LAGS if lag < txns[-1].call]
+        attempts += [(requirements.snapshots, RequiredOrder(sessions, True, first, lag)) for lag in LAGS if lag < txns[-1].call]
     # An order that meets stricter requirements is valid for this model too. Failing to find one shows nothing.
-    for snapshots, known in dict.fromkeys(tries):
-        if (snapshots, known) != (wanted.snapshots, required):
-            decision = _decide_with_order(chains, known, snapshots, by_sessions, min(budget, STRICTER_ORDER_BUDGET))
+    for snapshots, required_order in dict.fromkeys(attempts):
+        if (snapshots, required_order) != (requirements.snapshots, required):
+            decision = _decide_with_order(chains, required_order, snapshots, by_sessions, min(budget, STRICTER_ORDER_BUDGET))
             if decision.valid:
                 return decision
-    return _decide_with_order(chains, required, wanted.snapshots, by_sessions, budget)
+    return _decide_with_order(chains, required, requirements.snapshots, by_sessions, budget)
 
 
-def _decide_with_order(chains: Chains, known: RequiredOrder, snapshots: bool, by_sessions: bool, budget: int) -> Decision:
+def _decide_with_order(chains: Chains, required_order: RequiredOrder, snapshots: bool, by_sessions: bool, budget: int) -> Decision:
     """Run the four steps of the module docstring under this required order."""
-    events = EventGraph(chains, known, snapshots=snapshots)
+    events = EventGraph(chains, required_order, snapshots=snapshots)
     pruned = PrunedGraph(events)
     # Pruning alone may refute the history: a pair has no possible order, or the edges have a cycle.
     if pruned.dead is not None or len(pruned.order) < len(events.txn):
@@ -123,56 +123,56 @@ def _decide_with_order(chains: Chains, known: RequiredOrder, snapshots: bool, by
 
 def _to_steps(events: EventGraph, order: Sequence[int]) -> list[tuple[int, bool, bool]]:
     """Convert an order of nodes to (transaction, starts, commits) steps."""
-    found = []
+    steps = []
     for node in order:
         number = events.txn[node]
         if number != HELPER:
-            found.append((number, events.start[number] == node, events.commit[number] == node))
-    return found
+            steps.append((number, events.start[number] == node, events.commit[number] == node))
+    return steps
 
 
 def _to_certificate(events: EventGraph, order: Sequence[int], absent: Sequence[int]) -> list[OrderStep]:
     return [OrderStep(*step) for step in _to_steps(events, order) if step[0] not in absent]
 
 
-def _refine(pruned: PrunedGraph, order: list[int], wrong: list[OrderError], budget: int) -> Decision:
+def _refine(pruned: PrunedGraph, order: list[int], errors: list[OrderError], budget: int) -> Decision:
     """Turn errors into variables and solve again, until an order has no error, the choices contradict each other or the budget is spent."""
     events, graph = pruned.events, OrderedGraph(order, pruned.source, pruned.target, pruned.tag)
     choices = Choices(events, graph)
-    search = choices.search
+    solver = choices.search
     while True:
-        values = list(search.value)  # copied now, because adding clauses undoes decisions
-        added = [_add_choice(choices, values, one) for one in wrong]
+        values = list(solver.value)  # copied now, because adding clauses undoes decisions
+        added = [_add_choice(choices, values, error) for error in errors]
         assert any(added), "every round must add a choice"
-        answer = search.run(budget)
+        answer = solver.run(budget)
         if answer is None:
-            return Decision(None, conflicts=search.conflicts, choices=len(choices.all))
+            return Decision(None, conflicts=solver.conflicts, choices=len(choices.all))
         if answer is False:
-            return Decision(False, refutation=refute_choices(choices, pruned), conflicts=search.conflicts, choices=len(choices.all))
+            return Decision(False, refutation=refute_choices(choices, pruned), conflicts=solver.conflicts, choices=len(choices.all))
         order = sorted(range(len(graph.place)), key=graph.place.__getitem__)
-        decided = {txn: committed for txn in events.problem.optional if (committed := choices.chosen_outcome(txn)) is not None}
-        execution = execute_order(events.problem, _to_steps(events, order), decided)
-        wrong = execution.wrong
-        if not wrong:
-            return Decision(True, _to_certificate(events, order, execution.absent), conflicts=search.conflicts, choices=len(choices.all))
+        chosen_outcomes = {txn: committed for txn in events.problem.optional if (committed := choices.chosen_outcome(txn)) is not None}
+        execution = execute_order(events.problem, _to_steps(events, order), chosen_outcomes)
+        errors = execution.wrong
+        if not errors:
+            return Decision(True, _to_certificate(events, order, execution.absent), conflicts=solver.conflicts, choices=len(choices.all))
 
 
-def _add_choice(choices: Choices, values: Sequence[int], wrong: OrderError) -> bool:
+def _add_choice(choices: Choices, values: Sequence[int], error: OrderError) -> bool:
     """Add the choice that would have prevented this error. Return False if this round has added it already.
 
     `values` is the solver's assignment under which the error occurred.
     """
-    chains, count = choices.events.chains, len(choices.all)
+    chains, choices_before = choices.events.chains, len(choices.all)
     # Two writers of a key overlapped, so their chains must be ordered.
-    if wrong.reader is None:
-        choices.order_literal(chains.of[wrong.key, wrong.found], chains.of[wrong.key, wrong.other])
-        return len(choices.all) > count
-    reader, key, found = wrong.reader, wrong.key, wrong.found
+    if error.reader is None:
+        choices.order_literal(chains.of[error.key, error.found], chains.of[error.key, error.other])
+        return len(choices.all) > choices_before
+    reader, key, intervening_writer = error.reader, error.key, error.found
     read = next(read for read in chains.problem.reads[reader] if read.key == key)
     # The read's writer is certain, so only its order relative to the writer that got in the way is open.
     if len(read.sources) == 1 and reader not in chains.problem.optional:
-        choices.order_literal(chains.of[key, read.sources[0]], chains.of[key, found])
-        return len(choices.all) > count
+        choices.order_literal(chains.of[key, read.sources[0]], chains.of[key, intervening_writer])
+        return len(choices.all) > choices_before
     # For an ambiguous read, first choose its writer. If that was chosen already, keep later versions after the reader.
     if choices.add_read_choice(read):
         return True
@@ -180,14 +180,14 @@ def _add_choice(choices: Choices, values: Sequence[int], wrong: OrderError) -> b
     if writer is None:
         return False
     saw = ReadFrom(reader, key, writer)
-    following = chains.after.get((key, writer))
+    next_writer = chains.after.get((key, writer))
     position = choices.graph.place
     # The version directly after the chosen one committed too early: the reader must precede it.
-    if following is not None and position[choices.events.commit[following]] < position[choices.events.start[reader]]:
-        return choices.add_overwritten(saw, following)
+    if next_writer is not None and position[choices.events.commit[next_writer]] < position[choices.events.start[reader]]:
+        return choices.add_overwritten(saw, next_writer)
     # The chosen version is in the middle of its chain, so another chain was interleaved with it. Order the two chains.
-    if writer != START and following is not None:
-        choices.order_literal(chains.of[key, writer], chains.of[key, found])
-        return len(choices.all) > count
+    if writer != START and next_writer is not None:
+        choices.order_literal(chains.of[key, writer], chains.of[key, intervening_writer])
+        return len(choices.all) > choices_before
     # Otherwise the version was replaced by another chain, so the reader must precede that chain's first writer.
-    return choices.add_overwritten(saw, chains.of[key, found].head)
+    return choices.add_overwritten(saw, chains.of[key, intervening_writer].head)

@@ -65,91 +65,91 @@ class EventGraph:
 
     def __init__(self, chains: Chains, order: RequiredOrder, *, snapshots: bool) -> None:
         self.chains, self.problem = chains, chains.problem
-        taken = self.problem.taken
-        step = 2 if snapshots else 1
-        self.start = {number: step * i for i, number in enumerate(taken)}
-        self.commit = {number: node + step - 1 for number, node in self.start.items()}
-        self.txn = [number for number in taken for _ in range(step)]
+        included = self.problem.taken
+        nodes_per_txn = 2 if snapshots else 1
+        self.start = {number: nodes_per_txn * i for i, number in enumerate(included)}
+        self.commit = {number: node + nodes_per_txn - 1 for number, node in self.start.items()}
+        self.txn = [number for number in included for _ in range(nodes_per_txn)]
         self.source: list[int] = []
         self.target: list[int] = []
         self.why: list[EdgeReason] = []
         self.readers: dict[int, int] = {}
         if snapshots:
-            for number in taken:
+            for number in included:
                 self._add_edge(self.start[number], self.commit[number], EdgeReason(START_TO_COMMIT))
         self._add_required_order(order)
         self._add_reads()
-        for key, of_key in chains.by_key.items():
-            self._add_chains(key, of_key)
+        for key, key_chains in chains.by_key.items():
+            self._add_chains(key, key_chains)
 
     def add_helper(self) -> int:
         """Add and return a node that belongs to no transaction."""
         self.txn.append(HELPER)
         return len(self.txn) - 1
 
-    def _add_edge(self, source: int, target: int, why: EdgeReason) -> None:
+    def _add_edge(self, source: int, target: int, reason: EdgeReason) -> None:
         self.source.append(source)
         self.target.append(target)
-        self.why.append(why)
+        self.why.append(reason)
 
     def _add_required_order(self, order: RequiredOrder) -> None:
-        txns, taken = self.problem.txns, self.problem.taken
+        txns, included = self.problem.txns, self.problem.taken
         if order.first is not None and order.first in self.start and txns[order.first].outcome == OK:
-            for number in taken:
+            for number in included:
                 if number != order.first:
                     self._add_edge(self.commit[order.first], self.start[number], EdgeReason(FIRST_TXN))
         if order.sessions:
-            before: dict[int, int] = {}
-            for number in taken:  # by invocation, as read_register_txns numbers them
+            last_acknowledged: dict[int, int] = {}
+            for number in included:  # by invocation, as read_register_txns numbers them
                 process = txns[number].process
-                if process in before:
-                    self._add_edge(self.commit[before[process]], self.start[number], EdgeReason(PROCESS))
+                if process in last_acknowledged:
+                    self._add_edge(self.commit[last_acknowledged[process]], self.start[number], EdgeReason(PROCESS))
                 if txns[number].outcome == OK:
-                    before[process] = number
+                    last_acknowledged[process] = number
         if order.real_time:
             self._add_real_time(order.lag)
 
     def _add_real_time(self, lag: int) -> None:
         """Add real-time order as a chain of helpers, one for each run of completions that no invocation interrupts."""
         txns = self.problem.txns
-        moments = [(txns[n].call, n, True) for n in self.problem.taken]
-        moments += [(txns[n].ret + lag, n, False) for n in self.problem.taken if txns[n].outcome == OK]
-        batch: list[int] = []
-        newest, why = HELPER, EdgeReason(REALTIME)
-        for _, number, begins in sorted(moments):
-            if not begins:
-                batch.append(number)
+        timeline = [(txns[n].call, n, True) for n in self.problem.taken]
+        timeline += [(txns[n].ret + lag, n, False) for n in self.problem.taken if txns[n].outcome == OK]
+        pending_completions: list[int] = []
+        newest_helper, reason = HELPER, EdgeReason(REALTIME)
+        for _, number, is_invocation in sorted(timeline):
+            if not is_invocation:
+                pending_completions.append(number)
                 continue
             # The first invocation after a run of completions creates their helper. Every invocation follows the newest
             # helper.
-            if batch:
+            if pending_completions:
                 node = self.add_helper()
-                if newest != HELPER:
-                    self._add_edge(newest, node, why)
-                for done in batch:
-                    self._add_edge(self.commit[done], node, why)
-                newest, batch = node, []
-            if newest != HELPER:
-                self._add_edge(newest, self.start[number], why)
+                if newest_helper != HELPER:
+                    self._add_edge(newest_helper, node, reason)
+                for completed in pending_completions:
+                    self._add_edge(self.commit[completed], node, reason)
+                newest_helper, pending_completions = node, []
+            if newest_helper != HELPER:
+                self._add_edge(newest_helper, self.start[number], reason)
 
     def _add_reads(self) -> None:
         """Add the edges of certain reads: wr, and rw to the version that certainly comes next."""
         start, commit = self.start, self.commit
-        for (key, source), readers in self.chains.seen_by.items():
-            following = self.chains.after.get((key, source))
-            if source != START:
-                self._add_edges([commit[source]] * len(readers), [start[reader] for reader in readers], EdgeReason(WR, key))
-            if following is not None:
-                self._add_edges([start[reader] for reader in readers], [commit[following]] * len(readers), EdgeReason(RW, key, source))
+        for (key, writer), readers in self.chains.seen_by.items():
+            next_writer = self.chains.after.get((key, writer))
+            if writer != START:
+                self._add_edges([commit[writer]] * len(readers), [start[reader] for reader in readers], EdgeReason(WR, key))
+            if next_writer is not None:
+                self._add_edges([start[reader] for reader in readers], [commit[next_writer]] * len(readers), EdgeReason(RW, key, writer))
         # A transaction that read a version and overwrote it needs only the wr edge, which also orders the two writes.
-        for (key, source), update in self.chains.after.items():
-            if source != START:
-                self._add_edge(commit[source], start[update], EdgeReason(WR, key))
+        for (key, writer), updater in self.chains.after.items():
+            if writer != START:
+                self._add_edge(commit[writer], start[updater], EdgeReason(WR, key))
 
-    def _add_edges(self, sources: list[int], targets: list[int], why: EdgeReason) -> None:
+    def _add_edges(self, sources: list[int], targets: list[int], reason: EdgeReason) -> None:
         self.source += sources
         self.target += targets
-        self.why += [why] * len(sources)
+        self.why += [reason] * len(sources)
 
     def _add_chains(self, key: Hashable, chains: Sequence[Chain]) -> None:
         """Add a node for the readers of each chain's last version, and put the initial version and its chain first."""
@@ -169,13 +169,13 @@ class EventGraph:
             for chain in chains:
                 self._add_edge(node, self.commit[chain.head], EdgeReason(RW, key, START))
 
-    def _join_readers(self, key: Hashable, source: int, readers: Sequence[int]) -> int:
+    def _join_readers(self, key: Hashable, writer: int, readers: Sequence[int]) -> int:
         """Return one node that follows the starts of all these readers."""
         if len(readers) == 1:
             return self.start[readers[0]]
         node = self.add_helper()
         for reader in readers:
-            self._add_edge(self.start[reader], node, EdgeReason(RW, key, source))
+            self._add_edge(self.start[reader], node, EdgeReason(RW, key, writer))
         return node
 
     def edges_if_before(self, first: Chain, second: Chain) -> list[tuple[int, int, EdgeReason]]:

@@ -41,7 +41,7 @@ def classify_steps(steps: Sequence[Step]) -> str:
 
 def classify_refutation(refutation: Refutation) -> tuple[str, frozenset[str]]:
     """Return the anomaly type of a refutation, and the models that it rules out: those that forbid each of its cycles."""
-    types = sorted({classify_steps(ring.steps) for ring in refutation.rings})
+    types = sorted({classify_steps(conditional_cycle.steps) for conditional_cycle in refutation.rings})
     models = frozenset.intersection(*(ruled_out([type_]) for type_ in types))
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}
@@ -60,8 +60,12 @@ def _depends_on_chains(refutation: Refutation) -> bool:
     """
     if any(len(chain.members) > 1 or chain.initial for chain in refutation.chains.values()):
         return True
-    unconditional = [ring for ring in refutation.rings if not any(isinstance(choice, ChainOrder) for choice, _ in ring.when)]
-    return any(step.kind == WW for ring in unconditional for step in ring.steps)
+    unconditional = [
+        conditional_cycle
+        for conditional_cycle in refutation.rings
+        if not any(isinstance(choice, ChainOrder) for choice, _ in conditional_cycle.when)
+    ]
+    return any(step.kind == WW for conditional_cycle in unconditional for step in conditional_cycle.steps)
 
 
 class TxnNames:
@@ -93,8 +97,8 @@ class TxnNames:
             mops = "; ".join(f"{mop.kind} {format_value(mop.key)} {_format_register(mop.value)}" for mop in txn.mops)
             outcome_note = "" if txn.outcome == "ok" else f", {txn.outcome}"
             quotes.append(f"{name} = ({mops}) by process {txn.process}, {'–'.join(f'#{index}' for index in txn.ops)}{outcome_note}")
-        more = len(self.names) - len(quotes)
-        return ". ".join(quotes) + (f". {more} more in the witness" if more else "")
+        omitted_count = len(self.names) - len(quotes)
+        return ". ".join(quotes) + (f". {omitted_count} more in the witness" if omitted_count else "")
 
     def witness(self) -> list[dict[str, Any]]:
         """Return the named transactions as the verifier reads them."""
@@ -133,13 +137,13 @@ class Explanation(NamedTuple):
 def explain_refutation(refutation: Refutation, txns: Sequence[Txn]) -> Explanation:
     """Return the explanation of a refutation."""
     txn_names = TxnNames(txns)
-    for ring in refutation.rings:
-        for step in ring.steps:
+    for conditional_cycle in refutation.rings:
+        for step in conditional_cycle.steps:
             txn_names.name(step.first)
-    choices: dict[Choice, int] = {}
-    cycles = [_build_witness_cycle(ring, refutation, txn_names, choices) for ring in refutation.rings]
+    choice_numbers: dict[Choice, int] = {}
+    cycles = [_build_witness_cycle(conditional_cycle, refutation, txn_names, choice_numbers) for conditional_cycle in refutation.rings]
     witness = {
-        "choices": [_build_witness_choice(choice, refutation.chains, txn_names) for choice in choices],
+        "choices": [_build_witness_choice(choice, refutation.chains, txn_names) for choice in choice_numbers],
         "reads": [
             {
                 "reader": txn_names.name(read.txn),
@@ -152,19 +156,24 @@ def explain_refutation(refutation: Refutation, txns: Sequence[Txn]) -> Explanati
         "cycles": cycles,
     }
     type_, models = classify_refutation(refutation)
-    text = "; ".join(_format_cycle(ring, cycle, refutation, txn_names) for ring, cycle in list(zip(refutation.rings, cycles))[:MAX_QUOTED])
-    more = len(cycles) - MAX_QUOTED
-    if more > 0:
-        text += f"; and {more} more cycles in the witness"
-    itself = txn_names.name(refutation.rings[0].steps[0].first)
-    end = " Every way to choose leads to one of these" if len(cycles) > 1 else f" So {itself} comes before itself"
-    message = f"{txn_names.format_txns()}. {text}.{end}, a contradiction."
+    text = "; ".join(
+        _format_cycle(conditional_cycle, cycle, refutation, txn_names)
+        for conditional_cycle, cycle in list(zip(refutation.rings, cycles))[:MAX_QUOTED]
+    )
+    omitted_count = len(cycles) - MAX_QUOTED
+    if omitted_count > 0:
+        text += f"; and {omitted_count} more cycles in the witness"
+    first_name = txn_names.name(refutation.rings[0].steps[0].first)
+    conclusion = " Every way to choose leads to one of these" if len(cycles) > 1 else f" So {first_name} comes before itself"
+    message = f"{txn_names.format_txns()}. {text}.{conclusion}, a contradiction."
     return Explanation(type_, models, message, txn_names.ops(), {"txns": txn_names.witness(), **witness})
 
 
-def _build_witness_cycle(ring: ConditionalCycle, refutation: Refutation, txn_names: TxnNames, choices: dict[Choice, int]) -> dict[str, Any]:
+def _build_witness_cycle(
+    conditional_cycle: ConditionalCycle, refutation: Refutation, txn_names: TxnNames, choice_numbers: dict[Choice, int]
+) -> dict[str, Any]:
     """Return the witness entry for a cycle. Its choices are numbered in `choice_numbers`, which is extended as needed."""
-    when = [[choices.setdefault(choice, len(choices)), holds] for choice, holds in ring.when]
+    conditions = [[choice_numbers.setdefault(choice, len(choice_numbers)), holds] for choice, holds in conditional_cycle.when]
     edges = [
         {
             "from": txn_names.name(step.first),
@@ -174,9 +183,9 @@ def _build_witness_cycle(ring: ConditionalCycle, refutation: Refutation, txn_nam
             "saw": txn_names.name(step.source) if step.kind == RW and step.source != START else None,
             "why": _explain_step(step, txn_names),
         }
-        for step in ring.steps
+        for step in conditional_cycle.steps
     ]
-    return {"when": when, "edges": edges}
+    return {"when": conditions, "edges": edges}
 
 
 def _build_witness_choice(choice: Choice, chains: dict[int, Chain], txn_names: TxnNames) -> dict[str, Any]:
@@ -210,11 +219,13 @@ def _explain_step(step: Step, txn_names: TxnNames) -> str:
     return f"{first} was over before {second} began" + (" in the same process" if step.kind == PROCESS else "")
 
 
-def _format_cycle(ring: ConditionalCycle, cycle: dict[str, Any], refutation: Refutation, txn_names: TxnNames) -> str:
+def _format_cycle(conditional_cycle: ConditionalCycle, cycle: dict[str, Any], refutation: Refutation, txn_names: TxnNames) -> str:
     edges = ", ".join(edge["why"] for edge in cycle["edges"])
-    if not ring.when:
+    if not conditional_cycle.when:
         return edges
-    return f"if {' and '.join(_format_condition(choice, holds, refutation, txn_names) for choice, holds in ring.when)}: {edges}"
+    return (
+        f"if {' and '.join(_format_condition(choice, holds, refutation, txn_names) for choice, holds in conditional_cycle.when)}: {edges}"
+    )
 
 
 def _format_condition(choice: Choice, holds: bool, refutation: Refutation, txn_names: TxnNames) -> str:

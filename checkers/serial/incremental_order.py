@@ -32,17 +32,17 @@ class OrderedGraph:
 
     def __init__(self, nodes: Sequence[int], source: Sequence[int], target: Sequence[int], literal: Sequence[int]) -> None:
         """`nodes` lists all nodes in an order that respects the initial edges, whose literals are negative."""
-        count = len(nodes)
-        self.place = [0] * count
+        node_count = len(nodes)
+        self.place = [0] * node_count
         for place, node in enumerate(nodes):
             self.place[node] = place
         self.source, self.target = list(source), list(target)
         self.literal = list(literal)
-        self.out: list[list[int]] = [[] for _ in range(count)]
-        self.into: list[list[int]] = [[] for _ in range(count)]
-        for number, (a, b) in enumerate(zip(source, target)):
-            self.out[a].append(number)
-            self.into[b].append(number)
+        self.out: list[list[int]] = [[] for _ in range(node_count)]
+        self.into: list[list[int]] = [[] for _ in range(node_count)]
+        for edge_id, (a, b) in enumerate(zip(source, target)):
+            self.out[a].append(edge_id)
+            self.into[b].append(edge_id)
         self.sure = len(self.source)
 
     def add(self, source: int, target: int, literal: int) -> list[int] | None:
@@ -50,16 +50,16 @@ class OrderedGraph:
         # The edge points backwards. Any path from target to source stays between their positions, so only that range is
         # searched.
         if self.place[source] > self.place[target]:
-            ahead = self._descendants(target, self.place[source])
-            if source in ahead:
+            descendants = self._descendants(target, self.place[source])
+            if source in descendants:
                 return self.path(target, source)
-            self._reorder(ahead, self._ancestors(source, self.place[target]))
-        number = len(self.source)
+            self._reorder(descendants, self._ancestors(source, self.place[target]))
+        edge_id = len(self.source)
         self.source.append(source)
         self.target.append(target)
         self.literal.append(literal)
-        self.out[source].append(number)
-        self.into[target].append(number)
+        self.out[source].append(edge_id)
+        self.into[target].append(edge_id)
         return None
 
     def truncate_edges(self, count: int) -> None:
@@ -73,55 +73,55 @@ class OrderedGraph:
     def _descendants(self, start: int, limit: int) -> set[int]:
         """Return the nodes that `start` reaches at positions up to `limit`."""
         place, target, out = self.place, self.target, self.out
-        found, waiting = {start}, [start]
-        while waiting:
-            for edge in out[waiting.pop()]:
+        visited, stack = {start}, [start]
+        while stack:
+            for edge in out[stack.pop()]:
                 node = target[edge]
-                if place[node] <= limit and node not in found:
-                    found.add(node)
-                    waiting.append(node)
-        return found
+                if place[node] <= limit and node not in visited:
+                    visited.add(node)
+                    stack.append(node)
+        return visited
 
     def _ancestors(self, start: int, limit: int) -> set[int]:
         """Return the nodes that reach `start` from positions down to `limit`."""
         place, source, into = self.place, self.source, self.into
-        found, waiting = {start}, [start]
-        while waiting:
-            for edge in into[waiting.pop()]:
+        visited, stack = {start}, [start]
+        while stack:
+            for edge in into[stack.pop()]:
                 node = source[edge]
-                if place[node] >= limit and node not in found:
-                    found.add(node)
-                    waiting.append(node)
-        return found
+                if place[node] >= limit and node not in visited:
+                    visited.add(node)
+                    stack.append(node)
+        return visited
 
-    def _reorder(self, ahead: set[int], behind: set[int]) -> None:
+    def _reorder(self, descendants: set[int], ancestors: set[int]) -> None:
         """Reassign the positions of both sets so that `ancestors` precede `descendants`, keeping the order within each."""
         place = self.place
-        nodes = sorted(behind, key=place.__getitem__) + sorted(ahead, key=place.__getitem__)
+        nodes = sorted(ancestors, key=place.__getitem__) + sorted(descendants, key=place.__getitem__)
         places = sorted(place[node] for node in nodes)
-        for node, free in zip(nodes, places):
-            place[node] = free
+        for node, position in zip(nodes, places):
+            place[node] = position
 
     def path(self, start: int, end: int) -> list[int]:
         """Return the edges of a path with the fewest choices, and among those the shortest. Only nodes between its ends are visited."""
         place, limit = self.place, self.place[end]
         # Dijkstra's algorithm, with the cost (edges that depend on a choice, all edges).
-        best = {start: (0, 0)}
+        best_cost = {start: (0, 0)}
         via_edge: dict[int, int] = {}
-        waiting = [(0, 0, start)]
-        while waiting:
-            choices, length, node = heappop(waiting)
+        heap = [(0, 0, start)]
+        while heap:
+            choices, length, node = heappop(heap)
             if node == end:
                 break
-            if best[node] < (choices, length):
+            if best_cost[node] < (choices, length):
                 continue
             for edge in self.out[node]:
-                following = self.target[edge]
+                successor = self.target[edge]
                 cost = (choices + (self.literal[edge] != CERTAIN), length + 1)
-                if place[following] <= limit and (following not in best or cost < best[following]):
-                    best[following] = cost
-                    via_edge[following] = edge
-                    heappush(waiting, (*cost, following))
+                if place[successor] <= limit and (successor not in best_cost or cost < best_cost[successor]):
+                    best_cost[successor] = cost
+                    via_edge[successor] = edge
+                    heappush(heap, (*cost, successor))
         edges: list[int] = []
         while end != start:
             edges.append(via_edge[end])

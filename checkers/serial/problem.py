@@ -52,7 +52,7 @@ def external_effect(txn: Txn) -> Effect:
     reads: dict[Hashable, Hashable] = {}
     writes: dict[Hashable, Hashable] = {}
     contradiction = None
-    for place, mop in enumerate(txn.mops):
+    for position, mop in enumerate(txn.mops):
         kind, key, value = mop
         if kind == WRITE:
             writes[key] = value
@@ -60,8 +60,8 @@ def external_effect(txn: Txn) -> Effect:
             if key not in writes and key not in reads:
                 reads[key] = value
             elif contradiction is None and value != (writes[key] if key in writes else reads[key]):
-                later = any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops[place:])
-                contradiction = ("future-read" if later else "internal", key, value)
+                written_later = any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops[position:])
+                contradiction = ("future-read" if written_later else "internal", key, value)
     return Effect(reads, writes, contradiction)
 
 
@@ -80,60 +80,62 @@ class Problem:
         self.txns = txns
         self.bodies = [external_effect(txn) for txn in txns]
         self.findings: list[Finding] = []
-        self._finals: dict[tuple[Hashable, Hashable], list[int]] = {}  # (key, value) -> its possible writers
-        for txn, body in zip(txns, self.bodies):
+        self._possible_writers: dict[tuple[Hashable, Hashable], list[int]] = {}  # (key, value) -> its possible writers
+        for txn, effect in zip(txns, self.bodies):
             # A transaction with unknown outcome that contradicts itself cannot have committed, so it is no possible writer.
-            if txn.outcome != FAIL and not (body.trouble and txn.outcome != OK):
-                for item in body.writes.items():
-                    self._finals.setdefault(item, []).append(txn.number)
+            if txn.outcome != FAIL and not (effect.trouble and txn.outcome != OK):
+                for key_value in effect.writes.items():
+                    self._possible_writers.setdefault(key_value, []).append(txn.number)
         self._unexplained_read: dict[int, tuple[Hashable, Hashable]] = {}
         self._drop_impossible()
         self._find_unexplained_reads()
         self.taken, self.optional = self._select_txns()
-        chosen = frozenset(self.taken)
-        left_out = {txn.number for txn in txns if txn.outcome not in (OK, FAIL)} - chosen
+        included = frozenset(self.taken)
+        left_out = {txn.number for txn in txns if txn.outcome not in (OK, FAIL)} - included
         self.reads: dict[int, list[Read]] = {}
         self.writers: dict[Hashable, list[int]] = {}
-        known: dict[tuple[Hashable, Hashable], tuple[int, ...]] = {}
+        sources_cache: dict[tuple[Hashable, Hashable], tuple[int, ...]] = {}
         for number in self.taken:
-            body, reads = self.bodies[number], []
-            for item in body.reads.items():
+            effect, reads = self.bodies[number], []
+            for key_value in effect.reads.items():
                 # Readers of one value share their sources, except that no transaction is its own source.
-                sources = known.get(item)
+                sources = sources_cache.get(key_value)
                 if sources is None or number in sources:
-                    sources = tuple(w for w in self._sources(number, *item) if w not in left_out)
-                    if body.writes.get(item[0]) != item[1]:
-                        known[item] = sources
-                reads.append(Read(number, *item, sources))
+                    sources = tuple(w for w in self._sources(number, *key_value) if w not in left_out)
+                    if effect.writes.get(key_value[0]) != key_value[1]:
+                        sources_cache[key_value] = sources
+                reads.append(Read(number, *key_value, sources))
             self.reads[number] = reads
-            for key in body.writes:
+            for key in effect.writes:
                 self.writers.setdefault(key, []).append(number)
 
     def _sources(self, reader: int, key: Hashable, value: Hashable) -> list[int]:
         """Return the possible writers of a value, other than the reader itself. START is among them if the value is null."""
-        found = self._finals.get((key, value), [])
+        writers = self._possible_writers.get((key, value), [])
         if value is None:
-            found = [START, *found]
-        return [writer for writer in found if writer != reader] if reader in found else found
+            writers = [START, *writers]
+        return [writer for writer in writers if writer != reader] if reader in writers else writers
 
     def _drop_impossible(self) -> None:
         """Remove writers with unknown outcome and an unexplained read, which cannot have committed.
 
         Repeat until nothing changes, since other reads may lose their only source.
         """
-        infos = [t.number for t in self.txns if t.outcome not in (OK, FAIL) and self.bodies[t.number].reads]
-        waiting = [number for number in infos if not self.bodies[number].trouble]
+        info_readers = [t.number for t in self.txns if t.outcome not in (OK, FAIL) and self.bodies[t.number].reads]
+        remaining = [number for number in info_readers if not self.bodies[number].trouble]
         dropped = True
         while dropped:
             dropped = False
-            for number in waiting:
-                unexplained = next((item for item in self.bodies[number].reads.items() if not self._sources(number, *item)), None)
+            for number in remaining:
+                unexplained = next(
+                    (key_value for key_value in self.bodies[number].reads.items() if not self._sources(number, *key_value)), None
+                )
                 if unexplained is None:
                     continue
                 self._unexplained_read[number] = unexplained
-                for item in self.bodies[number].writes.items():
-                    self._finals[item].remove(number)
-                waiting = [other for other in waiting if other != number]
+                for key_value in self.bodies[number].writes.items():
+                    self._possible_writers[key_value].remove(number)
+                remaining = [other for other in remaining if other != number]
                 dropped = True
 
     def _select_txns(self) -> tuple[list[int], frozenset[int]]:
@@ -142,7 +144,9 @@ class Problem:
         Starting from the ok transactions, following all possible writers gives those to include, and following sole writers those that
         certainly committed.
         """
-        unsure = {item for item, writers in self._finals.items() if any(self.txns[writer].outcome != OK for writer in writers)}
+        unsure = {
+            key_value for key_value, writers in self._possible_writers.items() if any(self.txns[writer].outcome != OK for writer in writers)
+        }
         certain = self._follow_writers(unsure, sole=True)
         possible = self._follow_writers(unsure, sole=False)
         optional = frozenset(number for number in possible - certain if self.bodies[number].reads)
@@ -153,44 +157,46 @@ class Problem:
 
         `unsure` are the (key, value) pairs that a transaction with unknown outcome may have written.
         """
-        found = {txn.number for txn in self.txns if txn.outcome == OK}
-        waiting = sorted(found) if unsure else []
+        reached = {txn.number for txn in self.txns if txn.outcome == OK}
+        waiting = sorted(reached) if unsure else []
         while waiting:
             reader = waiting.pop()
-            for item in unsure.intersection(self.bodies[reader].reads.items()):
-                sources = self._sources(reader, *item)
+            for key_value in unsure.intersection(self.bodies[reader].reads.items()):
+                sources = self._sources(reader, *key_value)
                 for writer in sources if not sole or len(sources) == 1 else ():
-                    if writer != START and writer not in found:
-                        found.add(writer)
+                    if writer != START and writer not in reached:
+                        reached.add(writer)
                         waiting.append(writer)
-        return found
+        return reached
 
     def _find_unexplained_reads(self) -> None:
         """Record the unexplained reads of ok transactions."""
-        for txn, body in zip(self.txns, self.bodies):
+        for txn, effect in zip(self.txns, self.bodies):
             if txn.outcome != OK:
                 continue
-            if body.trouble:
-                self.findings.append(Finding(body.trouble[0], (txn.number,), *body.trouble[1:]))
-            for item in body.reads.items():
-                if (item not in self._finals or self._finals[item] in ([], [txn.number])) and not self._sources(txn.number, *item):
-                    self.findings.append(self._classify_unexplained(txn.number, *item))
+            if effect.trouble:
+                self.findings.append(Finding(effect.trouble[0], (txn.number,), *effect.trouble[1:]))
+            for key_value in effect.reads.items():
+                if (
+                    key_value not in self._possible_writers or self._possible_writers[key_value] in ([], [txn.number])
+                ) and not self._sources(txn.number, *key_value):
+                    self.findings.append(self._classify_unexplained(txn.number, *key_value))
 
     def _classify_unexplained(self, reader: int, key: Hashable, value: Hashable) -> Finding:
         """Return the anomaly for a read without a possible writer, depending on who wrote the value."""
-        wrote = [txn for txn in self.txns if any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops)]
-        others = [txn for txn in wrote if txn.number != reader]
-        for txn in others:
+        all_writers = [txn for txn in self.txns if any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops)]
+        other_writers = [txn for txn in all_writers if txn.number != reader]
+        for txn in other_writers:
             if txn.outcome != FAIL and self.bodies[txn.number].writes[key] != value:
                 return Finding("G1b", (txn.number, reader), key, value)
-        for txn in others:
+        for txn in other_writers:
             if txn.outcome != FAIL:
                 # Its final write would explain the read, but it was dropped for a read of its own. That read is the real
                 # anomaly.
                 return self._explain_dropped(txn.number)
-        if others:
-            return Finding("G1a", (others[0].number, reader), key, value)
-        return Finding("future-read" if wrote else "garbage-read", (reader,), key, value)
+        if other_writers:
+            return Finding("G1a", (other_writers[0].number, reader), key, value)
+        return Finding("future-read" if all_writers else "garbage-read", (reader,), key, value)
 
     def _explain_dropped(self, number: int) -> Finding:
         """Return the unexplained read of a transaction with unknown outcome that must have committed, as its write was read."""

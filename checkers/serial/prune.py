@@ -57,73 +57,73 @@ class PrunedGraph:
         self.settled: list[SettledPair] = []
         self.dead: tuple[Chain, Chain] | None = None
         self.order = topological_order(len(events.txn), self.source, self.target)
-        keys = [chains for chains in events.chains.by_key.values() if len(chains) > 1]
-        candidates = [chain for chains in keys for chain in chains]
-        pairs = sum(len(chains) ** 2 // 2 for chains in keys)
+        chains_per_key = [chains for chains in events.chains.by_key.values() if len(chains) > 1]
+        candidates = [chain for chains in chains_per_key for chain in chains]
+        pairs = sum(len(chains) ** 2 // 2 for chains in chains_per_key)
         if pairs and pairs <= MAX_PAIRS and len(self.order) == len(events.txn) and 4 * len(candidates) * len(events.txn) <= MAX_BITS:
-            self._run(_list_pairs(keys) if pairs <= MAX_PLAIN_PAIRS else ArrayPairs(events, candidates), candidates)
+            self._run(_list_pairs(chains_per_key) if pairs <= MAX_PLAIN_PAIRS else ArrayPairs(events, candidates), candidates)
 
     def _run(self, pairs: PlainPairs | ArrayPairs, candidates: Sequence[Chain]) -> None:
         """Run rounds while they settle enough pairs."""
-        count = 0
+        round_number = 0
         while True:
-            count += 1
-            found = pairs.run_round(Closure(self, candidates))
-            if found.dead is not None:
-                self.dead = found.dead
+            round_number += 1
+            result = pairs.run_round(Closure(self, candidates))
+            if result.dead is not None:
+                self.dead = result.dead
                 return
-            for pair, edges in found.news:
+            for pair, edges in result.news:
                 for source, target in edges:
                     self.source.append(source)
                     self.target.append(target)
                     self.tag.append(-2 - len(self.settled))
-                self.settled.append(SettledPair(*pair, count))
-            if not found.news:
+                self.settled.append(SettledPair(*pair, round_number))
+            if not result.news:
                 return
             self.order = topological_order(len(self.events.txn), self.source, self.target)
             # Stop if the new edges close a cycle, or if many pairs are open and this round settled too few to be worth
             # another.
             if len(self.order) < len(self.events.txn) or (
-                found.left > MAX_PLAIN_PAIRS and len(found.news) * MIN_PROGRESS_RATIO < found.left
+                result.left > MAX_PLAIN_PAIRS and len(result.news) * MIN_PROGRESS_RATIO < result.left
             ):
                 return
 
     def supporting_pairs(self, tags: Iterable[int]) -> list[SettledPair]:
         """Return the settled pairs behind these edge tags and all pairs that they depend on, in the order in which they were settled."""
-        numbers = {-2 - tag for tag in tags if tag < -1}
-        waiting = sorted(numbers)
+        pair_indices = {-2 - tag for tag in tags if tag < -1}
+        waiting = sorted(pair_indices)
         while waiting:
             # A pair was settled because a path ruled out its opposite order. The pairs on that path are needed too.
-            one = self.settled[waiting.pop()]
-            for tag in self.forbidding_path(one.second, one.first, one.round):
-                if tag < -1 and -2 - tag not in numbers:
-                    numbers.add(-2 - tag)
+            pair = self.settled[waiting.pop()]
+            for tag in self.forbidding_path(pair.second, pair.first, pair.round):
+                if tag < -1 and -2 - tag not in pair_indices:
+                    pair_indices.add(-2 - tag)
                     waiting.append(-2 - tag)
-        return [self.settled[number] for number in sorted(numbers)]
+        return [self.settled[number] for number in sorted(pair_indices)]
 
-    def forbidding_path(self, first: Chain, second: Chain, before: int) -> list[int]:
+    def forbidding_path(self, first: Chain, second: Chain, round_limit: int) -> list[int]:
         """Return the edge tags of a shortest path that rules out `first` preceding `second`, using only rounds before `round_limit`."""
-        out: dict[int, list[tuple[int, int]]] = {}
+        successors: dict[int, list[tuple[int, int]]] = {}
         for source, target, tag in zip(self.source, self.target, self.tag):
-            if tag == -1 or self.settled[-2 - tag].round < before:
-                out.setdefault(source, []).append((target, tag))
+            if tag == -1 or self.settled[-2 - tag].round < round_limit:
+                successors.setdefault(source, []).append((target, tag))
         # The order is ruled out if one of its edges has a path back from its target to its source.
-        paths = [_find_path_tags(out, target, source) for source, target, _ in self.events.edges_if_before(first, second)]
+        paths = [_find_path_tags(successors, target, source) for source, target, _ in self.events.edges_if_before(first, second)]
         return min((path for path in paths if path is not None), key=len)
 
 
-def _find_path_tags(out: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[int] | None:
+def _find_path_tags(successors: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[int] | None:
     """Return the edge tags of a shortest path, [] from a node to itself, or None if there is no path."""
     parent: dict[int, tuple[int, int]] = {}
     layer = [start]
     while layer and end != start and end not in parent:
-        following = []
+        next_layer = []
         for node in layer:
-            for other, tag in out.get(node, ()):
+            for other, tag in successors.get(node, ()):
                 if other not in parent:
                     parent[other] = (node, tag)
-                    following.append(other)
-        layer = following
+                    next_layer.append(other)
+        layer = next_layer
     if end != start and end not in parent:
         return None
     tags = []
@@ -147,16 +147,16 @@ class Closure:
         for chain in chains:
             for node in end_nodes(self.events, chain):
                 self.column.setdefault(node, len(self.column))
-        out: list[list[int]] = [[] for _ in range(len(self.events.txn))]
+        successors: list[list[int]] = [[] for _ in range(len(self.events.txn))]
         for source, target in zip(pruned.source, pruned.target):
-            out[source].append(target)
-        self.reach = [0] * len(out)
+            successors[source].append(target)
+        self.reach = [0] * len(successors)
         self.place = {node: place for place, node in enumerate(pruned.order) if node in self.column}
         # In reverse topological order, the bits of all successors are complete before a node needs them.
         for node in reversed(pruned.order):
             bits = 1 << self.column[node] if node in self.column else 0
-            for following in out[node]:
-                bits |= self.reach[following]
+            for successor in successors[node]:
+                bits |= self.reach[successor]
             self.reach[node] = bits
 
     def reaches(self, source: int, target: int) -> bool:
@@ -169,8 +169,8 @@ def end_nodes(events: EventGraph, chain: Chain) -> tuple[int, int, int, int]:
 
     Without readers, the last commit is repeated.
     """
-    last = events.commit[chain.last]
-    return events.start[chain.head], events.commit[chain.head], last, events.readers.get(chain.number, last)
+    last_commit = events.commit[chain.last]
+    return events.start[chain.head], events.commit[chain.head], last_commit, events.readers.get(chain.number, last_commit)
 
 
 class RoundResult(NamedTuple):
@@ -186,9 +186,9 @@ class RoundResult(NamedTuple):
     left: int
 
 
-def _list_pairs(keys: Iterable[Sequence[Chain]]) -> PlainPairs:
+def _list_pairs(chains_per_key: Iterable[Sequence[Chain]]) -> PlainPairs:
     """Return all pairs of chains of each key. An initial chain certainly comes first, so it is in no pair."""
-    return PlainPairs([(a, b) for chains in keys for i, a in enumerate(chains) if not a.initial for b in chains[i + 1 :]])
+    return PlainPairs([(a, b) for chains in chains_per_key for i, a in enumerate(chains) if not a.initial for b in chains[i + 1 :]])
 
 
 class PlainPairs:
@@ -199,25 +199,25 @@ class PlainPairs:
 
     def run_round(self, closure: Closure) -> RoundResult:
         """Check all remaining pairs once."""
-        left: list[tuple[Chain, Chain]] = []
+        still_open: list[tuple[Chain, Chain]] = []
         newly_settled: list[tuple[tuple[Chain, Chain], list[tuple[int, int]]]] = []
         for pair in self._pairs:
             # An order remains possible unless one of its edges would close a cycle.
-            orders = [
+            possible_orders = [
                 order
                 for order in (pair, pair[::-1])
                 if not any(closure.reaches(t, s) for s, t, _ in closure.events.edges_if_before(*order))
             ]
-            if not orders:
+            if not possible_orders:
                 return RoundResult(pair, [], 0)
-            if len(orders) == 2:
-                left.append(pair)
+            if len(possible_orders) == 2:
+                still_open.append(pair)
                 continue
-            edges = [(s, t) for s, t, _ in closure.events.edges_if_before(*orders[0]) if not closure.reaches(s, t)]
+            edges = [(s, t) for s, t, _ in closure.events.edges_if_before(*possible_orders[0]) if not closure.reaches(s, t)]
             if edges:
-                newly_settled.append((orders[0], edges))
-        self._pairs = left
-        return RoundResult(None, newly_settled, len(left))
+                newly_settled.append((possible_orders[0], edges))
+        self._pairs = still_open
+        return RoundResult(None, newly_settled, len(still_open))
 
 
 class ArrayPairs:
@@ -235,19 +235,19 @@ class ArrayPairs:
         self._chains = chains
         self._ends = np.array([end_nodes(events, chain) for chain in chains]).T
         self._read = np.array([chain.number in events.readers for chain in chains])
-        firsts, seconds, at = [], [], 0
+        firsts, seconds, first_chain = [], [], 0
         self._starts: list[int] = []
         self._known: list[np.ndarray] = []
-        while at < len(chains):
-            count = len(events.chains.by_key[chains[at].key])
+        while first_chain < len(chains):
+            count = len(events.chains.by_key[chains[first_chain].key])
             # All pairs of this key's chains, except those with an initial chain, which certainly comes first.
             a, b = np.triu_indices(count, 1)
-            keep = a >= int(chains[at].initial)
-            firsts.append(a[keep] + at)
-            seconds.append(b[keep] + at)
-            self._starts.append(at)
+            keep = a >= int(chains[first_chain].initial)
+            firsts.append(a[keep] + first_chain)
+            seconds.append(b[keep] + first_chain)
+            self._starts.append(first_chain)
             self._known.append(np.zeros((count, count), np.bool_))
-            at += count
+            first_chain += count
         self._a, self._b = np.concatenate(firsts), np.concatenate(seconds)
 
     def run_round(self, closure: Closure) -> RoundResult:
@@ -260,30 +260,30 @@ class ArrayPairs:
         rows = np.frombuffer(joined, np.uint8).reshape(len(closure.column), width)
         column = np.zeros(int(self._ends.max()) + 1, np.int64)
         column[list(closure.column)] = list(closure.column.values())
-        head_start, head_commit, last, readers = column[self._ends]
+        head_start, head_commit, last_commit, readers = column[self._ends]
 
         def reach(source: np.ndarray, target: np.ndarray) -> np.ndarray:
             return np.asarray((rows[source, target >> 3] >> (target & 7).astype(np.uint8) & 1) != 0)
 
         a, b = self._a, self._b
         # "a before b" is impossible if its ww edge or its rw edge would close a cycle.
-        not_ab = reach(head_start[b], last[a]) | (self._read[a] & reach(head_commit[b], readers[a]))
-        not_ba = reach(head_start[a], last[b]) | (self._read[b] & reach(head_commit[a], readers[b]))
-        if (dead := np.flatnonzero(not_ab & not_ba)).size:
+        ab_impossible = reach(head_start[b], last_commit[a]) | (self._read[a] & reach(head_commit[b], readers[a]))
+        ba_impossible = reach(head_start[a], last_commit[b]) | (self._read[b] & reach(head_commit[a], readers[b]))
+        if (dead := np.flatnonzero(ab_impossible & ba_impossible)).size:
             return RoundResult((self._chains[a[dead[0]]], self._chains[b[dead[0]]]), [], 0)
-        one = not_ab | not_ba
-        first, second = np.where(not_ba, a, b)[one], np.where(not_ba, b, a)[one]
+        is_settled = ab_impossible | ba_impossible
+        first, second = np.where(ba_impossible, a, b)[is_settled], np.where(ba_impossible, b, a)[is_settled]
         # Add only the edges that the graph and the other settled pairs do not already imply.
-        lacks_last = ~reach(last[first], head_start[second])
-        lacks_read = self._read[first] & ~reach(readers[first], head_commit[second])
-        fresh = self._is_direct(first, second, closure) & (lacks_last | lacks_read)
+        needs_ww_edge = ~reach(last_commit[first], head_start[second])
+        needs_rw_edge = self._read[first] & ~reach(readers[first], head_commit[second])
+        needs_edges = self._is_direct(first, second, closure) & (needs_ww_edge | needs_rw_edge)
         newly_settled = []
-        for at in np.flatnonzero(fresh):
-            x, y = int(first[at]), int(second[at])
-            edges = [(int(self._ends[2, x]), int(self._ends[0, y]))] if lacks_last[at] else []
-            edges += [(int(self._ends[3, x]), int(self._ends[1, y]))] if lacks_read[at] else []
+        for i in np.flatnonzero(needs_edges):
+            x, y = int(first[i]), int(second[i])
+            edges = [(int(self._ends[2, x]), int(self._ends[0, y]))] if needs_ww_edge[i] else []
+            edges += [(int(self._ends[3, x]), int(self._ends[1, y]))] if needs_rw_edge[i] else []
             newly_settled.append(((self._chains[x], self._chains[y]), edges))
-        self._a, self._b = a[~one], b[~one]
+        self._a, self._b = a[~is_settled], b[~is_settled]
         return RoundResult(None, newly_settled, len(self._a))
 
     def _is_direct(self, first: np.ndarray, second: np.ndarray, closure: Closure) -> np.ndarray:
@@ -291,16 +291,16 @@ class ArrayPairs:
         import numpy as np
 
         starts = np.array(self._starts)
-        key = np.searchsorted(starts, first, side="right") - 1
+        key_of_pair = np.searchsorted(starts, first, side="right") - 1
         direct = np.ones(len(first), np.bool_)
-        for number in np.unique(key):
-            of_key = np.flatnonzero(key == number)
-            known, start = self._known[number], self._starts[number]
-            known[first[of_key] - start, second[of_key] - start] = True
-            places = np.array([closure.place[int(node)] for node in self._ends[0, start : start + len(known)]])
+        for number in np.unique(key_of_pair):
+            pairs_of_key = np.flatnonzero(key_of_pair == number)
+            settled_matrix, start = self._known[number], self._starts[number]
+            settled_matrix[first[pairs_of_key] - start, second[pairs_of_key] - start] = True
+            places = np.array([closure.place[int(node)] for node in self._ends[0, start : start + len(settled_matrix)]])
             by_place = np.argsort(places)
             rank = np.argsort(by_place)
             # The square of this matrix counts the two-step paths, and a pair with such a path needs no edges of its own.
-            upward = np.triu(known[np.ix_(by_place, by_place)], 1).astype(np.float32)
-            direct[of_key] = (upward @ upward)[rank[first[of_key] - start], rank[second[of_key] - start]] == 0
+            upward = np.triu(settled_matrix[np.ix_(by_place, by_place)], 1).astype(np.float32)
+            direct[pairs_of_key] = (upward @ upward)[rank[first[pairs_of_key] - start], rank[second[pairs_of_key] - start]] == 0
         return direct

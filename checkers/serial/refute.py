@@ -68,46 +68,46 @@ def _find_shortest_cycle(
     source: Sequence[int], target: Sequence[int], tag: Sequence[int], outside: frozenset[int]
 ) -> list[tuple[int, int, int]]:
     """Return the edges (source, target, tag) of a shortest cycle. `outside` are nodes known to be on no cycle."""
-    out: dict[int, list[int]] = {}
+    successors: dict[int, list[int]] = {}
     tags: dict[tuple[int, int], int] = {}
-    for a, b, mark in zip(source, target, tag):
+    for a, b, edge_tag in zip(source, target, tag):
         if a not in outside and b not in outside:
-            out.setdefault(a, []).append(b)
+            successors.setdefault(a, []).append(b)
             # Of parallel edges, prefer a certain one, or else the one settled earliest: those have the largest tags.
-            tags[a, b] = max(mark, tags.get((a, b), mark))
+            tags[a, b] = max(edge_tag, tags.get((a, b), edge_tag))
     best: list[int] | None = None
-    for start in _trim_to_cycles(out)[:MAX_CYCLE_STARTS]:
-        cycle = _cycle_through(out, start, None if best is None else len(best))
+    for start in _trim_to_cycles(successors)[:MAX_CYCLE_STARTS]:
+        cycle = _cycle_through(successors, start, None if best is None else len(best))
         if cycle is not None:
             best = cycle
     assert best is not None, "what is left after all that can be ordered has a cycle"
     return [(a, b, tags[a, b]) for a, b in zip(best, [*best[1:], best[0]])]
 
 
-def _trim_to_cycles(out: dict[int, list[int]]) -> list[int]:
+def _trim_to_cycles(successors: dict[int, list[int]]) -> list[int]:
     """Return the sorted nodes that may be on a cycle, by repeatedly removing nodes without outgoing edges."""
-    into: dict[int, list[int]] = {}
-    left = {node: len(following) for node, following in out.items()}
-    for node, following in out.items():
-        for other in following:
-            into.setdefault(other, []).append(node)
-    waiting = [node for node in into if node not in out]
+    predecessors: dict[int, list[int]] = {}
+    out_degree = {node: len(targets) for node, targets in successors.items()}
+    for node, targets in successors.items():
+        for other in targets:
+            predecessors.setdefault(other, []).append(node)
+    waiting = [node for node in predecessors if node not in successors]
     while waiting:
-        for before in into.get(waiting.pop(), ()):
-            left[before] -= 1
-            if not left[before]:
-                waiting.append(before)
-    return sorted(node for node, count in left.items() if count)
+        for predecessor in predecessors.get(waiting.pop(), ()):
+            out_degree[predecessor] -= 1
+            if not out_degree[predecessor]:
+                waiting.append(predecessor)
+    return sorted(node for node, count in out_degree.items() if count)
 
 
-def _cycle_through(out: dict[int, list[int]], start: int, shorter_than: int | None) -> list[int] | None:
+def _cycle_through(successors: dict[int, list[int]], start: int, shorter_than: int | None) -> list[int] | None:
     """Return a shortest cycle through `start` if it has fewer than `shorter_than` nodes, else None."""
     parent: dict[int, int] = {}
     layer, length = [start], 1
     while layer and (shorter_than is None or length < shorter_than):
-        following: list[int] = []
+        next_layer: list[int] = []
         for node in layer:
-            for other in out.get(node, ()):
+            for other in successors.get(node, ()):
                 if other == start:
                     cycle = [node]
                     while cycle[-1] != start:
@@ -115,8 +115,8 @@ def _cycle_through(out: dict[int, list[int]], start: int, shorter_than: int | No
                     return cycle[::-1]
                 if other not in parent:
                     parent[other] = node
-                    following.append(other)
-        layer, length = following, length + 1
+                    next_layer.append(other)
+        layer, length = next_layer, length + 1
     return None
 
 
@@ -126,8 +126,8 @@ def refute_pruned(pruned: PrunedGraph) -> Refutation:
     # Collect the pairs that the contradiction rests on, and let the solver derive it again from only those.
     if pruned.dead is not None:
         a, b = pruned.dead
-        last = pruned.settled[-1].round + 1 if pruned.settled else 1
-        tags = [tag for pair in ((a, b), (b, a)) for tag in pruned.forbidding_path(*pair, last)]
+        next_round = pruned.settled[-1].round + 1 if pruned.settled else 1
+        tags = [tag for pair in ((a, b), (b, a)) for tag in pruned.forbidding_path(*pair, next_round)]
         return _minimize(events, [_chain_order(a, b), *_settled_choices(pruned, tags)])
     edges = _find_shortest_cycle(pruned.source, pruned.target, pruned.tag, frozenset(pruned.order))
     tags = [tag for _, _, tag in edges]
@@ -145,7 +145,7 @@ def refute_choices(choices: Choices, pruned: PrunedGraph) -> Refutation:
 
 
 def _settled_choices(pruned: PrunedGraph, tags: Iterable[int]) -> list[Item]:
-    return [_chain_order(one.first, one.second) for one in pruned.supporting_pairs(tags)]
+    return [_chain_order(pair.first, pair.second) for pair in pruned.supporting_pairs(tags)]
 
 
 def _chain_order(a: Chain, b: Chain) -> ChainOrder:
@@ -195,58 +195,62 @@ def _find_read(choices: Choices, saw: ReadFrom) -> Read:
 def _solve_subset(events: EventGraph, graph: OrderedGraph, items: Sequence[Item], budget: int | None) -> Choices | None:
     """Solve with only these choices. Return them if they are contradictory, or None if they are not or the budget runs out."""
     graph.truncate_edges(graph.sure)
-    fresh, chains = Choices(events, graph), events.chains.all
+    subset, chains = Choices(events, graph), events.chains.all
     for item in items:
         if isinstance(item, Read):
-            fresh.add_read_choice(item)
+            subset.add_read_choice(item)
     for item in items:
         if isinstance(item, ChainOrder):
-            fresh.order_literal(chains[item.first], chains[item.second])
+            subset.order_literal(chains[item.first], chains[item.second])
     for item in items:
         # Such an edge follows from other choices, so it can be added only if those were kept.
-        if isinstance(item, Overwritten) and item.saw in fresh.number and _has_required_order(fresh, item):
-            fresh.add_overwritten(item.saw, item.writer)
-    return fresh if fresh.search.run(budget) is False else None
+        if isinstance(item, Overwritten) and item.saw in subset.number and _has_required_order(subset, item):
+            subset.add_overwritten(item.saw, item.writer)
+    return subset if subset.search.run(budget) is False else None
 
 
 def _has_required_order(choices: Choices, item: Overwritten) -> bool:
     """Return whether the order of chains that this edge depends on, if any, is among the choices."""
-    before = choices.required_order(item)
-    return before is None or before in choices.number
+    chain_order = choices.required_order(item)
+    return chain_order is None or chain_order in choices.number
 
 
 def _build_refutation(choices: Choices) -> Refutation:
     """Express the solver's contradiction as cycles between transactions, each with the choices under which it exists."""
-    rings: list[ConditionalCycle] = []
+    cycles: list[ConditionalCycle] = []
     chains: dict[int, Chain] = {}
     for clause in _minimal_cycles(choices):
-        when: dict[tuple[ChainOrder | ReadFrom | Committed, bool], None] = {}
+        conditions: dict[tuple[ChainOrder | ReadFrom | Committed, bool], None] = {}
         for literal in sorted({literal for _, _, literal in clause.edges if literal != CERTAIN}):
             # Name the choices behind each edge. An even literal means that the choice is true.
             for cause in choices.underlying_literals(literal):
                 choice = choices.all[cause >> 1]
                 assert not isinstance(choice, Overwritten)
-                when[choice, not cause & 1] = None
+                conditions[choice, not cause & 1] = None
                 if isinstance(choice, ChainOrder):
                     chains |= {chain: choices.events.chains.all[chain] for chain in choice}
-        rings.append(ConditionalCycle(tuple(_to_steps(choices.events, clause.edges, choices)), tuple(when)))
+        cycles.append(ConditionalCycle(tuple(_to_steps(choices.events, clause.edges, choices)), tuple(conditions)))
     reads = dict.fromkeys(_find_read(choices, choice) for choice in choices.all if isinstance(choice, ReadFrom))
-    return Refutation(tuple(rings), tuple(reads), chains)
+    return Refutation(tuple(cycles), tuple(reads), chains)
 
 
 def _minimal_cycles(choices: Choices) -> list[CycleClause]:
     """Return the cycles of the contradiction, without those that it does not need."""
-    search = choices.search
-    assert search.failed is not None
-    given = [clause for clause, learned in zip(search.clauses, search.derived_from) if not learned and not isinstance(clause, CycleClause)]
-    cycles = [clause for clause in map(search.clauses.__getitem__, search.failed) if isinstance(clause, CycleClause)]
+    full_solver = choices.search
+    assert full_solver.failed is not None
+    input_clauses = [
+        clause
+        for clause, learned in zip(full_solver.clauses, full_solver.derived_from)
+        if not learned and not isinstance(clause, CycleClause)
+    ]
+    cycles = [clause for clause in map(full_solver.clauses.__getitem__, full_solver.failed) if isinstance(clause, CycleClause)]
     for cycle in list(cycles):
         remaining = [other for other in cycles if other is not cycle]
         # A solver without a graph tests whether the remaining clauses are contradictory on their own.
         solver = Solver(OrderedGraph([], [], [], []), lambda _: False)
-        for _ in search.value:
+        for _ in full_solver.value:
             solver.add_variable()
-        for clause in [*given, *remaining]:
+        for clause in [*input_clauses, *remaining]:
             solver.add_clause(list(clause))
         if solver.run(TRY_BUDGET) is False:
             cycles = remaining
@@ -259,21 +263,23 @@ def _to_steps(events: EventGraph, edges: Sequence[tuple[int, int, int]], choices
     A path through helpers becomes one step, and an edge from a transaction's start to its commit becomes none.
     """
     # A certain edge may have several reasons. Take the one with the smallest kind.
-    sure: dict[tuple[int, int], EdgeReason] = {}
-    wanted = {edge[:2] for edge in edges if edge[2] == CERTAIN}
-    for source, target, why in zip(events.source, events.target, events.why):
-        if (source, target) in wanted and ((source, target) not in sure or why.kind < sure[source, target].kind):
-            sure[source, target] = why
+    certain_reasons: dict[tuple[int, int], EdgeReason] = {}
+    certain_edges = {edge[:2] for edge in edges if edge[2] == CERTAIN}
+    for source, target, reason in zip(events.source, events.target, events.why):
+        if (source, target) in certain_edges and (
+            (source, target) not in certain_reasons or reason.kind < certain_reasons[source, target].kind
+        ):
+            certain_reasons[source, target] = reason
     # Begin at a transaction, so that no path through helpers is cut in two.
-    at = next(i for i, edge in enumerate(edges) if events.txn[edge[0]] != HELPER)
+    first_edge = next(i for i, edge in enumerate(edges) if events.txn[edge[0]] != HELPER)
     steps: list[Step] = []
-    first = events.txn[edges[at][0]]
-    for source, target, literal in [*edges[at:], *edges[:at]]:
+    first = events.txn[edges[first_edge][0]]
+    for source, target, literal in [*edges[first_edge:], *edges[:first_edge]]:
         second = events.txn[target]
-        why = sure[source, target] if literal == CERTAIN else _edge_reason(choices, source, target, literal)
+        reason = certain_reasons[source, target] if literal == CERTAIN else _edge_reason(choices, source, target, literal)
         if second != HELPER:
-            if why.kind != START_TO_COMMIT:
-                steps.append(Step(first, why.kind, second, why.key, why.source))
+            if reason.kind != START_TO_COMMIT:
+                steps.append(Step(first, reason.kind, second, reason.key, reason.source))
             first = second
     lowest = min(range(len(steps)), key=lambda i: steps[i].first)
     return steps[lowest:] + steps[:lowest]
@@ -286,7 +292,7 @@ def _edge_reason(choices: Choices | None, source: int, target: int, literal: int
     if isinstance(choice, ChainOrder):
         a, b = (choices.events.chains.all[chain] for chain in choice)
         pair = (b, a) if literal & 1 else (a, b)
-        return next(why for s, t, why in choices.events.edges_if_before(*pair) if (s, t) == (source, target))
+        return next(reason for s, t, reason in choices.events.edges_if_before(*pair) if (s, t) == (source, target))
     if isinstance(choice, ReadFrom):
         return EdgeReason(WR, choice.key, choice.writer)
     assert isinstance(choice, Overwritten)

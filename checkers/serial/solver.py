@@ -50,20 +50,20 @@ class Solver:
         self._reason: list[int] = []  # per variable: the clause that implied it, or -1 for a decision
         self._activity: list[float] = []
         self._weight = 1.0
-        self._open: list[tuple[float, int]] = []  # a heap of (-activity, variable); may contain assigned variables
+        self._decision_heap: list[tuple[float, int]] = []  # a heap of (-activity, variable); may contain assigned variables
         self.clauses: list[list[int]] = []
         self.derived_from: list[tuple[int, ...]] = []  # per clause: those it was learned from; () if given or a cycle
         self._watches: list[list[int]] = []  # per literal: the clauses that watch it
         self._trail: list[int] = []  # the true literals in order of assignment
         self._level_starts: list[tuple[int, int]] = []  # per level: the lengths of trail and graph before its decision
-        self._next = 0  # the first entry of the trail that has not been propagated
+        self._propagated_count = 0  # the first entry of the trail that has not been propagated
         self._base = len(graph.source)
         self.conflicts = 0
         self.failed: list[int] | None = None  # clauses that together contradict each other
 
     def add_variable(self, when_true: Sequence[tuple[int, int]] = (), when_false: Sequence[tuple[int, int]] = ()) -> int:
         """Add a variable with the edges that each of its values adds, and return its number."""
-        number = len(self.value)
+        variable = len(self.value)
         self.edges += [list(when_true), list(when_false)]
         self.value.append(-1)
         self._saved.append(-1)
@@ -71,8 +71,8 @@ class Solver:
         self._reason.append(-1)
         self._activity.append(0.0)
         self._watches += [[], []]
-        heappush(self._open, (0.0, number))
-        return number
+        heappush(self._decision_heap, (0.0, variable))
+        return variable
 
     def add_clause(self, literals: Sequence[int]) -> None:
         """Add a clause. All decisions are undone first."""
@@ -81,19 +81,19 @@ class Solver:
 
     def _add(self, literals: list[int], learned_from: tuple[int, ...]) -> int:
         """Store and watch a clause, and return its number. If it is already violated, fail; if it implies a literal, assign that."""
-        number = len(self.clauses)
+        clause_id = len(self.clauses)
         self.clauses.append(literals)
         self.derived_from.append(learned_from)
         if len(literals) > 1:
             # Watch two literals that are not false or, failing that, those that became false last.
             literals.sort(key=self._watch_order)
-            self._watches[literals[0]].append(number)
-            self._watches[literals[1]].append(number)
+            self._watches[literals[0]].append(clause_id)
+            self._watches[literals[1]].append(clause_id)
         if all(self._has_value(literal, 0) for literal in literals):
-            self._collect_unsat_core(number)
+            self._collect_unsat_core(clause_id)
         elif self.value[literals[0] >> 1] < 0 and all(self._has_value(literal, 0) for literal in literals[1:]):
-            self._assign(literals[0], number)
-        return number
+            self._assign(literals[0], clause_id)
+        return clause_id
 
     def _watch_order(self, literal: int) -> tuple[int, int]:
         """Return a sort key that puts literals that are not false first, then the false ones from the highest level down."""
@@ -134,8 +134,8 @@ class Solver:
 
     def _decide(self) -> bool:
         """Open a new level and assign the most active unassigned variable. Return False if there is none."""
-        while self._open:
-            variable = heappop(self._open)[1]
+        while self._decision_heap:
+            variable = heappop(self._decision_heap)[1]
             if self.value[variable] < 0:
                 saved = self._saved[variable]
                 positive = self._prefers(variable) if saved < 0 else bool(saved)
@@ -146,9 +146,9 @@ class Solver:
 
     def _propagate(self) -> int | None:
         """Add the edges and implications of all new assignments. Return a violated clause, or None."""
-        while self._next < len(self._trail):
-            literal = self._trail[self._next]
-            self._next += 1
+        while self._propagated_count < len(self._trail):
+            literal = self._trail[self._propagated_count]
+            self._propagated_count += 1
             for source, target in self.edges[literal]:
                 path = self.graph.add(source, target, literal)
                 if path is not None:
@@ -168,29 +168,29 @@ class Solver:
         self.derived_from.append(())
         return len(self.clauses) - 1
 
-    def _update_watches(self, false: int) -> int | None:
+    def _update_watches(self, false_literal: int) -> int | None:
         """Update the clauses that watch a literal that just became false. Return a violated clause, or None."""
-        watching, kept = self._watches[false], []
-        for at, number in enumerate(watching):
-            clause = self.clauses[number]
+        watching, still_watching = self._watches[false_literal], []
+        for watch_index, clause_id in enumerate(watching):
+            clause = self.clauses[clause_id]
             # The watched literals are the first two. Move the false one to position 1.
-            if clause[0] == false:
+            if clause[0] == false_literal:
                 clause[0], clause[1] = clause[1], clause[0]
             if self._has_value(clause[0], 1):
-                kept.append(number)
+                still_watching.append(clause_id)
                 continue
-            other = next((i for i in range(2, len(clause)) if not self._has_value(clause[i], 0)), None)
-            if other is not None:
-                clause[1], clause[other] = clause[other], clause[1]
-                self._watches[clause[1]].append(number)
+            replacement = next((i for i in range(2, len(clause)) if not self._has_value(clause[i], 0)), None)
+            if replacement is not None:
+                clause[1], clause[replacement] = clause[replacement], clause[1]
+                self._watches[clause[1]].append(clause_id)
                 continue
-            kept.append(number)
+            still_watching.append(clause_id)
             # There is no other literal to watch, so the first is either implied or false too.
             if self._has_value(clause[0], 0):
-                self._watches[false] = kept + watching[at + 1 :]
-                return number
-            self._assign(clause[0], number)
-        self._watches[false] = kept
+                self._watches[false_literal] = still_watching + watching[watch_index + 1 :]
+                return clause_id
+            self._assign(clause[0], clause_id)
+        self._watches[false_literal] = still_watching
         return None
 
     def _learn(self, conflict: int) -> None:
@@ -198,11 +198,11 @@ class Solver:
         level, pending = len(self._level_starts), 0
         seen: set[int] = set()
         learned: list[int] = []
-        used: list[int] = []
+        antecedents: list[int] = []
         # Resolve backwards along the trail until one literal of the current level is left; `pending` counts them.
-        at, clause = len(self._trail), conflict
+        trail_index, clause = len(self._trail), conflict
         while True:
-            used.append(clause)
+            antecedents.append(clause)
             for literal in self.clauses[clause]:
                 variable = literal >> 1
                 if variable in seen:
@@ -215,53 +215,53 @@ class Solver:
                     learned.append(literal)
                     self._bump_activity(variable)
                 else:
-                    used.append(~variable)  # assigned at level 0: not in the clause, but part of its derivation
+                    antecedents.append(~variable)  # assigned at level 0: not in the clause, but part of its derivation
             while True:
                 # Find the latest assignment of this level that is involved. Unless it is the only one left, its reason is
                 # resolved next.
-                at -= 1
-                if self._trail[at] >> 1 in seen and self._level[self._trail[at] >> 1] == level:
+                trail_index -= 1
+                if self._trail[trail_index] >> 1 in seen and self._level[self._trail[trail_index] >> 1] == level:
                     break
             pending -= 1
             if not pending:
                 break
-            clause = self._reason[self._trail[at] >> 1]
+            clause = self._reason[self._trail[trail_index] >> 1]
         self._weight *= ACTIVITY_GROWTH
         # At the highest level of the other literals, the new clause implies the negation of that last assignment.
-        point = negated(self._trail[at])
-        back = max((self._level[literal >> 1] for literal in learned), default=0)
-        self._backtrack(back)
-        self._add([point, *sorted(learned)], tuple(used))
+        asserting_literal = negated(self._trail[trail_index])
+        backjump_level = max((self._level[literal >> 1] for literal in learned), default=0)
+        self._backtrack(backjump_level)
+        self._add([asserting_literal, *sorted(learned)], tuple(antecedents))
 
     def _bump_activity(self, variable: int) -> None:
         self._activity[variable] += self._weight
         if self._activity[variable] > MAX_ACTIVITY:
             self._activity = [activity / MAX_ACTIVITY for activity in self._activity]
             self._weight /= MAX_ACTIVITY
-            self._open = []
-            for other, value in enumerate(self.value):
+            self._decision_heap = []
+            for other_variable, value in enumerate(self.value):
                 if value < 0:
-                    heappush(self._open, (-self._activity[other], other))
+                    heappush(self._decision_heap, (-self._activity[other_variable], other_variable))
 
     def _backtrack(self, level: int) -> None:
         """Undo all assignments above this level, and remove the edges that they added."""
         if len(self._level_starts) <= level:
             return
-        trail, edges = self._level_starts[level]
-        for literal in self._trail[trail:]:
+        trail_length, edge_count = self._level_starts[level]
+        for literal in self._trail[trail_length:]:
             variable = literal >> 1
             self._saved[variable] = self.value[variable]
             self.value[variable] = -1
-            heappush(self._open, (-self._activity[variable], variable))
-        del self._trail[trail:], self._level_starts[level:]
-        self.graph.truncate_edges(edges)
-        self._next = trail
+            heappush(self._decision_heap, (-self._activity[variable], variable))
+        del self._trail[trail_length:], self._level_starts[level:]
+        self.graph.truncate_edges(edge_count)
+        self._propagated_count = trail_length
 
     def _collect_unsat_core(self, clause: int) -> None:
         """Set `failed` to the given clauses and cycles from which a conflict at level 0 was derived."""
         seen: set[int] = set()
         # An item is a clause number, or ~variable for the reason of an assignment.
-        waiting, leaves = [clause], []
+        waiting, core = [clause], []
         for literal in self.clauses[clause]:
             waiting.append(~(literal >> 1))
         while waiting:
@@ -276,5 +276,5 @@ class Solver:
             elif self.derived_from[item]:
                 waiting += self.derived_from[item]
             else:
-                leaves.append(item)
-        self.failed = sorted(leaves)
+                core.append(item)
+        self.failed = sorted(core)

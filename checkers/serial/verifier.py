@@ -51,10 +51,10 @@ NULL = _typed_json(None)
 def _read_txns(history: History) -> Iterable[_Txn]:
     for call in history.calls():
         (invoke, done), outcome = call, call.outcome
-        op, seen = select_mops_op(call)
+        op, has_results = select_mops_op(call)
         quote, mops = [], []
         for kind, key, value in op.value:
-            unseen = kind == "r" and (not seen or (outcome == "info" and value is None))
+            unseen = kind == "r" and (not has_results or (outcome == "info" and value is None))
             quote.append([kind, key, None if unseen else value])
             mops.append((kind, _typed_json(key), UNSEEN if unseen else _typed_json(value)))
         reads: dict[str, Any] = {}
@@ -89,17 +89,17 @@ class _HistoryIndex:
             self.possible -= impossible
         # The only possible writer of a committed transaction's read has committed too.
         self.certain = {t.call for t in self.txns.values() if t.outcome == "ok"}
-        fresh = self.certain
-        while fresh:
-            seen = [self.sources(self.txns[call], key) for call in fresh for key in self.txns[call].reads]
-            fresh = {writers[0] for writers in seen if len(writers) == 1 and writers[0] is not None} - self.certain
-            self.certain = self.certain | fresh
+        newly_certain = self.certain
+        while newly_certain:
+            sources_per_read = [self.sources(self.txns[call], key) for call in newly_certain for key in self.txns[call].reads]
+            newly_certain = {writers[0] for writers in sources_per_read if len(writers) == 1 and writers[0] is not None} - self.certain
+            self.certain = self.certain | newly_certain
 
     def sources(self, reader: _Txn, key: str) -> list[int | None]:
         """Return the possible writers of the value that the reader read from the key. None stands for the initial null."""
         value = reader.reads[key]
-        found: list[int | None] = [None] if value == NULL else []
-        return found + [call for call in self.wrote.get((key, value), ()) if call in self.possible and call != reader.call]
+        writers: list[int | None] = [None] if value == NULL else []
+        return writers + [call for call in self.wrote.get((key, value), ()) if call in self.possible and call != reader.call]
 
     def certain_writer(self, reader: _Txn, key: str) -> tuple[bool, int | None]:
         """Return whether the writer that the reader saw in the key is certain, and that writer."""
@@ -110,13 +110,13 @@ class _HistoryIndex:
 
     def chain_predecessors(self, writer: int, key: str) -> list[int | None]:
         """Return the writer and the writers that certainly led to it, newest first. Each read the next; None is the initial null."""
-        found: list[int | None] = [writer]
+        writers: list[int | None] = [writer]
         while True:
-            last = found[-1]
-            sure, source = (False, None) if last is None else self.certain_writer(self.txns[last], key)
-            if not sure or source in found:
-                return found
-            found.append(source)
+            last = writers[-1]
+            is_certain, source = (False, None) if last is None else self.certain_writer(self.txns[last], key)
+            if not is_certain or source in writers:
+                return writers
+            writers.append(source)
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -139,8 +139,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         visited = [edge["from"] for edge in edges]
         if not joined or len(set(visited)) < len(visited) or not all(_verify_edge(index, edge, quoted_txns, assumptions) for edge in edges):
             return False
-    kinds = {_classify_cycle(cycle["edges"]) for cycle in anomaly.witness["cycles"]}
-    return _covers_all_choices(index, anomaly.witness, choices, quoted_txns) and _matches_type(anomaly.type, kinds)
+    cycle_types = {_classify_cycle(cycle["edges"]) for cycle in anomaly.witness["cycles"]}
+    return _covers_all_choices(index, anomaly.witness, choices, quoted_txns) and _matches_type(anomaly.type, cycle_types)
 
 
 def _parse_choice(choice: dict[str, Any], quoted_txns: Mapping[str, _Txn]) -> tuple[Any, ...]:
@@ -168,9 +168,9 @@ def _verify_edge(index: _HistoryIndex, edge: dict[str, Any], quoted_txns: Mappin
     if edge["kind"] == "first":
         return bool(index.history.header.get("first_txn")) and first.call == min(index.txns)
     if edge["kind"] in ("process", "realtime"):
-        same = edge["kind"] == "process" and first.process == second.process
+        same_process = edge["kind"] == "process" and first.process == second.process
         timed = edge["kind"] == "realtime" and not index.history.by_sessions
-        return first.outcome == "ok" and first.ret is not None and first.ret < second.call and (same or timed)
+        return first.outcome == "ok" and first.ret is not None and first.ret < second.call and (same_process or timed)
     if edge["kind"] == "wr":
         return _did_read_from(index, second, key, first.call, assumptions)
     if key not in second.writes:
@@ -190,19 +190,19 @@ def _did_read_from(index: _HistoryIndex, reader: _Txn, key: str, writer: int | N
 
 def _is_ordered(index: _HistoryIndex, key: str, first: int, second: int, assumptions: list[tuple[Any, ...]]) -> bool:
     """Return whether `first`'s version precedes `second`'s, either certainly or by an assumed choice."""
-    mine, other = index.chain_predecessors(first, key), index.chain_predecessors(second, key)
-    if first in other[1:]:
+    first_chain, second_chain = index.chain_predecessors(first, key), index.chain_predecessors(second, key)
+    if first in second_chain[1:]:
         return True
-    if mine[-1] is None and other[-1] is not None:
+    if first_chain[-1] is None and second_chain[-1] is not None:
         return True  # first's chain begins at the initial null, so it precedes all others
     # Otherwise an assumed order must apply. A chain is identified by its oldest member, the last in the list.
-    for kind, of, a, b, holds in assumptions:
-        if kind == "order" and of == key:
+    for kind, choice_key, a, b, holds in assumptions:
+        if kind == "order" and choice_key == key:
             begin, end = (a, b) if holds else (b, a)
             if (
-                index.chain_predecessors(begin, key)[-1] == mine[-1]
-                and index.chain_predecessors(end, key)[-1] == other[-1]
-                and mine[-1] != other[-1]
+                index.chain_predecessors(begin, key)[-1] == first_chain[-1]
+                and index.chain_predecessors(end, key)[-1] == second_chain[-1]
+                and first_chain[-1] != second_chain[-1]
             ):
                 return True
     return False
@@ -248,10 +248,10 @@ def _classify_cycle(edges: list[dict[str, Any]]) -> tuple[str, str]:
     return base, "-realtime" if "realtime" in kinds else "-process" if "process" in kinds else ""
 
 
-def _matches_type(type_: str, kinds: set[tuple[str, str]]) -> bool:
+def _matches_type(type_: str, cycle_types: set[tuple[str, str]]) -> bool:
     """Return whether the anomaly's type is the right name for cycles of these (base type, suffix) pairs."""
-    suffix = max((suffix for _, suffix in kinds), key=["", "-process", "-realtime"].index)
-    bases = {base for base, _ in kinds}
+    suffix = max((suffix for _, suffix in cycle_types), key=["", "-process", "-realtime"].index)
+    bases = {base for base, _ in cycle_types}
     if not bases - {"G0", "G1c"} and type_ == "not-snapshot-isolated" + suffix:
         return True  # a weaker claim than the cycles' own name
     common = bases.pop() if len(bases) == 1 else "nonserializable" if "G2-item" in bases else "not-snapshot-isolated"
@@ -263,8 +263,13 @@ def _verify_finding(index: _HistoryIndex, anomaly: Anomaly, quoted_txns: list[_T
     key, value = _typed_json(anomaly.witness["key"]), _typed_json(anomaly.witness["value"])
     first, reader = quoted_txns[0], quoted_txns[-1]
     if anomaly.type == "lost-update":
-        seen = {index.certain_writer(txn, key) for txn in quoted_txns}
-        return len(quoted_txns) > 1 and all(key in txn.writes for txn in quoted_txns) and len(seen) == 1 and seen.pop()[0]
+        certain_writers = {index.certain_writer(txn, key) for txn in quoted_txns}
+        return (
+            len(quoted_txns) > 1
+            and all(key in txn.writes for txn in quoted_txns)
+            and len(certain_writers) == 1
+            and certain_writers.pop()[0]
+        )
     if not _must_have_committed(index, reader):
         return False
     if anomaly.type == "internal" or (anomaly.type == "future-read" and not reader.sound):
@@ -281,16 +286,16 @@ def _verify_finding(index: _HistoryIndex, anomaly: Anomaly, quoted_txns: list[_T
 
 def _must_have_committed(index: _HistoryIndex, txn: _Txn) -> bool:
     """Return whether the transaction is ok, or has an unknown outcome and one that must have committed read its write."""
-    certain, fresh = {t.call for t in index.txns.values() if t.outcome == "ok"}, True
-    while fresh:
-        fresh = False
+    certain, changed = {t.call for t in index.txns.values() if t.outcome == "ok"}, True
+    while changed:
+        changed = False
         for call in sorted(certain):
             reader = index.txns[call]
             for key, value in reader.reads.items():
                 writers = [w for w in index.wrote.get((key, value), ()) if w != call and index.txns[w].outcome != "fail"]
                 if value != NULL and len(writers) == 1 and writers[0] not in certain:
                     certain.add(writers[0])
-                    fresh = True
+                    changed = True
                 if writers and txn.call in writers and not index.sources(reader, key):
                     return True  # one of the read's candidate writers, none of which can have committed
     return txn.call in certain
@@ -298,10 +303,10 @@ def _must_have_committed(index: _HistoryIndex, txn: _Txn) -> bool:
 
 def _contradicts_itself(txn: _Txn, key: str, value: Any, *, later: bool) -> bool:
     """Return whether the transaction read this value against its own micro-ops and, with `later`, wrote it afterwards."""
-    known: dict[str, Any] = {}
-    for place, (kind, k, v) in enumerate(txn.everything):
+    last_value: dict[str, Any] = {}
+    for position, (kind, k, v) in enumerate(txn.everything):
         if kind == "w":
-            known[k] = v
-        elif v is not UNSEEN and known.setdefault(k, v) != v and (k, v) == (key, value):
-            return not later or ("w", key, value) in txn.everything[place:]
+            last_value[k] = v
+        elif v is not UNSEEN and last_value.setdefault(k, v) != v and (k, v) == (key, value):
+            return not later or ("w", key, value) in txn.everything[position:]
     return False

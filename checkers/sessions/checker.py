@@ -90,13 +90,16 @@ class _SessionChecker:
         program = read_program(history, self.keyed, "nothing", self.register, self.initial)
         sources = Sources(program)
         revisions = self._read_revisions(history, program) if self.versions == "ext" else None
-        seen = identify_versions(program, sources, revisions)
+        node_versions = identify_versions(program, sources, revisions)
         if self.versions != "ext" and sources.unwritten:
             return self._report_garbage_reads(program, sources)
-        keys = build_key_versions(program, seen, self.versions)
+        keys = build_key_versions(program, node_versions, self.versions)
         pairs = {name: sum(map(GUARANTEES[name].pairs, keys)) for name in self.guarantees}
-        broken = {name: [found for one in keys for found in GUARANTEES[name].violations(one, self.one_order)] for name in self.guarantees}
-        verdict = self._verdict(program, broken, pairs, self._find_ambiguous_reads(program, seen))
+        violations = {
+            name: [violation for key_versions in keys for violation in GUARANTEES[name].violations(key_versions, self.one_order)]
+            for name in self.guarantees
+        }
+        verdict = self._verdict(program, violations, pairs, self._find_ambiguous_reads(program, node_versions))
         verdict.facts = {"pairs": pairs, "keys": len(keys)}
         return verdict
 
@@ -104,8 +107,8 @@ class _SessionChecker:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
 
-    def _find_ambiguous_reads(self, program: Program, seen: Any) -> list[int]:
-        return [place for place, node in enumerate(program.nodes) if node.reads and place not in seen.read]
+    def _find_ambiguous_reads(self, program: Program, node_versions: Any) -> list[int]:
+        return [place for place, node in enumerate(program.nodes) if node.reads and place not in node_versions.read]
 
     def _read_revisions(self, history: History, program: Program) -> dict[int, int]:
         """Map each node to the revision in its completion's `ext`, if there is one."""
@@ -117,22 +120,22 @@ class _SessionChecker:
                 revisions[call.invoke.index] = revision
         return {place: revisions[node.op.index] for place, node in enumerate(program.nodes) if node.op.index in revisions}
 
-    def _verdict(self, program: Program, broken: dict[str, list[Violation]], pairs: dict[str, int], ambiguous: list[int]) -> Verdict:
-        bad = [name for name in self.guarantees if broken[name]]
-        if bad:
-            shown = [
-                self._build_anomaly(program, one)
-                for name in bad
-                for one in sorted(broken[name], key=lambda one: len(one.circle))[:MAX_REPORTED]
+    def _verdict(self, program: Program, violations: dict[str, list[Violation]], pairs: dict[str, int], ambiguous: list[int]) -> Verdict:
+        violated = [name for name in self.guarantees if violations[name]]
+        if violated:
+            anomalies = [
+                self._build_anomaly(program, violation)
+                for name in violated
+                for violation in sorted(violations[name], key=lambda violation: len(violation.circle))[:MAX_REPORTED]
             ]
-            counts = {name: len(broken[name]) for name in bad}
-            holds = [name for name in self.guarantees if not broken[name] and pairs[name]] if not ambiguous else []
-            names = {model for model, implied in load_model_table().implies.items() if implied & set(bad)}
-            return Verdict(False, anomalies=shown, counts=counts, not_models=weakest(names), holds=holds)
+            counts = {name: len(violations[name]) for name in violated}
+            holds = [name for name in self.guarantees if not violations[name] and pairs[name]] if not ambiguous else []
+            ruled_out = {model for model, implied in load_model_table().implies.items() if implied & set(violated)}
+            return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(ruled_out), holds=holds)
         if ambiguous:
             node = program.nodes[ambiguous[0]]
-            saw = f"{format_count(len(ambiguous), 'operation')} saw a value whose version is not certain"
-            reason = f"{saw} (first: {node.text()}); nothing certain is wrong"
+            ambiguous_clause = f"{format_count(len(ambiguous), 'operation')} saw a value whose version is not certain"
+            reason = f"{ambiguous_clause} (first: {node.text()}); nothing certain is wrong"
             return Verdict("unknown", reason=reason)
         untested = [name for name in self.guarantees if not pairs[name]]
         if untested:
@@ -140,23 +143,23 @@ class _SessionChecker:
             return Verdict("unknown", reason=reason, holds=[name for name in self.guarantees if pairs[name]])
         return Verdict(True, holds=list(self.guarantees))
 
-    def _build_anomaly(self, program: Program, broken: Violation) -> Anomaly:
-        anomaly = build_anomaly(program, broken)
+    def _build_anomaly(self, program: Program, violation: Violation) -> Anomaly:
+        anomaly = build_anomaly(program, violation)
         anomaly.witness |= {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial), "one_order": self.one_order}
         return anomaly
 
     def _report_garbage_reads(self, program: Program, sources: Sources) -> Verdict:
         """Return the verdict for reads of values that were never written, which violate every model of a register."""
-        names = sorted(model for model, implied in load_model_table().implies.items() if implied & set(GUARANTEES))
+        ruled_out = sorted(model for model, implied in load_model_table().implies.items() if implied & set(GUARANTEES))
         anomalies = []
         for place in sources.unwritten[:MAX_REPORTED]:
             node = program.nodes[place]
             message = f"{node.text()}, but {show(node.op.a)} was never written (or only by a write that certainly failed)."
             ops = [index for index in (node.op.index, node.op.done) if index >= 0]
             witness = {"op": node.op.index, "register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
-            anomalies.append(Anomaly("garbage-read", message, ops, key=thaw(node.key), rules_out=names, witness=witness))
+            anomalies.append(Anomaly("garbage-read", message, ops, key=thaw(node.key), rules_out=ruled_out, witness=witness))
         counts = {"garbage-read": len(sources.unwritten)}
-        return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(names))
+        return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(ruled_out))
 
 
 class MonotonicReads(_SessionChecker):

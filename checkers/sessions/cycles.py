@@ -13,38 +13,38 @@ from splitbrain.checkers.sessions.versions import Edge, Version
 
 def find_version_cycle(edges: Iterable[Edge]) -> list[Edge] | None:
     """Return a shortest cycle of edges, each ending where the next begins. Return None, in linear time, if the versions can be ordered."""
-    out: dict[Version, dict[Version, Edge]] = {}
+    edges_from: dict[Version, dict[Version, Edge]] = {}
     in_degree: dict[Version, int] = {}
     for edge in edges:
-        if edge.older != edge.newer and edge.newer not in out.setdefault(edge.older, {}):
-            out[edge.older][edge.newer] = edge
+        if edge.older != edge.newer and edge.newer not in edges_from.setdefault(edge.older, {}):
+            edges_from[edge.older][edge.newer] = edge
             in_degree[edge.newer] = in_degree.get(edge.newer, 0) + 1
     # A topological sort leaves exactly the versions that are on a cycle or come after one.
-    ready = [version for version in out if not in_degree.get(version)]
+    ready = [version for version in edges_from if not in_degree.get(version)]
     while ready:
-        for newer in out.get(ready.pop(), ()):
+        for newer in edges_from.get(ready.pop(), ()):
             in_degree[newer] -= 1
             if not in_degree[newer]:
                 ready.append(newer)
-    left = [version for version, count in in_degree.items() if count]
-    return _find_shortest_cycle(left, out) if left else None
+    unsorted = [version for version, count in in_degree.items() if count]
+    return _find_shortest_cycle(unsorted, edges_from) if unsorted else None
 
 
-def _find_shortest_cycle(left: list[Version], out: dict[Version, dict[Version, Edge]]) -> list[Edge]:
+def _find_shortest_cycle(unsorted: list[Version], edges_from: dict[Version, dict[Version, Edge]]) -> list[Edge]:
     """Return a shortest cycle among these versions, by a breadth-first search from each."""
     best: list[Edge] = []
-    inside = set(left)
-    for start in left:
+    candidates = set(unsorted)
+    for start in unsorted:
         reached_by: dict[Version, Edge] = {}
         waiting = [start]
         while waiting and start not in reached_by:
-            following = []
+            next_level = []
             for version in waiting:
-                for newer, edge in out.get(version, {}).items():
-                    if newer in inside and newer not in reached_by:
+                for newer, edge in edges_from.get(version, {}).items():
+                    if newer in candidates and newer not in reached_by:
                         reached_by[newer] = edge
-                        following.append(newer)
-            waiting = following
+                        next_level.append(newer)
+            waiting = next_level
         if start not in reached_by:
             continue  # it comes after a cycle, and is not on one
         # The search came back to `start`. Follow the edges backwards to recover the cycle.

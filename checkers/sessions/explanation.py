@@ -22,17 +22,17 @@ HEADLINES = {
 }
 
 
-def build_anomaly(program: Program, broken: Violation) -> Anomaly:
+def build_anomaly(program: Program, violation: Violation) -> Anomaly:
     """Build the anomaly for a violated guarantee."""
-    steps = "; ".join(_describe_edge(program, edge) for edge in broken.circle)
-    message = f"{HEADLINES[broken.guarantee]}: {steps}. So no order of the versions explains this"
-    if broken.guarantee in ("monotonic-reads", "monotonic-writes") and any(edge.rule == SESSION for edge in broken.circle):
+    steps = "; ".join(_describe_edge(program, edge) for edge in violation.circle)
+    message = f"{HEADLINES[violation.guarantee]}: {steps}. So no order of the versions explains this"
+    if violation.guarantee in ("monotonic-reads", "monotonic-writes") and any(edge.rule == SESSION for edge in violation.circle):
         message += (
             " (unless the writes took effect in another order than their process made them, or the reader went back: both look alike)"
         )
-    nodes = [program.nodes[place] for edge in broken.circle for place in edge.ops]
+    nodes = [program.nodes[place] for edge in violation.circle for place in edge.ops]
     ops = sorted({index for node in nodes for index in (node.op.index, node.op.done) if index >= 0})
-    names = sorted(model for model, implied in load_model_table().implies.items() if broken.guarantee in implied)
+    ruled_out = sorted(model for model, implied in load_model_table().implies.items() if violation.guarantee in implied)
     quoted = [
         {
             "rule": edge.rule,
@@ -40,11 +40,11 @@ def build_anomaly(program: Program, broken: Violation) -> Anomaly:
             "newer": _quote_version(program, edge, older=False),
             "ops": [program.nodes[place].op.index for place in edge.ops],
         }
-        for edge in broken.circle
+        for edge in violation.circle
     ]
-    witness: dict[str, Any] = {"circle": quoted, "process": broken.process}
-    key = None if broken.key is None else thaw(broken.key)
-    return Anomaly(broken.guarantee, message + ".", ops, key=key, rules_out=names, witness=witness)
+    witness: dict[str, Any] = {"circle": quoted, "process": violation.process}
+    key = None if violation.key is None else thaw(violation.key)
+    return Anomaly(violation.guarantee, message + ".", ops, key=key, rules_out=ruled_out, witness=witness)
 
 
 def _quote_version(program: Program, edge: Edge, *, older: bool) -> Any:

@@ -19,20 +19,20 @@ from splitbrain.checkers.sessions.versions import KeyVersions
 NAME = "monotonic-reads"
 
 
-def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
+def find_violations(key_versions: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle for each process, or a single one if all must agree on the order (`one_order`)."""
     # If the demands of all processes together have no cycle, then no single process's demands have one.
-    together = [edge for edges in one.reads.values() for edge in edges]
-    if (found := find_version_cycle([*one.given, *together])) is None:
+    all_demands = [edge for edges in key_versions.reads.values() for edge in edges]
+    if (cycle := find_version_cycle([*key_versions.given, *all_demands])) is None:
         return
     if one_order:
-        yield Violation(NAME, None, one.key, found)
+        yield Violation(NAME, None, key_versions.key, cycle)
         return
-    for process, edges in one.reads.items():
-        if (found := find_version_cycle([*one.given, *edges])) is not None:
-            yield Violation(NAME, process, one.key, found)
+    for process, edges in key_versions.reads.items():
+        if (cycle := find_version_cycle([*key_versions.given, *edges])) is not None:
+            yield Violation(NAME, process, key_versions.key, cycle)
 
 
-def count_pairs(one: KeyVersions) -> int:
+def count_pairs(key_versions: KeyVersions) -> int:
     """Count the pairs of consecutive reads by one process that are checked."""
-    return sum(map(len, one.reads.values()))
+    return sum(map(len, key_versions.reads.values()))

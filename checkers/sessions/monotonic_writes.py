@@ -19,24 +19,24 @@ from splitbrain.checkers.sessions.versions import REVISION, KeyVersions
 NAME = "monotonic-writes"
 
 
-def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
+def find_violations(key_versions: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle for each reader, or a single one if all must agree on the order (`one_order`)."""
     # The group None has the reads of all processes. If even those have no cycle, then no single reader's have one.
-    groups = {None: [edge for edges in one.reads.values() for edge in edges]}
-    write_order = [*one.order, *one.session]
+    groups = {None: [edge for edges in key_versions.reads.values() for edge in edges]}
+    write_order = [*key_versions.order, *key_versions.session]
     if find_version_cycle([*write_order, *groups[None]]) is None:
         return
-    if (found := find_version_cycle(write_order)) is not None:  # the target's revisions contradict a process's order of writes
-        yield Violation(NAME, None, one.key, found)
+    if (cycle := find_version_cycle(write_order)) is not None:  # the target's revisions contradict a process's order of writes
+        yield Violation(NAME, None, key_versions.key, cycle)
         return
-    for process, edges in (groups if one_order else one.reads).items():
-        if one.unsure if process is None else process in one.unsure:
+    for process, edges in (groups if one_order else key_versions.reads).items():
+        if key_versions.unsure if process is None else process in key_versions.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
         # Blame this guarantee only if the cycle needs the order of a process's own writes.
-        if find_version_cycle([*one.order, *edges]) is None and (found := find_version_cycle([*write_order, *edges])) is not None:
-            yield Violation(NAME, process, one.key, found)
+        if find_version_cycle([*key_versions.order, *edges]) is None and (cycle := find_version_cycle([*write_order, *edges])) is not None:
+            yield Violation(NAME, process, key_versions.key, cycle)
 
 
-def count_pairs(one: KeyVersions) -> int:
+def count_pairs(key_versions: KeyVersions) -> int:
     """Count the pairs of writes by one process that could have been seen out of order."""
-    return len(one.session) if any(one.reads.values()) or any(edge.rule == REVISION for edge in one.order) else 0
+    return len(key_versions.session) if any(key_versions.reads.values()) or any(edge.rule == REVISION for edge in key_versions.order) else 0

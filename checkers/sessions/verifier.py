@@ -35,7 +35,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return False
     if any(edge["rule"] not in DEMANDED_RULES[anomaly.type] | CERTAIN_RULES for edge in cycle):
         return False
-    if any(freeze(one["newer"]) != freeze(two["older"]) for one, two in zip(cycle, cycle[1:] + cycle[:1], strict=True)):
+    if any(freeze(edge_in["newer"]) != freeze(edge_out["older"]) for edge_in, edge_out in zip(cycle, cycle[1:] + cycle[:1], strict=True)):
         return False
     # Each process may have its own order of versions, so a cycle may use the reads of only one, unless all must agree.
     readers = {process.get(edge["ops"][-1]) for edge in cycle if edge["rule"] in ("reads", "own-write")}

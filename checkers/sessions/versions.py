@@ -75,9 +75,9 @@ class NodeVersions(NamedTuple):
 
 def identify_versions(program: Program, sources: Sources, revisions: Mapping[int, int] | None) -> NodeVersions:
     """Identify the versions by each read's writer or, if `revisions` (node -> revision) is given, by the target's revisions."""
-    happened = set(sources.list_certain_writes(program))
+    certain_writes = set(sources.list_certain_writes(program))
     if revisions is None:
-        return NodeVersions(dict(sources.source.items()), {place: place for place in happened})
+        return NodeVersions(dict(sources.source.items()), {place: place for place in certain_writes})
     read: dict[int, Version] = {}
     wrote: dict[int, Version] = {}
     for place, node in enumerate(program.nodes):
@@ -97,7 +97,7 @@ def identify_versions(program: Program, sources: Sources, revisions: Mapping[int
     return NodeVersions({place: version for place, version in read.items() if version is not None}, wrote)
 
 
-def build_key_versions(program: Program, seen: NodeVersions, versions: str) -> list[KeyVersions]:
+def build_key_versions(program: Program, node_versions: NodeVersions, versions: str) -> list[KeyVersions]:
     """Return the edges of each key, with keys in order of their first operation.
 
     A read is compared only with the process's last write, since its writes are in order. A write is compared with all the process's reads
@@ -106,40 +106,47 @@ def build_key_versions(program: Program, seen: NodeVersions, versions: str) -> l
     keys: dict[Any, KeyVersions] = {}
     last_read: dict[tuple[Any, Any], int] = {}
     last_write: dict[tuple[Any, Any], int] = {}
-    own: dict[tuple[Any, Any], int] = {}
+    newest_own_write: dict[tuple[Any, Any], int] = {}
     reads_since_write: dict[tuple[Any, Any], list[int]] = {}
     for place, node in enumerate(program.nodes):
         key_versions = keys.setdefault(node.key, KeyVersions(node.key, [], [], [], {}, {}, [], set()))
-        at = (node.key, node.process)
+        session_key = (node.key, node.process)
         # The read comes first, so that a cas reads its old version before it writes its new one.
-        if place in seen.read:
-            version = seen.read[place]
-            if (before := last_read.get(at)) is not None:
-                key_versions.reads.setdefault(node.process, []).append(Edge(seen.read[before], version, READS, (before, place)))
-            if (wrote := own.get(at)) is not None:
-                key_versions.own.setdefault(node.process, []).append(Edge(seen.wrote[wrote], version, OWN, (wrote, place)))
-            last_read[at] = place
-            reads_since_write[at] = _keep_newest([*reads_since_write.get(at, []), place], seen.read, versions)
+        if place in node_versions.read:
+            version = node_versions.read[place]
+            if (earlier_read := last_read.get(session_key)) is not None:
+                key_versions.reads.setdefault(node.process, []).append(
+                    Edge(node_versions.read[earlier_read], version, READS, (earlier_read, place))
+                )
+            if (earlier_write := newest_own_write.get(session_key)) is not None:
+                key_versions.own.setdefault(node.process, []).append(
+                    Edge(node_versions.wrote[earlier_write], version, OWN, (earlier_write, place))
+                )
+            last_read[session_key] = place
+            reads_since_write[session_key] = _keep_newest([*reads_since_write.get(session_key, []), place], node_versions.read, versions)
         elif node.reads:
             key_versions.unsure.add(node.process)
-        if place in seen.wrote:
-            version = seen.wrote[place]
+        if place in node_versions.wrote:
+            version = node_versions.wrote[place]
             key_versions.order.append(Edge(INITIAL, version, FIRST, (place,)))
-            if (wrote := last_write.get(at)) is not None:
-                key_versions.session.append(Edge(seen.wrote[wrote], version, SESSION, (wrote, place)))
+            if (earlier_write := last_write.get(session_key)) is not None:
+                key_versions.session.append(Edge(node_versions.wrote[earlier_write], version, SESSION, (earlier_write, place)))
             key_versions.follows.extend(
-                Edge(seen.read[before], version, FOLLOWS, (before, place)) for before in reads_since_write.get(at, ())
+                Edge(node_versions.read[earlier_read], version, FOLLOWS, (earlier_read, place))
+                for earlier_read in reads_since_write.get(session_key, ())
             )
             # A crashed write may take effect at any later time, so later ops of its process need not follow it.
             if not node.op.crashed:
-                last_write[at] = place
-                own[at] = _keep_newest([own.get(at, place), place], seen.wrote, versions)[-1]
+                last_write[session_key] = place
+                newest_own_write[session_key] = _keep_newest(
+                    [newest_own_write.get(session_key, place), place], node_versions.wrote, versions
+                )[-1]
                 if versions != "ext":
-                    reads_since_write[at] = []
+                    reads_since_write[session_key] = []
     # Add the order that the `versions` option supplies. At this point `order` has one edge to each written version.
     for key_versions in keys.values():
         if versions == "ext":
-            key_versions.order.extend(_make_revision_edges(key_versions, seen))
+            key_versions.order.extend(_make_revision_edges(key_versions, node_versions))
         elif versions == "realtime":
             key_versions.order.extend(_make_realtime_edges(program, sorted({edge.newer for edge in key_versions.order})))
         key_versions.given.extend([*key_versions.order, *(key_versions.session if versions != "ext" else ())])
@@ -153,36 +160,36 @@ def _keep_newest(places: list[int], table: Mapping[int, Version], versions: str)
     return [max(places, key=lambda place: -1 if table[place] == INITIAL else table[place][1])]
 
 
-def _make_revision_edges(key_versions: KeyVersions, seen: NodeVersions) -> list[Edge]:
+def _make_revision_edges(key_versions: KeyVersions, node_versions: NodeVersions) -> list[Edge]:
     """Return edges that chain the revisions written or read on the key, in order."""
     groups = [key_versions.order, key_versions.follows, *key_versions.reads.values(), *key_versions.own.values()]
-    of_key = {op for edges in groups for edge in edges for op in edge.ops}
-    example: dict[int, int] = {}
-    for table in (seen.wrote, seen.read):
-        for place in sorted(of_key & table.keys()):
+    places_on_key = {op for edges in groups for edge in edges for op in edge.ops}
+    place_of_revision: dict[int, int] = {}
+    for table in (node_versions.wrote, node_versions.read):
+        for place in sorted(places_on_key & table.keys()):
             if table[place] != INITIAL:
-                example.setdefault(table[place][1], place)
-    order = sorted(example)
-    found = [Edge(INITIAL, ("revision", order[0]), FIRST, (example[order[0]],))] if order else []
+                place_of_revision.setdefault(table[place][1], place)
+    order = sorted(place_of_revision)
+    new_edges = [Edge(INITIAL, ("revision", order[0]), FIRST, (place_of_revision[order[0]],))] if order else []
     for older, newer in itertools.pairwise(order):
-        found.append(Edge(("revision", older), ("revision", newer), REVISION, (example[older], example[newer])))
-    return found
+        new_edges.append(Edge(("revision", older), ("revision", newer), REVISION, (place_of_revision[older], place_of_revision[newer])))
+    return new_edges
 
 
 def _make_realtime_edges(program: Program, writes: list[int]) -> list[Edge]:
     """Return the real-time edges between writes, without those that follow by transitivity."""
-    found: list[Edge] = []
+    new_edges: list[Edge] = []
     by_return = sorted((write for write in writes if not program.nodes[write].op.crashed), key=lambda write: program.nodes[write].op.ret)
     recent: list[int] = []  # returned writes that no other returned write has followed yet
-    at = 0
+    next_return = 0
     for write in writes:
         op = program.nodes[write].op
         # Take in the writes that returned before this one began. Each replaces those that returned before its own call,
         # which now precede this one by transitivity.
-        while at < len(by_return) and program.nodes[by_return[at]].op.ret < op.call:
-            done = by_return[at]
-            recent = [other for other in recent if program.nodes[other].op.ret > program.nodes[done].op.call]
-            recent.append(done)
-            at += 1
-        found += [Edge(other, write, REALTIME, (other, write)) for other in recent]
-    return found
+        while next_return < len(by_return) and program.nodes[by_return[next_return]].op.ret < op.call:
+            returned_write = by_return[next_return]
+            recent = [other for other in recent if program.nodes[other].op.ret > program.nodes[returned_write].op.call]
+            recent.append(returned_write)
+            next_return += 1
+        new_edges += [Edge(other, write, REALTIME, (other, write)) for other in recent]
+    return new_edges

@@ -19,24 +19,24 @@ from splitbrain.checkers.sessions.versions import KeyVersions
 NAME = "writes-follow-reads"
 
 
-def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
+def find_violations(key_versions: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle of the writes alone, or one for each reader (for all together with `one_order`)."""
     # The group None has the reads of all processes. If even those have no cycle, then no single reader's have one.
-    groups = {None: [edge for edges in one.reads.values() for edge in edges]}
-    demanded = [*one.given, *one.follows]
+    groups = {None: [edge for edges in key_versions.reads.values() for edge in edges]}
+    demanded = [*key_versions.given, *key_versions.follows]
     if find_version_cycle([*demanded, *groups[None]]) is None:
         return
-    if (found := find_version_cycle(demanded)) is not None:
-        yield Violation(NAME, None, one.key, found)
+    if (cycle := find_version_cycle(demanded)) is not None:
+        yield Violation(NAME, None, key_versions.key, cycle)
         return
-    for process, edges in (groups if one_order else one.reads).items():
-        if one.unsure if process is None else process in one.unsure:
+    for process, edges in (groups if one_order else key_versions.reads).items():
+        if key_versions.unsure if process is None else process in key_versions.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
         # Blame this guarantee only if the cycle needs an edge from a read to a later write.
-        if find_version_cycle([*one.given, *edges]) is None and (found := find_version_cycle([*demanded, *edges])) is not None:
-            yield Violation(NAME, process, one.key, found)
+        if find_version_cycle([*key_versions.given, *edges]) is None and (cycle := find_version_cycle([*demanded, *edges])) is not None:
+            yield Violation(NAME, process, key_versions.key, cycle)
 
 
-def count_pairs(one: KeyVersions) -> int:
+def count_pairs(key_versions: KeyVersions) -> int:
     """Count the pairs of a read and a later write by one process that are checked."""
-    return len(one.follows)
+    return len(key_versions.follows)

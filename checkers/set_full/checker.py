@@ -71,8 +71,8 @@ class SetFull:
         if history.lines is not None:
             from splitbrain.checkers.set_full.prefilter import prefilter_set_run
 
-            history.shared[SetFull.name] = calls = prefilter_set_run(history.lines)
-            if calls is None:
+            history.shared[SetFull.name] = set_ops = prefilter_set_run(history.lines)
+            if set_ops is None:
                 iter(history.ops)  # decodes them all
 
     def check(self, history: History, context: CheckContext) -> Verdict:
@@ -83,31 +83,33 @@ class SetFull:
         """
         if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        found: list[_KeyFinding] = []
+        findings: list[_KeyFinding] = []
         at_end, loss_gaps = AtEnd("adds"), list[Gap]()
         sets: list[tuple[Hashable, SetOperations, Sweep]] = []
         facts: Counter[str] = Counter()
         outcomes: Counter[str] = Counter()
-        for key, calls in _get_sets(history).items():
-            final = _select_final_reads(history, calls, context)
+        for key, set_ops in _get_sets(history).items():
+            final = _select_final_reads(history, set_ops, context)
             if self.mode == "set":
-                calls.reads = final = find_last_reads(calls.reads)
+                set_ops.reads = final = find_last_reads(set_ops.reads)
                 final.sort(key=lambda read: read.ret)
-            sweep = Sweep(calls)
-            sets.append((key, calls, sweep))
-            of_set = classify_elements(calls, sweep, final)
+            sweep = Sweep(set_ops)
+            sets.append((key, set_ops, sweep))
+            set_findings = classify_elements(set_ops, sweep, final)
             if context.unfinished and not promises_linearizability(context.expected):
                 # In an unfinished run, a missing element may only be late.
-                of_set = [one._replace(type=STALE, lasts=False) if one.type == LOST else one for one in of_set]
-            loss_gaps += count_at_end(at_end, history, sweep, final, of_set, context.nodes)
-            found += [_KeyFinding(key, calls, final, finding) for finding in of_set]
-            outcomes.update(calls.outcomes)
-            facts.update({"reads": len(calls.reads), "elements": len(calls.adds.keys() | calls.failed.keys()), "known": len(sweep.known)})
+                set_findings = [entry._replace(type=STALE, lasts=False) if entry.type == LOST else entry for entry in set_findings]
+            loss_gaps += count_at_end(at_end, history, sweep, final, set_findings, context.nodes)
+            findings += [_KeyFinding(key, set_ops, final, finding) for finding in set_findings]
+            outcomes.update(set_ops.outcomes)
+            facts.update(
+                {"reads": len(set_ops.reads), "elements": len(set_ops.adds.keys() | set_ops.failed.keys()), "known": len(sweep.known)}
+            )
             # "proved" counts the elements that some read confirms, as present or as removed. Prefiltered elements are in
             # every read.
             facts.update({"seen": len(sweep.seen), "proved": len(sweep.seen | sweep.gone)})
-            facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), calls.prefiltered))
-        verdict = self._build_verdict(history, found, outcomes, facts, promises_linearizability(context.expected), context.expected)
+            facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), set_ops.prefiltered))
+        verdict = self._build_verdict(history, findings, outcomes, facts, promises_linearizability(context.expected), context.expected)
         at_end.lost = group_into_losses(loss_gaps, history)
         verdict.at_end = [at_end] if at_end.acknowledged else []
         if self.mode == "set-full" and verdict.valid is not False and promises_linearizability(context.expected):
@@ -117,27 +119,33 @@ class SetFull:
         return verdict
 
     def _build_verdict(
-        self, history: History, found: list[_KeyFinding], outcomes: Counter[str], totals: Counter[str], is_strict: bool, expected: str
+        self, history: History, findings: list[_KeyFinding], outcomes: Counter[str], totals: Counter[str], is_strict: bool, expected: str
     ) -> Verdict:
-        counts = Counter(one.finding.type for one in found)
-        broken = {one.finding.type for one in found if _violates_promise(one.finding, is_strict, get_promised_models(expected))}
+        counts = Counter(entry.finding.type for entry in findings)
+        violating_types = {
+            entry.finding.type for entry in findings if _violates_promise(entry.finding, is_strict, get_promised_models(expected))
+        }
         facts: dict[str, Any] = {"adds": {kind: outcomes[kind] for kind in ("ok", "fail", "info")}}
         facts.update({name: totals[name] for name in ("reads", "elements", "known", "seen")})
         facts.update(
-            {"lost": counts[LOST], "stale": counts[STALE], "never_read": counts[NEVER_READ], **_summarize_staleness(history, found)}
+            {"lost": counts[LOST], "stale": counts[STALE], "never_read": counts[NEVER_READ], **_summarize_staleness(history, findings)}
         )
         # Report the types that violate the promised model first, then the tolerated ones, each by severity.
-        order = [type_ for type_ in SEVERITY if type_ in broken] + [type_ for type_ in SEVERITY if type_ in counts and type_ not in broken]
-        shown = [
-            one
-            for type_ in order
-            for one in _select_reported(_sort_worst_first(history, [one for one in found if one.finding.type == type_]))
+        order = [type_ for type_ in SEVERITY if type_ in violating_types] + [
+            type_ for type_ in SEVERITY if type_ in counts and type_ not in violating_types
         ]
-        anomalies = [build_anomaly(history, one.key, one.calls, one.finding, one.final) for one in shown]
+        reported = [
+            entry
+            for type_ in order
+            for entry in _select_reported(_sort_worst_first(history, [entry for entry in findings if entry.finding.type == type_]))
+        ]
+        anomalies = [build_anomaly(history, entry.key, entry.calls, entry.finding, entry.final) for entry in reported]
         counted = {type_: counts[type_] for type_ in order}
-        violated = weakest({model for one in found if one.finding.type != NEVER_READ for model in list_violated_models(one.finding)})
-        if broken:
-            named = [type_ for type_ in order if type_ in broken]
+        violated = weakest(
+            {model for entry in findings if entry.finding.type != NEVER_READ for model in list_violated_models(entry.finding)}
+        )
+        if violating_types:
+            named = [type_ for type_ in order if type_ in violating_types]
             return Verdict(False, anomalies=anomalies, counts=counted, not_models=violated, facts=facts, broken=named)
         reason = _describe_tolerated(counts, expected)
         if not totals["reads"]:
@@ -149,18 +157,22 @@ class SetFull:
 
 
 def _get_sets(history: History) -> dict[Any, SetOperations]:
-    calls = history.shared.get(SetFull.name)
-    return sets_by_key(history) if calls is None else {None: copy(calls)}
+    set_ops = history.shared.get(SetFull.name)
+    return sets_by_key(history) if set_ops is None else {None: copy(set_ops)}
 
 
 def _check_pairs(verdict: Verdict, sets: list[tuple[Hashable, SetOperations, Sweep]]) -> None:
     """Check pairs of elements too, and update the verdict. If they pass, a set without removes is linearizable."""
-    pairs = [build_pair_anomaly(key, calls, found) for key, calls, sweep in sets if (found := find_contradiction(calls, sweep)) is not None]
+    pairs = [
+        build_pair_anomaly(key, set_ops, contradiction)
+        for key, set_ops, sweep in sets
+        if (contradiction := find_contradiction(set_ops, sweep)) is not None
+    ]
     if pairs:
         verdict.valid, verdict.reason, verdict.not_models = False, "", weakest(RULED_OUT)
         verdict.anomalies = pairs[:MAX_REPORTED] + verdict.anomalies
         verdict.counts, verdict.broken = {NONLINEARIZABLE: len(pairs), **verdict.counts}, [NONLINEARIZABLE]
-    elif verdict.valid is True and not any(calls.removes for _, calls, _ in sets):
+    elif verdict.valid is True and not any(set_ops.removes for _, set_ops, _ in sets):
         verdict.holds = ["linearizable"]
 
 
@@ -171,14 +183,14 @@ def promises_linearizability(expected: str) -> bool:
 
 def get_promised_models(expected: str) -> frozenset[str]:
     """Return the promised model and all that it implies, taken as a model of single objects."""
-    known = load_model_table()
-    name = {other.lower(): model for other, model in known.names.items()}.get(expected.lower(), "")
-    return known.implies.get(name, frozenset())
+    model_table = load_model_table()
+    name = {other.lower(): model for other, model in model_table.names.items()}.get(expected.lower(), "")
+    return model_table.implies.get(name, frozenset())
 
 
 def _violates_promise(finding: Finding, is_strict: bool, promises: frozenset[str]) -> bool:
     if finding.type in (STALE, RESURRECTED):
-        return is_strict or finding.lasts or any(one.guarantee in promises for one in finding.own)
+        return is_strict or finding.lasts or any(entry.guarantee in promises for entry in finding.own)
     return finding.type != NEVER_READ
 
 
@@ -191,39 +203,41 @@ def _describe_tolerated(counts: Counter[str], expected: str) -> str:
     return "; ".join(notes)
 
 
-def _select_final_reads(history: History, calls: SetOperations, context: CheckContext) -> list[Read]:
+def _select_final_reads(history: History, set_ops: SetOperations, context: CheckContext) -> list[Read]:
     """Return each node's last read in the final phase of a run; for a history file, each process's last final read."""
     if not context.phases and not context.is_run:
-        changes = (change for table in (calls.adds, calls.removes) for of_element in table.values() for change in of_element)
-        written = (int(change.ret) if change.ret < INFINITY else change.call for change in changes)
-        final = find_final_reads(history, calls.reads, written, context.expected)
+        changes = (change for table in (set_ops.adds, set_ops.removes) for element_changes in table.values() for change in element_changes)
+        change_positions = (int(change.ret) if change.ret < INFINITY else change.call for change in changes)
+        final = find_final_reads(history, set_ops.reads, change_positions, context.expected)
         return find_last_reads([read._replace(node=read.node or f"process {read.process}") for read in final])
     starts = [phase.start for phase in context.phases if phase.name == "final"]
-    return find_last_reads([read for read in calls.reads if starts and history.ops[read.call].time >= min(starts)])
+    return find_last_reads([read for read in set_ops.reads if starts and history.ops[read.call].time >= min(starts)])
 
 
 def _select_reported(ranked: list[_KeyFinding]) -> list[_KeyFinding]:
     """Return the first 8 findings. If none of those is missing on only some nodes, up to two such findings replace the last."""
-    partly = [one for one in ranked[MAX_REPORTED:] if one.finding.kind == ON_SOME_NODES][:2] if ranked[MAX_REPORTED - 1 :] else []
-    if not partly or any(one.finding.kind == ON_SOME_NODES for one in ranked[: MAX_REPORTED - 1]):
+    on_some_nodes = (
+        [entry for entry in ranked[MAX_REPORTED:] if entry.finding.kind == ON_SOME_NODES][:2] if ranked[MAX_REPORTED - 1 :] else []
+    )
+    if not on_some_nodes or any(entry.finding.kind == ON_SOME_NODES for entry in ranked[: MAX_REPORTED - 1]):
         return ranked[:MAX_REPORTED]
-    return ranked[: MAX_REPORTED - len(partly)] + partly
+    return ranked[: MAX_REPORTED - len(on_some_nodes)] + on_some_nodes
 
 
-def _sort_worst_first(history: History, found: list[_KeyFinding]) -> list[_KeyFinding]:
+def _sort_worst_first(history: History, findings: list[_KeyFinding]) -> list[_KeyFinding]:
     """Sort findings of one type: stale ones by staleness; others by position, with elements that some node still has last."""
-    if found and found[0].finding.type == STALE:
-        return sorted(found, key=lambda one: -measure_staleness(history, one.finding))
-    return sorted(found, key=lambda one: (one.finding.kind == ON_SOME_NODES, one.finding.known or one.finding.reads[0].ret))
+    if findings and findings[0].finding.type == STALE:
+        return sorted(findings, key=lambda entry: -measure_staleness(history, entry.finding))
+    return sorted(findings, key=lambda entry: (entry.finding.kind == ON_SOME_NODES, entry.finding.known or entry.finding.reads[0].ret))
 
 
-def _summarize_staleness(history: History, found: list[_KeyFinding]) -> dict[str, Any]:
+def _summarize_staleness(history: History, findings: list[_KeyFinding]) -> dict[str, Any]:
     """Return how late the stale elements appeared, in milliseconds: quantiles, and the 8 worst."""
     stale = sorted(
-        ((measure_staleness(history, one.finding), one) for one in found if one.finding.type == STALE), key=lambda pair: -pair[0]
+        ((measure_staleness(history, entry.finding), entry) for entry in findings if entry.finding.type == STALE), key=lambda pair: -pair[0]
     )
     if not stale:
         return {}
     ascending = [round(latency / 1e6, 6) for latency, _ in reversed(stale)]
     quantiles = {str(q): ascending[min(len(ascending) - 1, int(q * len(ascending)))] for q in QUANTILES}
-    return {"stale_ms": quantiles, "most_stale": [[show(one.finding.element), round(latency / 1e6, 6)] for latency, one in stale[:8]]}
+    return {"stale_ms": quantiles, "most_stale": [[show(entry.finding.element), round(latency / 1e6, 6)] for latency, entry in stale[:8]]}

@@ -50,20 +50,20 @@ class Finding(NamedTuple):
     kind: str | None = None
 
 
-def classify_elements(calls: SetOperations, sweep: Sweep, final: Collection[Read]) -> list[Finding]:
+def classify_elements(set_ops: SetOperations, sweep: Sweep, final: Collection[Read]) -> list[Finding]:
     """Return all findings, with missing elements in the order in which they became known. `final` has each node's final read."""
-    last = max((read.call for read in calls.reads), default=-1)
-    at_end = {read.call for read in final} or {last}
-    found = [*_classify_missing(sweep, final)]
-    found += [Finding(PHANTOM, element, 0, (read,)) for element, read in sweep.phantoms.items()]
-    found += [Finding(RESURRECTED, element, 0, (read,), lasts=read.call in at_end) for element, read in sweep.resurrected.items()]
-    found += [Finding(DUPLICATE, element, 0, (read,)) for element, read in sweep.duplicates.items()]
-    found += [
+    last_read_call = max((read.call for read in set_ops.reads), default=-1)
+    at_end = {read.call for read in final} or {last_read_call}
+    findings = [*_classify_missing(sweep, final)]
+    findings += [Finding(PHANTOM, element, 0, (read,)) for element, read in sweep.phantoms.items()]
+    findings += [Finding(RESURRECTED, element, 0, (read,), lasts=read.call in at_end) for element, read in sweep.resurrected.items()]
+    findings += [Finding(DUPLICATE, element, 0, (read,)) for element, read in sweep.duplicates.items()]
+    findings += [
         Finding(NEVER_READ, element, known, (), 0)
         for element, known in sweep.known.items()
-        if known > last and element not in sweep.seen and element not in calls.removes
+        if known > last_read_call and element not in sweep.seen and element not in set_ops.removes
     ]
-    return found
+    return findings
 
 
 def _classify_missing(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
@@ -72,29 +72,34 @@ def _classify_missing(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
     on_some_node = (
         frozenset(missing_at_end).intersection(chain.from_iterable(read.elements for read in final)) if missing_at_end else missing_at_end
     )
-    named = all(read.node for read in final)
-    found = []
+    reads_name_nodes = all(read.node for read in final)
+    findings = []
     for element, miss in sweep.missing.items():
         known = sweep.known[element]
         # A final read that misses the element makes it lost, even if other reads have it.
         if element in missing_at_end:
-            kind = None if not named else ON_SOME_NODES if element in on_some_node else ON_NO_NODE
-            found.append(Finding(LOST, element, known, tuple(missing_at_end[element]), miss.times, first=miss.first, kind=kind))
+            kind = None if not reads_name_nodes else ON_SOME_NODES if element in on_some_node else ON_NO_NODE
+            findings.append(Finding(LOST, element, known, tuple(missing_at_end[element]), miss.times, first=miss.first, kind=kind))
             continue
         # Otherwise it is lost only if every read that has it had completed before the last read that misses it began.
         lost = last_seen.get(element, -1) < miss.last.call
         reads = (miss.last,) if lost or miss.times == 1 else (miss.first, miss.last)
-        found.append(Finding(LOST if lost else STALE, element, known, reads, miss.times, lasts=lost))
-    stale = [one.element for one in found if one.type == STALE]
-    own = find_session_violations(sweep.calls, stale) if stale else {}
-    return [one._replace(own=tuple(own[one.element])) if one.type == STALE and one.element in own else one for one in found]
+        findings.append(Finding(LOST if lost else STALE, element, known, reads, miss.times, lasts=lost))
+    stale = [finding.element for finding in findings if finding.type == STALE]
+    session_violations = find_session_violations(sweep.calls, stale) if stale else {}
+    return [
+        finding._replace(own=tuple(session_violations[finding.element]))
+        if finding.type == STALE and finding.element in session_violations
+        else finding
+        for finding in findings
+    ]
 
 
 def _find_missing_at_end(sweep: Sweep, final: Collection[Read]) -> dict[Hashable, list[Read]]:
     """Map each element to the final reads that must have it and do not."""
-    found: dict[Hashable, list[Read]] = {}
+    missed_by: dict[Hashable, list[Read]] = {}
     for read in sorted(final, key=lambda read: read.call):
         for element in frozenset(sweep.missing).difference(read.elements):
             if sweep.known[element] < read.call and sweep.first_remove.get(element, INFINITY) > read.ret:
-                found.setdefault(element, []).append(read)
-    return found
+                missed_by.setdefault(element, []).append(read)
+    return missed_by

@@ -22,25 +22,27 @@ RULED_OUT = ["linearizable", "strict-serializable"]
 MAX_READS_IN_MESSAGE = 8  # reads named in one message
 
 
-def build_anomaly(history: History, key: Hashable, calls: SetOperations, finding: Finding, final: Collection[Read]) -> Anomaly:
+def build_anomaly(history: History, key: Hashable, set_ops: SetOperations, finding: Finding, final: Collection[Read]) -> Anomaly:
     """Build the anomaly for a finding."""
     element = finding.element
     reads = finding.reads[:MAX_READS_IN_MESSAGE]
     at_end = {read.call for read in final}
     is_final = bool(reads) and all(read.call in at_end for read in reads)
-    message = _format_message(history, calls, finding, reads, is_final)
-    adds = calls.adds.get(element, [])
+    message = _format_message(history, set_ops, finding, reads, is_final)
+    adds = set_ops.adds.get(element, [])
     ops = {index for read in reads for index in (read.call, read.ret)} | {change.call for change in adds[:MAX_READS_IN_MESSAGE]}
     ops |= {finding.known} if finding.known else set()
-    ops |= {int(remove.ret) for remove in calls.removes.get(element, []) if finding.type == RESURRECTED and remove.ret < INFINITY}
-    ops |= {calls.failed[element]} if finding.type == PHANTOM and element in calls.failed else set()
+    ops |= {int(remove.ret) for remove in set_ops.removes.get(element, []) if finding.type == RESURRECTED and remove.ret < INFINITY}
+    ops |= {set_ops.failed[element]} if finding.type == PHANTOM and element in set_ops.failed else set()
     witness: dict[str, Any] = {"element": decode_element(element), "reads": [read.call for read in reads], "known": finding.known or None}
     if finding.type == LOST:
         witness["final"] = is_final
         witness["nodes"] = sorted({read.node for read in finding.reads if read.node})
     if finding.own:
-        witness["own"] = [{"guarantee": one.guarantee, "read": one.read.call, "before": one.before} for one in finding.own]
-        ops |= {index for one in finding.own for index in (one.before, one.read.call, one.read.ret)}
+        witness["own"] = [
+            {"guarantee": violation.guarantee, "read": violation.read.call, "before": violation.before} for violation in finding.own
+        ]
+        ops |= {index for violation in finding.own for index in (violation.before, violation.read.call, violation.read.ret)}
     rules_out = [] if finding.type == NEVER_READ else list_violated_models(finding)
     shown_key = None if key is None else decode_element(key)
     return Anomaly(finding.type, message, sorted(ops), finding.kind, shown_key, rules_out, witness)
@@ -48,32 +50,35 @@ def build_anomaly(history: History, key: Hashable, calls: SetOperations, finding
 
 def list_violated_models(finding: Finding) -> list[str]:
     """Return the models that a finding violates: those with real time, and any session guarantees."""
-    return [*(one.guarantee for one in finding.own), *RULED_OUT]
+    return [*(violation.guarantee for violation in finding.own), *RULED_OUT]
 
 
-def build_pair_anomaly(key: Hashable, calls: SetOperations, found: Contradiction) -> Anomaly:
+def build_pair_anomaly(key: Hashable, set_ops: SetOperations, contradiction: Contradiction) -> Anomaly:
     """Build the anomaly for reads that no order of the adds explains."""
-    first, second = (show(element) for element in found.elements)
-    read = found.reads[0]
-    ops = {index for each in found.reads for index in (each.call, each.ret)} | {calls.adds[element][0].call for element in found.elements}
-    if found.rule == "fork":
-        other = found.reads[1]
+    first, second = (show(element) for element in contradiction.elements)
+    read = contradiction.reads[0]
+    ops = {index for each in contradiction.reads for index in (each.call, each.ret)} | {
+        set_ops.adds[element][0].call for element in contradiction.elements
+    }
+    if contradiction.rule == "fork":
+        other = contradiction.reads[1]
         message = (
             f"{_name_read(read)} has {first} and not {second}, {_name_read(other)} has {second} and not {first}: "
             "whichever was added first, one of them misses it"
         )
     else:
-        call = calls.adds[found.elements[1]][0].call
-        ops.add(found.known)
+        call = set_ops.adds[contradiction.elements[1]][0].call
+        ops.add(contradiction.known)
         message = (
-            f"{_name_read(read)} has {second}, whose add began at #{call}, and misses {first}, which was known from #{found.known}: "
+            f"{_name_read(read)} has {second}, whose add began at #{call}, and misses {first}, which was known from "
+            f"#{contradiction.known}: "
             f"it took place after {second} was added, so after {first}"
         )
     witness = {
-        "rule": found.rule,
-        "elements": [decode_element(element) for element in found.elements],
-        "reads": [each.call for each in found.reads],
-        "known": found.known or None,
+        "rule": contradiction.rule,
+        "elements": [decode_element(element) for element in contradiction.elements],
+        "reads": [each.call for each in contradiction.reads],
+        "known": contradiction.known or None,
     }
     shown_key = None if key is None else decode_element(key)
     return Anomaly(
@@ -81,16 +86,16 @@ def build_pair_anomaly(key: Hashable, calls: SetOperations, found: Contradiction
     )
 
 
-def _format_message(history: History, calls: SetOperations, finding: Finding, reads: tuple[Read, ...], is_final: bool) -> str:
+def _format_message(history: History, set_ops: SetOperations, finding: Finding, reads: tuple[Read, ...], is_final: bool) -> str:
     name, element = show(finding.element), finding.element
-    adds = calls.adds.get(element, [])
+    adds = set_ops.adds.get(element, [])
     if finding.type == PHANTOM:
-        return f"{name} is in {_name_read(reads[0])}, but {_describe_phantom(calls, element, adds)}"
+        return f"{name} is in {_name_read(reads[0])}, but {_describe_phantom(set_ops, element, adds)}"
     if finding.type == DUPLICATE:
         times = sum(element == other for other in reads[0].elements)
         return f"{name} is {times} times in {_name_read(reads[0])}; a set has each element once"
     if finding.type == RESURRECTED:
-        remove = max(remove for remove in calls.removes[element] if remove.ret < reads[0].call)
+        remove = max(remove for remove in set_ops.removes[element] if remove.ret < reads[0].call)
         removed = f"{name} was removed (#{remove.call}, done at #{remove.ret}) after its adds were over"
         return f"{removed}, and is in {_name_read(reads[0])}, which began later"
     known = _describe_known(history, adds, finding, name)
@@ -113,9 +118,12 @@ def _format_message(history: History, calls: SetOperations, finding: Finding, re
     return f"{known}, but {missing_reads}, which began later, misses it, and so does every read that could have come after"
 
 
-def _describe_session_violation(one: SessionViolation) -> str:
-    what = "added" if one.guarantee == READ_YOUR_WRITES else "read"
-    return f"; process {one.read.process} itself had {what} it (#{one.before}) before {_name_read(one.read)}, which misses it"
+def _describe_session_violation(violation: SessionViolation) -> str:
+    action = "added" if violation.guarantee == READ_YOUR_WRITES else "read"
+    return (
+        f"; process {violation.read.process} itself had {action} it (#{violation.before}) before {_name_read(violation.read)}, "
+        "which misses it"
+    )
 
 
 def _describe_known(history: History, adds: list[Change], finding: Finding, name: str) -> str:
@@ -126,11 +134,11 @@ def _describe_known(history: History, adds: list[Change], finding: Finding, name
     return f"{name} (its add #{adds[0].call} has no known outcome before) was in the read that ended at #{finding.known}"
 
 
-def _describe_phantom(calls: SetOperations, element: Hashable, adds: list[Change]) -> str:
+def _describe_phantom(set_ops: SetOperations, element: Hashable, adds: list[Change]) -> str:
     if adds:
         return f"its first add began later (#{adds[0].call})"
-    if element in calls.failed:
-        return f"its add failed (#{calls.failed[element]}), so it certainly had no effect"
+    if element in set_ops.failed:
+        return f"its add failed (#{set_ops.failed[element]}), so it certainly had no effect"
     return "it was never added"
 
 

@@ -18,21 +18,21 @@ from splitbrain.harness.history.history import History
 
 
 def count_at_end(
-    at_end: AtEnd, history: History, sweep: Sweep, final: Collection[Read], found: Sequence[Finding], nodes: Sequence[str]
+    at_end: AtEnd, history: History, sweep: Sweep, final: Collection[Read], findings: Sequence[Finding], nodes: Sequence[str]
 ) -> list[Gap]:
     """Add one set's counts to `at_end`, and return when the elements that are on no node disappeared.
 
     Only elements that must be present count: those acknowledged before the reads began, with no remove that may have happened. `nodes` are
     all the nodes that should have been read.
     """
-    calls = sweep.calls
-    if not calls.reads:
+    set_ops = sweep.calls
+    if not set_ops.reads:
         return []
-    acked = {element for element, adds in calls.adds.items() if adds[0].ret < INFINITY or any(add.ret < INFINITY for add in adds)}
-    acked.difference_update(calls.removes)
-    lost = {one.element for one in found if one.type == LOST and one.element not in calls.removes}
-    before = min(read.call for read in final) if final else max(read.call for read in calls.reads)
-    required = {element for element in acked if sweep.known[element] < before}
+    acked = {element for element, adds in set_ops.adds.items() if adds[0].ret < INFINITY or any(add.ret < INFINITY for add in adds)}
+    acked.difference_update(set_ops.removes)
+    lost = {finding.element for finding in findings if finding.type == LOST and finding.element not in set_ops.removes}
+    reads_begin = min(read.call for read in final) if final else max(read.call for read in set_ops.reads)
+    required = {element for element in acked if sweep.known[element] < reads_begin}
     if final:
         gone = at_end.add(required, {read.node or "": read.elements for read in final}, nodes)
     else:
@@ -40,17 +40,17 @@ def count_at_end(
         at_end.acknowledged += len(required)
         at_end.on_no_node += len(gone)
         at_end.unread = sorted({*at_end.unread, *nodes})
-    at_end.acknowledged += calls.prefiltered
+    at_end.acknowledged += set_ops.prefiltered
     at_end.unacknowledged += len(lost - acked)
-    stale = [one for one in found if one.type == STALE]
-    at_end.reads += len(calls.reads)
+    stale = [finding for finding in findings if finding.type == STALE]
+    at_end.reads += len(set_ops.reads)
     if stale:
         at_end.late += len(stale)
-        at_end.late_reads += sweep.count_reads_missing({one.element for one in stale})
-        if any(history.ops[one.known].time for one in stale):
-            at_end.late_s = max(at_end.late_s or 0, *(round(measure_staleness(history, one) / 1e9, 6) for one in stale))
+        at_end.late_reads += sweep.count_reads_missing({finding.element for finding in stale})
+        if any(history.ops[finding.known].time for finding in stale):
+            at_end.late_s = max(at_end.late_s or 0, *(round(measure_staleness(history, finding) / 1e9, 6) for finding in stale))
     return (
-        find_gaps(_find_first_adds(sweep, gone), (ReadResult(read.call, read.ret, read.elements) for read in calls.reads)) if gone else []
+        find_gaps(_find_first_adds(sweep, gone), (ReadResult(read.call, read.ret, read.elements) for read in set_ops.reads)) if gone else []
     )
 
 

@@ -81,29 +81,29 @@ def sets_by_key(history: History) -> dict[Any, SetOperations]:
         if invoke.f in ("add", "remove"):
             _record_change(sets[key], call, value if type(value) in PLAIN_TYPES else encode_element(value))
         elif invoke.f == "read":
-            calls = sets[key]
+            set_ops = sets[key]
             if done is not None and done.type == OK:
-                calls.reads.append(Read(invoke.index, done.index, done.node or invoke.node, _parse_read(call, tuples), invoke.process))
+                set_ops.reads.append(Read(invoke.index, done.index, done.node or invoke.node, _parse_read(call, tuples), invoke.process))
         elif call.outcome != FAIL:
             problem = f"op {invoke.index} is {invoke.f!r}, whose effect on a set is not known"
             raise HistoryError(problem, way_out="a set's ops are add, remove and read")
     if not tuples:
         check_all_have_keys(history, sets)
-    for calls in sets.values():
-        calls.reads.sort(key=lambda read: read.ret)
+    for set_ops in sets.values():
+        set_ops.reads.sort(key=lambda read: read.ret)
     return sets
 
 
-def _record_change(calls: SetOperations, call: Call, element: Hashable) -> None:
+def _record_change(set_ops: SetOperations, call: Call, element: Hashable) -> None:
     invoke, done = call
-    outcome, adds = "info" if done is None else done.type, invoke.f == "add"
-    if adds:
-        calls.outcomes[outcome] += 1
+    outcome, is_add = "info" if done is None else done.type, invoke.f == "add"
+    if is_add:
+        set_ops.outcomes[outcome] += 1
     if outcome == FAIL:
-        if adds:
-            calls.failed.setdefault(element, invoke.index)
+        if is_add:
+            set_ops.failed.setdefault(element, invoke.index)
         return
-    table = calls.adds if adds else calls.removes
+    table = set_ops.adds if is_add else set_ops.removes
     change = Change(invoke.index, done.index if done is not None and outcome == OK else INFINITY, invoke.process)
     if element in table:
         table[element].append(change)

@@ -33,51 +33,51 @@ class Contradiction(NamedTuple):
     known: int = 0
 
 
-def find_contradiction(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
+def find_contradiction(set_ops: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Return the first contradiction, or None."""
-    return _find_misordered(calls, sweep) or _find_fork(calls, sweep)
+    return _find_misordered(set_ops, sweep) or _find_fork(set_ops, sweep)
 
 
-def _find_misordered(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
+def _find_misordered(set_ops: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `order`. Only adds invoked during the read, and elements that became known during it, can show a violation."""
     # Sort the elements by the call of their first add, and by when they became known, so that a read finds its ranges by
     # bisection.
-    first, last = min((read.call for read in calls.reads), default=0), max((read.ret for read in calls.reads), default=0)
-    begun = sorted(
-        (adds[0].call, number, element) for number, (element, adds) in enumerate(calls.adds.items()) if first < adds[0].call < last
+    first, last = min((read.call for read in set_ops.reads), default=0), max((read.ret for read in set_ops.reads), default=0)
+    adds_by_call = sorted(
+        (adds[0].call, number, element) for number, (element, adds) in enumerate(set_ops.adds.items()) if first < adds[0].call < last
     )
-    if not begun:
+    if not adds_by_call:
         return None
-    known = [(moment, element) for element, moment in sweep.known.items() if element not in calls.removes]
+    known = [(moment, element) for element, moment in sweep.known.items() if element not in set_ops.removes]
     known.sort(key=lambda pair: pair[0])
-    calls_of, moments = [each[0] for each in begun], [each[0] for each in known]
-    for read in calls.reads:
-        during = begun[bisect_right(calls_of, read.call) : bisect_left(calls_of, read.ret)]
-        if not during:
+    add_calls, known_positions = [each[0] for each in adds_by_call], [each[0] for each in known]
+    for read in set_ops.reads:
+        adds_during_read = adds_by_call[bisect_right(add_calls, read.call) : bisect_left(add_calls, read.ret)]
+        if not adds_during_read:
             continue
         present = frozenset(read.elements)
         # Of the adds that the read shows, the one invoked last demands the most: the read took effect after that call.
-        newest = next(((call, element) for call, _, element in reversed(during) if element in present), None)
+        newest = next(((call, element) for call, _, element in reversed(adds_during_read) if element in present), None)
         if newest is None:
             continue
-        call, shown = newest
+        call, newest_element = newest
         # So it must have all that was known by then. The sweep has checked what was known before the read began.
-        for moment, element in known[bisect_right(moments, read.call) : bisect_left(moments, call)]:
+        for moment, element in known[bisect_right(known_positions, read.call) : bisect_left(known_positions, call)]:
             if element not in present:
-                return Contradiction("order", (read,), (element, shown), moment)
+                return Contradiction("order", (read,), (element, newest_element), moment)
     return None
 
 
-def _find_fork(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
+def _find_fork(set_ops: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `fork`: sorted by size, each read must include the one before it."""
-    removable = calls.removes.keys()
-    contents = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in calls.reads]
+    removable = set_ops.removes.keys()
+    contents = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in set_ops.reads]
     contents.sort(key=lambda pair: len(pair[1]))
     # Inclusion is transitive, so comparing neighbours is enough.
-    for (smaller, fewer), (larger, more) in pairwise(contents):
-        if not frozenset(more).issuperset(fewer):
-            first = _pick_earliest(frozenset(fewer).difference(more), sweep)
-            second = _pick_earliest(frozenset(more).difference(fewer), sweep)
+    for (smaller, smaller_elements), (larger, larger_elements) in pairwise(contents):
+        if not frozenset(larger_elements).issuperset(smaller_elements):
+            first = _pick_earliest(frozenset(smaller_elements).difference(larger_elements), sweep)
+            second = _pick_earliest(frozenset(larger_elements).difference(smaller_elements), sweep)
             return Contradiction("fork", (smaller, larger), (first, second))
     return None
 

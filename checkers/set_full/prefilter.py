@@ -49,21 +49,23 @@ def prefilter_set_run(lines: RunLines) -> SetOperations | None:
     sound = adds & (outcome == KINDS[OK]) & (done < (call[reads][0] if read_contents else 0))
     for elements in (element[adds], *read_contents):
         sound[sound] = _occurs_once(element[sound], elements)
-    calls = SetOperations()
-    calls.prefiltered = int(sound.sum())
-    calls.outcomes = {type_: int((adds & (outcome == KINDS[type_])).sum()) for type_ in calls.outcomes}
+    set_ops = SetOperations()
+    set_ops.prefiltered = int(sound.sum())
+    set_ops.outcomes = {type_: int((adds & (outcome == KINDS[type_])).sum()) for type_ in set_ops.outcomes}
     # Only the remaining elements become Python objects, in the adds and in the reads.
-    rest = (column[adds & ~sound].tolist() for column in (element, call, done, outcome, outline.process[call]))
-    for one, begun, ended, kind, process in zip(*rest, strict=True):
+    suspects = (column[adds & ~sound].tolist() for column in (element, call, done, outcome, outline.process[call]))
+    for added_element, invocation, completion, kind, process in zip(*suspects, strict=True):
         if kind == KINDS[FAIL]:
-            calls.failed.setdefault(one, begun)
+            set_ops.failed.setdefault(added_element, invocation)
         else:
-            calls.adds.setdefault(one, []).append(Change(begun, ended if kind == KINDS[OK] else INFINITY, process))
-    for begun, ended, elements in zip(call[reads].tolist(), done[reads].tolist(), read_contents, strict=True):
-        node = outline.names[outline.node[ended]] or outline.names[outline.node[begun]] or None
-        calls.reads.append(Read(begun, ended, node, elements[~np.isin(elements, element[sound])].tolist(), int(outline.process[begun])))
-    calls.reads.sort(key=lambda read: read.ret)
-    return calls
+            set_ops.adds.setdefault(added_element, []).append(Change(invocation, completion if kind == KINDS[OK] else INFINITY, process))
+    for invocation, completion, elements in zip(call[reads].tolist(), done[reads].tolist(), read_contents, strict=True):
+        node = outline.names[outline.node[completion]] or outline.names[outline.node[invocation]] or None
+        set_ops.reads.append(
+            Read(invocation, completion, node, elements[~np.isin(elements, element[sound])].tolist(), int(outline.process[invocation]))
+        )
+    set_ops.reads.sort(key=lambda read: read.ret)
+    return set_ops
 
 
 def _occurs_once(wanted: Ints, elements: Ints) -> NDArray[np.bool_]:

@@ -27,35 +27,35 @@ class SessionViolation(NamedTuple):
     before: int
 
 
-def find_session_violations(calls: SetOperations, elements: Collection[Hashable]) -> dict[Hashable, list[SessionViolation]]:
+def find_session_violations(set_ops: SetOperations, elements: Collection[Hashable]) -> dict[Hashable, list[SessionViolation]]:
     """Map each element to the guarantees that it violates, with one read for each. The cost is linear in the size of all reads."""
-    wanted = frozenset(element for element in elements if element not in calls.removes)
-    found: dict[Hashable, dict[str, SessionViolation]] = {}
+    wanted = frozenset(element for element in elements if element not in set_ops.removes)
+    violations: dict[Hashable, dict[str, SessionViolation]] = {}
     adds: dict[Any, list[tuple[float, int, Hashable]]] = {}
     for element in wanted:
-        for add in calls.adds.get(element, ()):
+        for add in set_ops.adds.get(element, ()):
             adds.setdefault(add.process, []).append((add.ret, add.call, element))
     reads: dict[Any, list[Read]] = {}
-    for read in calls.reads:  # in order of completion, which for one process is also the order of invocation
+    for read in set_ops.reads:  # in order of completion, which for one process is also the order of invocation
         reads.setdefault(read.process, []).append(read)
-    for process, of_process in reads.items():
-        own = sorted(adds.get(process, ()), key=lambda add: add[:2])
+    for process, process_reads in reads.items():
+        own_adds = sorted(adds.get(process, ()), key=lambda add: add[:2])
         # Replay the process. `added` and `seen` map what it has added, and read, so far to the invocation that did so.
         added: dict[Hashable, int] = {}
         seen: dict[Hashable, int] = {}
-        at = 0
-        for read in of_process:
-            while at < len(own) and own[at][0] < read.call:
-                added.setdefault(own[at][2], own[at][1])
-                at += 1
+        next_add = 0
+        for read in process_reads:
+            while next_add < len(own_adds) and own_adds[next_add][0] < read.call:
+                added.setdefault(own_adds[next_add][2], own_adds[next_add][1])
+                next_add += 1
             present = wanted.intersection(read.elements)
-            for guarantee, known in ((READ_YOUR_WRITES, added), (MONOTONIC_READS, seen)):
-                for element in known.keys() - present:
-                    of_element = found.setdefault(element, {})
-                    if guarantee not in of_element or read.call < of_element[guarantee].read.call:
-                        of_element[guarantee] = SessionViolation(guarantee, read, known[element])
+            for guarantee, required in ((READ_YOUR_WRITES, added), (MONOTONIC_READS, seen)):
+                for element in required.keys() - present:
+                    by_guarantee = violations.setdefault(element, {})
+                    if guarantee not in by_guarantee or read.call < by_guarantee[guarantee].read.call:
+                        by_guarantee[guarantee] = SessionViolation(guarantee, read, required[element])
             # Later reads must have these too, except for an element that was read before any add of it began.
             for element in present:
-                if calls.adds[element][0].call < read.ret:
+                if set_ops.adds[element][0].call < read.ret:
                     seen.setdefault(element, read.call)
-    return {element: [of_element[name] for name in sorted(of_element)] for element, of_element in found.items()}
+    return {element: [by_guarantee[name] for name in sorted(by_guarantee)] for element, by_guarantee in violations.items()}

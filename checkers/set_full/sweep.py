@@ -55,8 +55,8 @@ class Sweep:
     first_remove          element -> the invocation of its first remove that may have happened
     """
 
-    def __init__(self, calls: SetOperations) -> None:
-        self.calls = calls
+    def __init__(self, set_ops: SetOperations) -> None:
+        self.calls = set_ops
         self.known: dict[Hashable, int] = {}
         self.missing: dict[Hashable, Miss] = {}
         self.phantoms: dict[Hashable, Read] = {}
@@ -67,10 +67,10 @@ class Sweep:
         self._unseen: set[Hashable] = set()  # acknowledged, but in no read so far
         self._missed: list[tuple[Read, list[Hashable]]] = []  # each read, and the required elements that it lacks
         self._known_order: list[Hashable] = []  # known elements, in the order in which they were known
-        self._first_call = {element: adds[0].call for element, adds in calls.adds.items()}
-        self.first_remove = {element: removes[0].call for element, removes in calls.removes.items()}
+        self._first_call = {element: adds[0].call for element, adds in set_ops.adds.items()}
+        self.first_remove = {element: removes[0].call for element, removes in set_ops.removes.items()}
         # element -> its successful removes
-        self._removed = {element: done for element, changes in calls.removes.items() if (done := _keep_completed(changes))}
+        self._removed = {element: done for element, changes in set_ops.removes.items() if (done := _keep_completed(changes))}
         self._sweep()
 
     def _sweep(self) -> None:
@@ -80,29 +80,29 @@ class Sweep:
         begins = [(read.call, number, True) for number, read in enumerate(reads)]
         ends = [(read.ret, number, False) for number, read in enumerate(reads)]
         known_before: dict[int, int] = {}
-        at = 0
-        for moment, number, begin in sorted(begins + ends):
+        next_ack = 0
+        for position, number, is_invocation in sorted(begins + ends):
             # First register the adds that were acknowledged before this event.
-            until = bisect_left(acks, moment, at, key=itemgetter(0))
-            self._acknowledge(acks[at:until])
-            at = until
+            acks_end = bisect_left(acks, position, next_ack, key=itemgetter(0))
+            self._acknowledge(acks[next_ack:acks_end])
+            next_ack = acks_end
             # At its invocation, note how many elements the read must have. Check it at its completion, because the
             # elements that it reveals are known only from then on.
-            if begin:
+            if is_invocation:
                 known_before[number] = len(self._known_order)
             else:
                 self._check_read(reads[number], known_before.pop(number))
-        self._acknowledge(acks[at:])
+        self._acknowledge(acks[next_ack:])
         self._group_misses()
 
     def _acknowledge(self, acks: Sequence[tuple[float, Hashable]]) -> None:
         """Mark the elements of these acknowledged adds as known."""
-        known, newly = self.known, len(self._known_order)
+        known, known_count = self.known, len(self._known_order)
         for ret, element in acks:
             if element not in known:
                 known[element] = int(ret)
                 self._known_order.append(element)
-        self._unseen.update(self._known_order[newly:])
+        self._unseen.update(self._known_order[known_count:])
 
     def _check_read(self, read: Read, known_before: int) -> None:
         """Check a read at its completion. It must have the first `known_before` known elements."""
@@ -126,9 +126,9 @@ class Sweep:
                 self.phantoms.setdefault(element, read)
         # Track `seen` through the elements that no read has had yet, which are usually few.
         if self._unseen:
-            newly = self._unseen & present
-            self._unseen -= newly
-            self.seen |= newly
+            newly_seen = self._unseen & present
+            self._unseen -= newly_seen
+            self.seen |= newly_seen
         # The set is smaller than the list only if some element is there twice.
         if len(present) < len(read.elements):
             for element, count in Counter(read.elements).items():
@@ -159,26 +159,26 @@ class Sweep:
     def _check_removed(self, present: frozenset[Hashable], read: Read) -> None:
         """Check a read for elements whose removal had completed before it began."""
         for element, removes in self._removed.items():
-            before = [remove for remove in removes if remove.ret < read.call]
-            if not before:
+            completed_removes = [remove for remove in removes if remove.ret < read.call]
+            if not completed_removes:
                 continue
             if element not in present:
                 self.gone.add(element)
                 continue
             # The element is there although it was removed. The remove that was invoked last comes after the most adds.
-            newest = max(remove.call for remove in before)
+            last_remove_call = max(remove.call for remove in completed_removes)
             adds = [add for add in self.calls.adds.get(element, ()) if add.call < read.ret]
             recorded = self.resurrected.get(element)
             # An add that had not completed before that remove began may have put the element back.
-            if adds and all(add.ret < newest for add in adds) and (recorded is None or read.call > recorded.call):
+            if adds and all(add.ret < last_remove_call for add in adds) and (recorded is None or read.call > recorded.call):
                 self.resurrected[element] = read
 
     def find_last_seen(self, elements: frozenset[Hashable]) -> dict[Hashable, int]:
         """Map each of these elements that some read has to the latest completion of such a read."""
-        found: dict[Hashable, int] = {}
+        last_seen: dict[Hashable, int] = {}
         for read in self.calls.reads:
-            found.update(dict.fromkeys(elements.intersection(read.elements), read.ret))
-        return found
+            last_seen.update(dict.fromkeys(elements.intersection(read.elements), read.ret))
+        return last_seen
 
 
 def _sort_elements(elements: Set[Hashable]) -> list[Hashable]:

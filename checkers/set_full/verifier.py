@@ -36,7 +36,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     quoted = [op for op in reads if op.call in witness["reads"]]
     if len(quoted) != len(witness["reads"]):
         return False
-    having = [op for op in reads if _count(op, element) and any(add.call < _ret(op) for add in adds)]
+    reads_with_element = [op for op in reads if _count(op, element) and any(add.call < _ret(op) for add in adds)]
     if anomaly.type == "phantom-element":
         return bool(quoted) and all(_count(r, element) and not any(a.call < _ret(r) for a in adds) for r in quoted)
     if anomaly.type == "duplicate-element":
@@ -45,28 +45,28 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return bool(quoted) and all(_count(r, element) > 0 and _was_removed(r, adds, removes) for r in quoted)
     # The other types depend on when the element became known: at its first acknowledged add, or the first read that has
     # it.
-    known = min([op.ret for op in adds if op.ret is not None] + [_ret(op) for op in having], default=None)
+    known = min([op.ret for op in adds if op.ret is not None] + [_ret(op) for op in reads_with_element], default=None)
     if known is None or known != witness["known"]:
         return False
     if anomaly.type == "never-read":
-        return not removes and not having and all(r.call < known for r in reads)
+        return not removes and not reads_with_element and all(r.call < known for r in reads)
     # Each quoted read must miss the element, begin after it was known, and end before any remove of it began. The element
     # is stale if a read that may be later has it, and lost if none does or the quoted reads are final.
-    all_miss = all(not _count(r, element) and known < r.call and not any(m.call < _ret(r) for m in removes) for r in quoted)
-    later = [r for r in having if _ret(r) > max((q.call for q in quoted), default=0)]
+    all_miss = all(not _count(r, element) and known < r.call and not any(remove.call < _ret(r) for remove in removes) for r in quoted)
+    later_reads_with_element = [r for r in reads_with_element if _ret(r) > max((quoted_read.call for quoted_read in quoted), default=0)]
     if anomaly.type == "stale-read":
-        own = all(_contradicts(one, element, ops, removes) for one in witness.get("own", ()))
-        return bool(quoted) and all_miss and bool(later) and own
-    return bool(quoted) and all_miss and (bool(witness["final"]) or not later)
+        sessions_confirmed = all(_contradicts(violation, element, ops, removes) for violation in witness.get("own", ()))
+        return bool(quoted) and all_miss and bool(later_reads_with_element) and sessions_confirmed
+    return bool(quoted) and all_miss and (bool(witness["final"]) or not later_reads_with_element)
 
 
-def _contradicts(one: dict[str, Any], element: Any, ops: list[_Op], removes: list[_Op]) -> bool:
+def _contradicts(violation: dict[str, Any], element: Any, ops: list[_Op], removes: list[_Op]) -> bool:
     """Return whether a read misses an element that its own process had added or read before it began.
 
     `violation` has the keys guarantee, read and before; the last two are the invocations of that read and of the earlier operation.
     """
-    read, before = (next(op for op in ops if op.call == one[name]) for name in ("read", "before"))
-    if one["guarantee"] == "read-your-writes":
+    read, before = (next(op for op in ops if op.call == violation[name]) for name in ("read", "before"))
+    if violation["guarantee"] == "read-your-writes":
         had = before.f == "add" and _is_same(before.value, element)
     else:
         had = before.f == "read" and _count(before, element) > 0
@@ -82,18 +82,18 @@ def _verify_pair(witness: dict[str, Any], ops: list[_Op], quoted: list[_Op]) -> 
     if witness["rule"] == "fork":
         has = [(_count(r, first) > 0, _count(r, second) > 0) for r in quoted]
         return sorted(has) == [(False, True), (True, False)] and not any(op.f == "remove" and _is_same(op.value, second) for op in ops)
-    began = [op.call for op in ops if op.f == "add" and _is_same(op.value, second)]
-    moments = [op.ret for op in ops if op.f == "add" and _is_same(op.value, first) and op.ret is not None]
-    moments += [_ret(op) for op in ops if op.f == "read" and op.ret is not None and _count(op, first)]
-    earlier = bool(began) and any(moment < min(began) for moment in moments)
+    add_calls = [op.call for op in ops if op.f == "add" and _is_same(op.value, second)]
+    known_positions = [op.ret for op in ops if op.f == "add" and _is_same(op.value, first) and op.ret is not None]
+    known_positions += [_ret(op) for op in ops if op.f == "read" and op.ret is not None and _count(op, first)]
+    earlier = bool(add_calls) and any(moment < min(add_calls) for moment in known_positions)
     return len(quoted) == 1 and earlier and _count(quoted[0], second) > 0 and not _count(quoted[0], first)
 
 
 def _was_removed(read: _Op, adds: list[_Op], removes: list[_Op]) -> bool:
     """Return whether some remove completed before the read began, and began after every add that could affect the read had completed."""
-    before = [m for m in removes if m.ret is not None and m.ret < read.call]
+    before = [remove for remove in removes if remove.ret is not None and remove.ret < read.call]
     started = [a for a in adds if a.call < _ret(read)]
-    return bool(started) and any(all(a.ret is not None and a.ret < m.call for a in started) for m in before)
+    return bool(started) and any(all(a.ret is not None and a.ret < remove.call for a in started) for remove in before)
 
 
 def _parse_op(call: Call, key: Any) -> _Op:

@@ -35,13 +35,15 @@ def split_log(history: History, fine: bool) -> Parts:
 
 def _list_values(value: Any) -> list[Value]:
     """Return (key, value) for all sends and for everything that polls returned."""
-    found: list[Value] = []
+    values: list[Value] = []
     for mop in value if isinstance(value, list) else []:
         if isinstance(mop, list) and len(mop) == 3 and mop[0] == "send":
-            found.append((canonical_key(mop[1]), to_hashable(_get_sent_value(mop[2]))))
+            values.append((canonical_key(mop[1]), to_hashable(_get_sent_value(mop[2]))))
         elif isinstance(mop, list) and len(mop) == 2 and mop[0] == "poll" and isinstance(mop[1], dict):
-            found += [(canonical_key(key), to_hashable(pair[1])) for key, pairs in mop[1].items() for pair in pairs or () if len(pair) == 2]
-    return found
+            values += [
+                (canonical_key(key), to_hashable(pair[1])) for key, pairs in mop[1].items() for pair in pairs or () if len(pair) == 2
+            ]
+    return values
 
 
 def _get_sent_value(value: Any) -> Any:
@@ -61,7 +63,9 @@ class _LogParts(Parts):
         kept_values = {self.values[part] for part in kept if part < len(self.values)}
         if not isinstance(op.value, list):
             return op
-        return msgspec.structs.replace(op, value=[shown for mop in op.value if (shown := _strip_values(mop, kept_values)) is not None])
+        return msgspec.structs.replace(
+            op, value=[stripped for mop in op.value if (stripped := _strip_values(mop, kept_values)) is not None]
+        )
 
 
 def _strip_values(mop: Any, kept_values: set[Value]) -> Any:
@@ -71,9 +75,9 @@ def _strip_values(mop: Any, kept_values: set[Value]) -> Any:
     if mop[0] == "send" and len(mop) == 3:
         return mop if (canonical_key(mop[1]), to_hashable(_get_sent_value(mop[2]))) in kept_values else None
     if mop[0] == "poll" and len(mop) == 2 and isinstance(mop[1], dict):
-        shown = {
+        kept_pairs = {
             key: [pair for pair in pairs or () if (canonical_key(key), to_hashable(pair[1])) in kept_values]
             for key, pairs in mop[1].items()
         }
-        return [mop[0], {key: pairs for key, pairs in shown.items() if pairs}]
+        return [mop[0], {key: pairs for key, pairs in kept_pairs.items() if pairs}]
     return mop

@@ -51,15 +51,15 @@ def split_registers(history: History, fine: bool) -> Parts:
     """Split a history of reads, writes, cas, gets, puts and appends, with or without keys, into one part per operation."""
     calls = list(history.calls())
     tuples = has_tuple_keys(history)
-    by_key: dict[Hashable, list[tuple[int, str]]] = {}
+    strings_by_key: dict[Hashable, list[tuple[int, str]]] = {}
     written: list[list[tuple[Hashable, Hashable]]] = []
     for number, call in enumerate(calls):
         key, value = _split(call.invoke, tuples)
-        new = value[1] if call.invoke.f == "cas" and isinstance(value, list) and len(value) == 2 else value
-        changes = call.invoke.f not in ("read", "get")
-        written.append([(key, to_hashable(new))] if changes else [])
-        if changes and isinstance(new, str):
-            by_key.setdefault(key, []).append((number, new))
+        new_value = value[1] if call.invoke.f == "cas" and isinstance(value, list) and len(value) == 2 else value
+        is_write = call.invoke.f not in ("read", "get")
+        written.append([(key, to_hashable(new_value))] if is_write else [])
+        if is_write and isinstance(new_value, str):
+            strings_by_key.setdefault(key, []).append((number, new_value))
     # An op needs every write of the value that it observed. The loop below adds the two cases that need more.
     needs = find_dependencies([_list_observed(call, tuples) for call in calls], written)
     for number, call in enumerate(calls):
@@ -67,7 +67,7 @@ def split_registers(history: History, fine: bool) -> Parts:
             # A string may have been built by appends, so the get needs every write whose text it contains.
             key, text = _get_answer(call, call.completion, tuples)
             if isinstance(text, str):
-                needs[number] = [other for other, part in by_key.get(key, ()) if other != number and (part in text)]
+                needs[number] = [other for other, fragment in strings_by_key.get(key, ()) if other != number and (fragment in text)]
         if call.invoke.f == "cas" and call.outcome == "fail":
             # A failed cas may have seen any other value, so it needs every write of its key.
             key = _split(call.invoke, tuples)[0]
@@ -135,10 +135,10 @@ def split_by_element(history: History, fine: bool) -> Parts:
         else:
             parts.setdefault(element, []).append(number)
     # Ops that may have taken any element can explain why one is missing. They form the last part, which all others need.
-    unknown = parts.pop(UNKNOWN, [])
-    members = [*parts.values(), *alone, *([unknown] if unknown else [])]
+    unknown_takers = parts.pop(UNKNOWN, [])
+    members = [*parts.values(), *alone, *([unknown_takers] if unknown_takers else [])]
     last = len(members) - 1
-    needs = {part: [last] for part in range(last)} if unknown else {}
+    needs = {part: [last] for part in range(last)} if unknown_takers else {}
     return _ElementParts(history, members, needs, dict(enumerate(parts)), tuples)
 
 
@@ -150,6 +150,6 @@ def _get_element(call: Call, tuples: bool) -> Atom | None:
     if call.invoke.f not in QUERY_FUNCTIONS or (argument is not None and not isinstance(argument, list)):
         return (key, to_hashable(argument))
     if call.completion is not None and call.outcome == OK:
-        found = _get_answer(call, call.completion, tuples)[1]
-        return None if found is None or isinstance(found, list) else (key, to_hashable(found))
+        returned = _get_answer(call, call.completion, tuples)[1]
+        return None if returned is None or isinstance(returned, list) else (key, to_hashable(returned))
     return None if call.invoke.f in ("read", "peek") or call.outcome == "fail" else UNKNOWN

@@ -74,14 +74,14 @@ class Parts:
 
 
 def _find_reachable(parts: Iterable[int], edges: Mapping[int, Collection[int]]) -> set[int]:
-    found = set(parts)
-    waiting = sorted(found)
+    reached = set(parts)
+    waiting = sorted(reached)
     while waiting:
         for other in edges.get(waiting.pop(), ()):
-            if other not in found:
-                found.add(other)
+            if other not in reached:
+                reached.add(other)
                 waiting.append(other)
-    return found
+    return reached
 
 
 def find_dependencies(observed: Sequence[Iterable[Hashable]], written: Sequence[Iterable[Hashable]]) -> dict[int, list[int]]:
@@ -90,12 +90,12 @@ def find_dependencies(observed: Sequence[Iterable[Hashable]], written: Sequence[
     `observed` and `written` list, for each part, the values that it read and that it wrote.
     """
     writers: dict[Hashable, list[int]] = {}
-    for part, atoms in enumerate(written):
-        for atom in atoms:
-            writers.setdefault(atom, []).append(part)
+    for part, values in enumerate(written):
+        for value in values:
+            writers.setdefault(value, []).append(part)
     needs = {}
-    for part, atoms in enumerate(observed):
-        found = sorted({writer for atom in atoms for writer in writers.get(atom, ())} - {part})
-        if found:
-            needs[part] = found
+    for part, values in enumerate(observed):
+        needed = sorted({writer for value in values for writer in writers.get(value, ())} - {part})
+        if needed:
+            needs[part] = needed
     return needs

@@ -30,10 +30,10 @@ def split_by_operation(history: History, fine: bool) -> Parts:
 def split_by_key(history: History, fine: bool) -> Parts:
     """Make all operations on a key one part."""
     tuples = has_tuple_keys(history)
-    keys: dict[Hashable, list[int]] = {}
+    calls_by_key: dict[Hashable, list[int]] = {}
     for number, call in enumerate(history.calls()):
-        keys.setdefault(to_hashable(split_key(call.invoke, call.invoke.value, tuples)[0]), []).append(number)
-    return Parts(history, list(keys.values()), {})
+        calls_by_key.setdefault(to_hashable(split_key(call.invoke, call.invoke.value, tuples)[0]), []).append(number)
+    return Parts(history, list(calls_by_key.values()), {})
 
 
 def split_observations(history: History, fine: bool) -> Parts:
@@ -48,16 +48,16 @@ def split_locks(history: History, fine: bool) -> Parts:
     """Make each successful acquire and its successful release one part. All other operations stay."""
     pairs: list[list[int]] = []
     others: list[int] = []
-    held: dict[object, int] = {}
+    open_acquires: dict[object, int] = {}
     for number, call in enumerate(history.calls()):
         process = call.invoke.process
-        if call.outcome == OK and call.invoke.f == "acquire" and process not in held:
-            held[process] = number
-        elif call.outcome == OK and call.invoke.f == "release" and process in held:
-            pairs.append([held.pop(process), number])
+        if call.outcome == OK and call.invoke.f == "acquire" and process not in open_acquires:
+            open_acquires[process] = number
+        elif call.outcome == OK and call.invoke.f == "release" and process in open_acquires:
+            pairs.append([open_acquires.pop(process), number])
         else:
             others.append(number)
-    others = sorted([*others, *held.values()])
+    others = sorted([*others, *open_acquires.values()])
     # Every pair needs the last part, so the unpaired operations stay as long as any pair does.
     return Parts(history, [*pairs, others], {part: [len(pairs)] for part in range(len(pairs))})
 

@@ -48,11 +48,13 @@ def _locate_micro_ops(calls: list[Call], fine: bool) -> list[list[tuple[int, int
     """Return the micro-ops of each part, as (number of the call, position in it)."""
     places = []
     for number, call in enumerate(calls):
-        own = [(number, at) for at in range(len(_get_micro_ops(call)))]
+        call_places = [(number, position) for position in range(len(_get_micro_ops(call)))]
         # Micro-ops can be dropped singly only if each position means the same micro-op in the invocation and the
         # completion.
-        same_length = call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(own)
-        places += [[place] for place in own] if fine and same_length else [own]
+        same_length = (
+            call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(call_places)
+        )
+        places += [[place] for place in call_places] if fine and same_length else [call_places]
     return [place for place in places if place]
 
 
@@ -63,7 +65,7 @@ def _get_micro_ops(call: Call) -> list[Any]:
 
 
 def _mops(calls: list[Call], place: Iterable[tuple[int, int]]) -> list[Any]:
-    return [_get_micro_ops(calls[number])[at] for number, at in place]
+    return [_get_micro_ops(calls[number])[position] for number, position in place]
 
 
 def _atom(mop: Any) -> Atom:
@@ -90,8 +92,8 @@ class _MicroOpParts(Parts):
         """Return the history of the kept parts, renumbered."""
         self._kept_positions = {}
         for part in kept:
-            for number, at in self.places[part]:
-                self._kept_positions.setdefault(number, set()).add(at)
+            for number, position in self.places[part]:
+                self._kept_positions.setdefault(number, set()).add(position)
         appended = {_atom(mop) for part in kept for mop in _mops(self.calls, self.places[part]) if mop[0] == APPEND}
         self._gone = self.elements - appended
         return super().of(kept)
@@ -100,7 +102,7 @@ class _MicroOpParts(Parts):
         if not isinstance(op.value, list):
             return op
         kept_positions = self._kept_positions[number]
-        return msgspec.structs.replace(op, value=[self._mop(mop) for at, mop in enumerate(op.value) if at in kept_positions])
+        return msgspec.structs.replace(op, value=[self._mop(mop) for position, mop in enumerate(op.value) if position in kept_positions])
 
     def _mop(self, mop: Any) -> Any:
         """Return the micro-op, without the dropped elements if it is a read of a list."""

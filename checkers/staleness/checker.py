@@ -55,30 +55,30 @@ class WriteIndex:
         for at in range(len(writes) - 1, -1, -1):
             self.earliest[at] = min(self.earliest[at + 1], writes[at].ret)
         self.open_at: dict[int, list[int]] = {}  # an acknowledgement -> the later acknowledgements of the writes pending at it
-        running: list[int] = []
-        following = 0
-        done = [op.ret for op in writes]
+        pending_acks: list[int] = []
+        next_write = 0
+        write_acks = [op.ret for op in writes]
         # Sweep over the acknowledgements. Add the writes that were invoked before each one, then remove those acknowledged
         # by then: the rest are pending. Crashed writes would stay pending forever, so they are counted separately, in
         # `crashed`.
         for ret in self.returns:
-            while following < len(writes) and self.calls[following] < ret:
-                if done[following] < INFINITY:
-                    insort(running, done[following])
-                following += 1
-            running = running[bisect_right(running, ret) :]
-            self.open_at[ret] = list(running)
+            while next_write < len(writes) and self.calls[next_write] < ret:
+                if write_acks[next_write] < INFINITY:
+                    insort(pending_acks, write_acks[next_write])
+                next_write += 1
+            pending_acks = pending_acks[bisect_right(pending_acks, ret) :]
+            self.open_at[ret] = list(pending_acks)
 
     def certainly_newer(self, seen: Operation, before: int) -> int:
         """Count the writes that were invoked after `seen` was acknowledged, and acknowledged before a position."""
         if seen.ret >= before:
             return 0
         # Take all writes acknowledged before the position, less those among them that were invoked before `seen` returned.
-        open_ = self.open_at[seen.ret]
+        pending_acks = self.open_at[seen.ret]
         # Of the writes invoked before `seen` returned, these were not acknowledged before the position: pending ones that
         # were acknowledged later, and crashed ones.
-        unfinished = len(open_) - bisect_left(open_, before) + bisect_left(self.crashed, seen.ret)
-        earlier = bisect_left(self.calls, seen.ret) - unfinished
+        unacknowledged = len(pending_acks) - bisect_left(pending_acks, before) + bisect_left(self.crashed, seen.ret)
+        earlier = bisect_left(self.calls, seen.ret) - unacknowledged
         return bisect_left(self.returns, before) - earlier
 
     def possibly_newer(self, seen: Operation, before: int) -> int:
@@ -103,9 +103,9 @@ def measure_read(key: Hashable, read: Operation, seen: Operation | None, writes:
     # Least age: that of the first acknowledgement among the writes invoked after `seen` was acknowledged.
     least_ns = age(writes.earliest[bisect_right(writes.calls, seen.ret)]) if least else 0
     # Greatest age: that of the first acknowledgement after `seen` was invoked, skipping its own.
-    at = bisect_right(writes.returns, seen.call)
-    at += at < len(writes.returns) and writes.returns[at] == seen.ret
-    most_ns = age(writes.returns[at]) if most else 0
+    first_newer = bisect_right(writes.returns, seen.call)
+    first_newer += first_newer < len(writes.returns) and writes.returns[first_newer] == seen.ret
+    most_ns = age(writes.returns[first_newer]) if most else 0
     return ReadStaleness(key, read, seen, (least, most), (least_ns, most_ns))
 
 
@@ -124,30 +124,30 @@ class _Measurements(NamedTuple):
 
 def measure_reads(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int]) -> _Measurements:
     """Measure all reads of all keys, setting aside those of a value with several writers or whose write had not begun."""
-    found = _Measurements([], [], [])
+    measurements = _Measurements([], [], [])
     for key, operations in keys.items():
-        changing = [op for op in operations if op.f in (WRITE, CAS)]
-        writes = WriteIndex(changing)
+        write_ops = [op for op in operations if op.f in (WRITE, CAS)]
+        writes = WriteIndex(write_ops)
         writers: dict[Any, list[Operation]] = {}
-        for op in changing:
+        for op in write_ops:
             writers.setdefault(op.written, []).append(op)
         for op in operations:
             if op.f != READ:
                 continue
             sources = [write for write in writers.get(op.a, []) if write.call < op.ret]  # a read cannot return a later write
             if (op.a == initial and sources) or len(sources) > 1:
-                found.unsure.append(op)
+                measurements.unsure.append(op)
             elif op.a != initial and not sources:
-                found.garbage.append((key, op))
+                measurements.garbage.append((key, op))
             else:
-                found.behind.append(measure_read(key, op, sources[0] if sources else None, writes, times))
-    return found
+                measurements.behind.append(measure_read(key, op, sources[0] if sources else None, writes, times))
+    return measurements
 
 
 def _find_last_acknowledged(operations: Sequence[Operation]) -> tuple[int, int] | None:
     """Return the positions of the invocation and the acknowledgement of the write that was acknowledged last."""
-    done = [(int(op.ret), op.call) for op in operations if op.f in (WRITE, CAS) and op.ret < INFINITY]
-    return max(done)[::-1] if done else None
+    acknowledged = [(int(op.ret), op.call) for op in operations if op.f in (WRITE, CAS) and op.ret < INFINITY]
+    return max(acknowledged)[::-1] if acknowledged else None
 
 
 class Staleness:
@@ -195,83 +195,88 @@ class Staleness:
         history = apply_nil_option(history, self.nil)
         times = [op.time for op in history.ops]
         keys = operations_by_key(history, self.keyed, "nothing", self.register)
-        found = measure_reads(keys, self.initial, times)
-        timed = any(times)
-        facts: dict[str, Any] = {"unsure": len(found.unsure), **compute_distribution(found.behind, timed)}
-        nodes = [history.ops[one.read.call].node for one in found.behind]
-        facts["nodes"] = compute_group_distributions(zip(nodes, found.behind, strict=True), timed)
-        facts["keys"] = compute_group_distributions(((thaw(one.key), one) for one in found.behind), timed)
-        facts["faults"] = compute_group_distributions(pair_with_faults(found.behind, history), timed)
-        facts |= {"before": count_stale_before_faults(found.behind, history)} if context.is_run else {}
-        facts["histogram"] = {"versions": build_histogram((one.versions[0] for one in found.behind), VERSION_BUCKETS)}
-        if timed:
-            facts["histogram"]["ms"] = build_histogram((one.nanoseconds[0] / 1e6 for one in found.behind), MILLISECOND_BUCKETS)
-        facts["worst"] = [self._describe_read(one) for one in sorted(found.behind, key=rank_by_staleness)[:MAX_REPORTED]]
-        if found.garbage:
+        measurements = measure_reads(keys, self.initial, times)
+        has_times = any(times)
+        facts: dict[str, Any] = {"unsure": len(measurements.unsure), **compute_distribution(measurements.behind, has_times)}
+        nodes = [history.ops[measured.read.call].node for measured in measurements.behind]
+        facts["nodes"] = compute_group_distributions(zip(nodes, measurements.behind, strict=True), has_times)
+        facts["keys"] = compute_group_distributions(((thaw(measured.key), measured) for measured in measurements.behind), has_times)
+        facts["faults"] = compute_group_distributions(pair_with_faults(measurements.behind, history), has_times)
+        facts |= {"before": count_stale_before_faults(measurements.behind, history)} if context.is_run else {}
+        facts["histogram"] = {"versions": build_histogram((measured.versions[0] for measured in measurements.behind), VERSION_BUCKETS)}
+        if has_times:
+            facts["histogram"]["ms"] = build_histogram(
+                (measured.nanoseconds[0] / 1e6 for measured in measurements.behind), MILLISECOND_BUCKETS
+            )
+        facts["worst"] = [self._describe_read(measured) for measured in sorted(measurements.behind, key=rank_by_staleness)[:MAX_REPORTED]]
+        if measurements.garbage:
             settings = {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
-            anomalies = [_build_garbage_anomaly(key, op, settings) for key, op in found.garbage[:MAX_REPORTED]]
-            return Verdict(False, anomalies=anomalies, counts={"garbage-read": len(found.garbage)}, facts=facts)
-        verdict = self._verdict(found, facts, timed)
+            anomalies = [_build_garbage_anomaly(key, op, settings) for key, op in measurements.garbage[:MAX_REPORTED]]
+            return Verdict(False, anomalies=anomalies, counts={"garbage-read": len(measurements.garbage)}, facts=facts)
+        verdict = self._verdict(measurements, facts, has_times)
         written = {key: last for key, ops in keys.items() if (last := _find_last_acknowledged(ops)) is not None}
-        verdict.at_end = check_latest_writes(found.behind, written, history, context)
+        verdict.at_end = check_latest_writes(measurements.behind, written, history, context)
         return verdict
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
 
-    def _verdict(self, found: _Measurements, facts: dict[str, Any], timed: bool) -> Verdict:
-        if not found.behind:
+    def _verdict(self, measurements: _Measurements, facts: dict[str, Any], has_times: bool) -> Verdict:
+        if not measurements.behind:
             reason = "no read returned a version with exactly one possible write, so nothing was measured"
             return Verdict("unknown", reason=reason, facts=facts)
-        if self.max_seconds is not None and not timed:
+        if self.max_seconds is not None and not has_times:
             return Verdict("unknown", reason="the ops have no times, so it is unknown how many seconds a read was behind", facts=facts)
         # A bound is violated only if a read exceeds it in every order of the overlapping writes, so use the least
         # staleness.
-        broken = [one for one in found.behind if self._exceeds_bound(one, 0)]
-        if broken:
-            shown = [self._build_anomaly(one) for one in sorted(broken, key=rank_by_staleness)[:MAX_REPORTED]]
-            return Verdict(False, anomalies=shown, counts={"too-stale": len(broken)}, facts=facts)
+        too_stale = [measured for measured in measurements.behind if self._exceeds_bound(measured, 0)]
+        if too_stale:
+            anomalies = [self._build_anomaly(measured) for measured in sorted(too_stale, key=rank_by_staleness)[:MAX_REPORTED]]
+            return Verdict(False, anomalies=anomalies, counts={"too-stale": len(too_stale)}, facts=facts)
         if self.max_versions is None and self.max_seconds is None:
             return Verdict(True, reason="staleness was only measured: no bound was given (max_versions, max_seconds)", facts=facts)
-        doubtful = [one for one in found.behind if self._exceeds_bound(one, 1)]
+        doubtful = [measured for measured in measurements.behind if self._exceeds_bound(measured, 1)]
         if doubtful:
             worst = min(doubtful, key=rank_by_staleness)
             may = f"{format_count(len(doubtful), 'read')} may be beyond the bound"
             reason = f"{may}, by how overlapping writes took effect (worst: {worst.read.text()})"
             return Verdict("unknown", reason=reason, facts=facts)
-        if found.unsure:
-            reason = f"{format_count(len(found.unsure), 'read')} saw a value with several writers (first: {found.unsure[0].text()})"
+        if measurements.unsure:
+            reason = (
+                f"{format_count(len(measurements.unsure), 'read')} saw a value with several writers (first: "
+                f"{measurements.unsure[0].text()})"
+            )
             return Verdict("unknown", reason=reason, facts=facts)
         return Verdict(True, facts=facts)
 
-    def _exceeds_bound(self, one: ReadStaleness, which: int) -> bool:
+    def _exceeds_bound(self, measured: ReadStaleness, estimate: int) -> bool:
         """Return whether a read's least (`estimate` = 0) or greatest (1) staleness exceeds a bound."""
-        if self.max_versions is not None and one.versions[which] > self.max_versions:
+        if self.max_versions is not None and measured.versions[estimate] > self.max_versions:
             return True
-        return self.max_seconds is not None and one.nanoseconds[which] > self.max_seconds * 1e9
+        return self.max_seconds is not None and measured.nanoseconds[estimate] > self.max_seconds * 1e9
 
-    def _describe_read(self, one: ReadStaleness) -> dict[str, Any]:
+    def _describe_read(self, measured: ReadStaleness) -> dict[str, Any]:
         return {
-            "op": one.read.index,
-            "key": thaw(one.key),
-            "value": thaw(one.read.a),
-            "versions": list(one.versions),
-            "seconds": [ns / 1e9 for ns in one.nanoseconds],
+            "op": measured.read.index,
+            "key": thaw(measured.key),
+            "value": thaw(measured.read.a),
+            "versions": list(measured.versions),
+            "seconds": [ns / 1e9 for ns in measured.nanoseconds],
         }
 
-    def _build_anomaly(self, one: ReadStaleness) -> Anomaly:
-        missed, since = one.versions[0], one.nanoseconds[0] / 1e9
+    def _build_anomaly(self, measured: ReadStaleness) -> Anomaly:
+        missed, since = measured.versions[0], measured.nanoseconds[0] / 1e9
         versions = "1 newer version" if missed == 1 else f"{missed} newer versions"
         behind = f"at least {versions} had been acknowledged, the first {since:.3f} s before it began"
         bounds = [f"{self.max_versions} versions"] if self.max_versions is not None else []
         bounds += [f"{self.max_seconds} s"] if self.max_seconds is not None else []
-        written = f" (its write: {one.seen.text()})" if one.seen is not None else " (what was there at the start)"
-        message = f"{one.read.text()}{written}, but {behind}; allowed: {' and '.join(bounds)}."
-        ops = [index for op in (one.read, one.seen) if op is not None for index in (op.index, op.done) if index >= 0]
-        witness = {**self._describe_read(one), "max_versions": self.max_versions, "max_seconds": self.max_seconds}
+        written = f" (its write: {measured.seen.text()})" if measured.seen is not None else " (what was there at the start)"
+        message = f"{measured.read.text()}{written}, but {behind}; allowed: {' and '.join(bounds)}."
+        ops = [index for op in (measured.read, measured.seen) if op is not None for index in (op.index, op.done) if index >= 0]
+        witness = {**self._describe_read(measured), "max_versions": self.max_versions, "max_seconds": self.max_seconds}
         witness |= {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
-        return Anomaly("too-stale", message, sorted(ops), key=None if one.key is None else thaw(one.key), witness=witness)
+        return Anomaly("too-stale", message, sorted(ops), key=None if measured.key is None else thaw(measured.key), witness=witness)
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -288,10 +293,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     call = reads[0].call
     newer = [op for op in writes if op.ret < call and (not sources or op.call > sources[0].ret)]
     late_ns = max((history.ops[call].time - history.ops[op.ret].time for op in newer), default=0)
-    most, seconds = witness["max_versions"], witness["max_seconds"]
+    max_versions, max_seconds = witness["max_versions"], witness["max_seconds"]
     if len(newer) != witness["versions"][0]:
         return False
-    return (most is not None and len(newer) > most) or (seconds is not None and late_ns > seconds * 1e9)
+    return (max_versions is not None and len(newer) > max_versions) or (max_seconds is not None and late_ns > max_seconds * 1e9)
 
 
 def _was_never_written(operations: Sequence[Operation], index: int, initial: Any) -> bool:

@@ -44,11 +44,11 @@ def _format_group(facts: Facts) -> str:
     return "; ".join([behind, *bounds])
 
 
-def _format_bounds(quantiles: Mapping[str, Any], text: Callable[[Any], str]) -> list[str]:
+def _format_bounds(quantiles: Mapping[str, Any], format_bound: Callable[[Any], str]) -> list[str]:
     """Return a phrase that gives, for each bound, the largest share of reads within it."""
     # The quantiles are ascending, so if several have the same bound, the largest share overwrites the others.
-    named = {text(quantiles[quantile]): name for quantile, name in QUANTILE_NAMES if quantiles[quantile]}
-    return [", ".join(f"{name} within {bound}" for bound, name in named.items())] if named else []
+    share_by_bound = {format_bound(quantiles[quantile]): name for quantile, name in QUANTILE_NAMES if quantiles[quantile]}
+    return [", ".join(f"{name} within {bound}" for bound, name in share_by_bound.items())] if share_by_bound else []
 
 
 def _format_duration(seconds: float) -> str:
@@ -57,11 +57,17 @@ def _format_duration(seconds: float) -> str:
 
 def _format_histogram(rows: Sequence[Sequence[Any]], whole: bool) -> list[str]:
     """Return the lines of a histogram. `whole` means that the values are integers, so a bucket of width one is a single value."""
-    most = max(count for _, count in rows)
-    lines, below = [], None
+    max_count = max(count for _, count in rows)
+    lines, previous_bound = [], None
     for bound, count in rows:
-        label = f"> {below:g}" if bound is None else f"{bound:g}" if below is None or (whole and bound == below + 1) else f"≤ {bound:g}"
+        label = (
+            f"> {previous_bound:g}"
+            if bound is None
+            else f"{bound:g}"
+            if previous_bound is None or (whole and bound == previous_bound + 1)
+            else f"≤ {bound:g}"
+        )
         # The bar's length is rounded up, so that every non-empty bucket is visible.
-        lines.append(f"  {label:>8}  {'█' * -(-BAR_WIDTH * count // most):<{BAR_WIDTH}}  {count}")
-        below = bound
+        lines.append(f"  {label:>8}  {'█' * -(-BAR_WIDTH * count // max_count):<{BAR_WIDTH}}  {count}")
+        previous_bound = bound
     return lines

@@ -68,18 +68,18 @@ class Queue:
             self.acked.setdefault(element, []).append(act.ret)
 
     def _take(self, act: Act) -> None:
-        given = act.given if act.f == "drain" else [] if act.given is None else [act.given]
-        if not isinstance(given, list):
+        elements = act.given if act.f == "drain" else [] if act.given is None else [act.given]
+        if not isinstance(elements, list):
             raise make_unsupported_op_error(act, f"a drain gave {str(act.given)[:60]!r}, not the list of what it took")
-        for value in given:
+        for value in elements:
             self.taken.setdefault(to_hashable(value), []).append(act)
-        if (act.f == "drain" or not given) and (self.emptied is None or act.call > self.emptied.call):
+        if (act.f == "drain" or not elements) and (self.emptied is None or act.call > self.emptied.call):
             self.emptied = act
 
     def count_taken(self, element: Hashable) -> int:
         """Return how often the element came out after an enqueue of it had begun."""
-        tries = self.attempts.get(element)
-        return sum(taker.ret > tries[0].call for taker in self.taken.get(element, ())) if tries else 0
+        enqueues_tried = self.attempts.get(element)
+        return sum(taker.ret > enqueues_tried[0].call for taker in self.taken.get(element, ())) if enqueues_tried else 0
 
     def count_missing(self) -> Counter[Hashable]:
         """Count, for each element, the copies that were acknowledged before the queue was last found empty and never came out."""
@@ -96,13 +96,13 @@ class Queue:
         Each needs its own op that returned the element and completed after the enqueue began. The enqueue that began last has the fewest
         such ops, and all of them also fit the earlier ones, so matching greedily from the last is optimal.
         """
-        ends = [taker.ret for taker in self.taken.get(element, ())]
-        put = [act.call for act in self.attempts[element] if act.ret < moment]
-        given = 0
-        for call in reversed(put):  # attempts are in order of invocation
+        take_ends = [taker.ret for taker in self.taken.get(element, ())]
+        enqueue_calls = [act.call for act in self.attempts[element] if act.ret < moment]
+        matched = 0
+        for call in reversed(enqueue_calls):  # attempts are in order of invocation
             # Match this enqueue if more ops completed after it began than the later enqueues have used up.
-            given += len(ends) - bisect_right(ends, call) > given
-        return len(put) - given
+            matched += len(take_ends) - bisect_right(take_ends, call) > matched
+        return len(enqueue_calls) - matched
 
     def find_duplicates(self, element: Hashable) -> Iterator[tuple[int, int]]:
         """Yield (index in `taken`, number of enqueues it may have taken) for each op that returned the element once too often.
@@ -110,9 +110,9 @@ class Queue:
         Each op needs its own enqueue that began before the op completed, and ops are matched in order of completion. With acknowledged
         deliveries, an element may come out again until an ack of it has succeeded.
         """
-        tries, matched = [act.call for act in self.attempts.get(element, ())], 0
+        enqueues_tried, matched = [act.call for act in self.attempts.get(element, ())], 0
         for number, taker in enumerate(self.taken.get(element, ())):
-            begun = bisect_left(tries, taker.ret)
+            begun = bisect_left(enqueues_tried, taker.ret)
             # An enqueue is used up by one delivery or, if deliveries are acknowledged, by an ack that completed before this
             # op began.
             consumed = matched if self.delivery_acks is None else min(matched, bisect_left(self.delivery_acks.get(element, []), taker.call))
@@ -149,16 +149,16 @@ class TotalQueue:
             return verdict
         findings = Findings(context.expected, [LOST, PHANTOM, DUPLICATE], () if self.delivery == "exactly-once" else (DUPLICATE,))
         facts: Counter[str] = Counter()
-        unknown = []
+        unknown_reasons = []
         for key, acts in acts_by_key(history).items():
             queue = Queue(acts)
             facts.update(_count_elements(queue, acts))
             self._check_taken(key, queue, findings)
             if (why := _check_missing(key, queue, findings)) is not None:
-                unknown.append(format_key_prefix(key) + why)
+                unknown_reasons.append(format_key_prefix(key) + why)
         names = ("attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated", "recovered")
         facts.update(lost=findings.counts[LOST], unexpected=findings.counts[PHANTOM], duplicated=findings.counts[DUPLICATE])
-        reason = "; ".join(unknown[:4])
+        reason = "; ".join(unknown_reasons[:4])
         if not facts["acknowledged"] and not facts["dequeued"]:
             reason = "nothing certainly went in, and nothing came out"
         verdict = findings.verdict({name: facts[name] for name in names}, reason, _describe_duplicates(facts["duplicated"], context))
@@ -168,14 +168,14 @@ class TotalQueue:
     def _check_taken(self, key: Hashable, queue: Queue, findings: Findings) -> None:
         """Add the findings for phantom and duplicate elements."""
         for element, takers in queue.taken.items():
-            tries = queue.attempts.get(element, [])
-            early = [taker for taker in takers if not tries or taker.ret < tries[0].call]
+            enqueues_tried = queue.attempts.get(element, [])
+            early = [taker for taker in takers if not enqueues_tried or taker.ret < enqueues_tried[0].call]
             for taker in early:
-                findings.add(PHANTOM, LINEARIZABLE, partial(_explain_phantom, key, element, taker, tries), always=True)
+                findings.add(PHANTOM, LINEARIZABLE, partial(_explain_phantom, key, element, taker, enqueues_tried), always=True)
             models = LINEARIZABLE if self.delivery == "exactly-once" else ()
             for number, begun in queue.find_duplicates(element):
-                given = takers[len(early) : number + 1]  # the phantoms come first, since `takers` is sorted
-                findings.add(DUPLICATE, models, partial(_explain_duplicate, key, element, given, tries[:begun]), always=True)
+                real_takers = takers[len(early) : number + 1]  # the phantoms come first, since `takers` is sorted
+                findings.add(DUPLICATE, models, partial(_explain_duplicate, key, element, real_takers, enqueues_tried[:begun]), always=True)
 
 
 def _describe_duplicates(count: int, context: CheckContext) -> str:
@@ -188,12 +188,12 @@ def _describe_duplicates(count: int, context: CheckContext) -> str:
 def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:
     """Add the findings for lost elements. Return the reason if it cannot be decided whether any were lost."""
     missing = queue.count_missing()
-    number, crashed_dequeues = sum(missing.values()), len(queue.crashed["dequeue"])
-    if queue.crashed["drain"] and number:
+    missing_count, crashed_dequeues = sum(missing.values()), len(queue.crashed["dequeue"])
+    if queue.crashed["drain"] and missing_count:
         drain = queue.crashed["drain"][0]
         unknown = f"drain #{drain.call}, whose outcome is unknown, may have taken them"
-        return f"{format_count(number, 'acknowledged element')} never came out, and {unknown}"
-    if number > crashed_dequeues:
+        return f"{format_count(missing_count, 'acknowledged element')} never came out, and {unknown}"
+    if missing_count > crashed_dequeues:
         if not crashed_dequeues:
             for element, copies in missing.items():
                 for _ in range(copies):
@@ -201,22 +201,22 @@ def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | Non
         else:
             # Each crashed dequeue may have taken one element, but it is unknown which, so each finding lists all that are
             # missing.
-            for _ in range(number - crashed_dequeues):
+            for _ in range(missing_count - crashed_dequeues):
                 findings.add(LOST, LINEARIZABLE, partial(_explain_lost, key, missing, queue), always=True)
         return None
-    if number:
-        without = f"{format_count(crashed_dequeues, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
-        return f"{format_count(number, 'acknowledged element')} never came out, and {without} may have taken them"
-    if left := queue.count_remaining():
-        inside = f"{format_count(left, 'acknowledged element')} did not come out"
-        return f"{inside}, and the queue was not found empty after that: a final drain is missing"
+    if missing_count:
+        crash_text = f"{format_count(crashed_dequeues, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
+        return f"{format_count(missing_count, 'acknowledged element')} never came out, and {crash_text} may have taken them"
+    if remaining := queue.count_remaining():
+        remaining_text = f"{format_count(remaining, 'acknowledged element')} did not come out"
+        return f"{remaining_text}, and the queue was not found empty after that: a final drain is missing"
     return None
 
 
 def _count_elements(queue: Queue, acts: list[Act]) -> dict[str, int]:
     recovered = 0
-    for element, tries in queue.attempts.items():
-        recovered += max(0, min(queue.count_taken(element), len(tries)) - len(queue.acked.get(element, ())))
+    for element, enqueues_tried in queue.attempts.items():
+        recovered += max(0, min(queue.count_taken(element), len(enqueues_tried)) - len(queue.acked.get(element, ())))
     return {
         "attempted": sum(act.f == "enqueue" for act in acts),
         "acknowledged": sum(map(len, queue.acked.values())),
@@ -230,12 +230,12 @@ def _explain_lost(key: Hashable, missing: dict[Hashable, int], queue: Queue) -> 
     emptied, crashed = queue.emptied, [act.call for act in queue.crashed["dequeue"]]
     listed = list(missing)[:8]
     enqueues = [act for element in listed for act in queue.attempts[element] if act.ret < emptied.call]
-    found = f"{emptied.f} #{emptied.call}{emptied.place}, which began later and found the queue empty"
+    emptied_text = f"{emptied.f} #{emptied.call}{emptied.place}, which began later and found the queue empty"
     acks = ", ".join(f"{format_value(element)} ({_format_enqueues(element, queue)})" for element in listed)
     more = f" and {len(missing) - 8} more elements" if len(missing) > 8 else ""
-    each = "it" if sum(missing.values()) == 1 else "them"
+    pronoun = "it" if sum(missing.values()) == 1 else "them"
     crash_note = f", and the {format_count(len(crashed), 'dequeue')} with unknown outcome can have taken one each" if crashed else ""
-    message = f"{format_key_prefix(key)}{acks}{more} went in, but neither {found}, nor any other op gave {each}{crash_note}"
+    message = f"{format_key_prefix(key)}{acks}{more} went in, but neither {emptied_text}, nor any other op gave {pronoun}{crash_note}"
     witness = {"elements": [[to_json_value(e), n] for e, n in missing.items()], "emptied": emptied.call, "crashed": crashed}
     ops = sorted({*(index for act in enqueues for index in act.ops), *emptied.ops})
     return Anomaly(LOST, message, ops, key=to_json_value(key), witness=witness)
@@ -243,22 +243,22 @@ def _explain_lost(key: Hashable, missing: dict[Hashable, int], queue: Queue) -> 
 
 def _format_enqueues(element: Hashable, queue: Queue) -> str:
     shown = [f"#{act.call}, acknowledged at #{act.ret}{act.place}" for act in queue.attempts[element] if act.ret != NEVER]
-    out = queue.count_taken(element)
-    return "; ".join(shown[:3]) + (f"; came out {format_times(out)}" if out else "")
+    taken_count = queue.count_taken(element)
+    return "; ".join(shown[:3]) + (f"; came out {format_times(taken_count)}" if taken_count else "")
 
 
-def _explain_phantom(key: Hashable, element: Hashable, taker: Act, tries: list[Act]) -> Anomaly:
-    why = f"its first enqueue began later (#{tries[0].call})" if tries else "no enqueue of it can have happened"
+def _explain_phantom(key: Hashable, element: Hashable, taker: Act, enqueues_tried: list[Act]) -> Anomaly:
+    why = f"its first enqueue began later (#{enqueues_tried[0].call})" if enqueues_tried else "no enqueue of it can have happened"
     message = f"{format_key_prefix(key)}{taker.f} #{taker.call}{taker.place} gave {format_value(element)}, but {why}"
     return Anomaly(PHANTOM, message, taker.ops, key=to_json_value(key), witness={"element": to_json_value(element), "taken": [taker.call]})
 
 
-def _explain_duplicate(key: Hashable, element: Hashable, given: list[Act], tries: list[Act]) -> Anomaly:
-    takers = given[-len(tries) - 1 :]  # one more than was possible
+def _explain_duplicate(key: Hashable, element: Hashable, real_takers: list[Act], enqueues_tried: list[Act]) -> Anomaly:
+    takers = real_takers[-len(enqueues_tried) - 1 :]  # one more than was possible
     quoted = " and ".join(f"{taker.f} #{taker.call}{taker.place}" for taker in takers[-4:])
-    by_then = f"by #{given[-1].ret} {format_value(element)} had gone in {format_times(len(tries))} at most"
-    message = f"{format_key_prefix(key)}{by_then}, and come out {format_times(len(given))}, lastly of {quoted}"
-    ops = sorted({index for act in [*takers, *tries] for index in act.ops})
+    by_then = f"by #{real_takers[-1].ret} {format_value(element)} had gone in {format_times(len(enqueues_tried))} at most"
+    message = f"{format_key_prefix(key)}{by_then}, and come out {format_times(len(real_takers))}, lastly of {quoted}"
+    ops = sorted({index for act in [*takers, *enqueues_tried] for index in act.ops})
     return Anomaly(
         DUPLICATE, message, ops, key=to_json_value(key), witness={"element": to_json_value(element), "taken": [act.call for act in takers]}
     )

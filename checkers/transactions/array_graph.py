@@ -51,41 +51,44 @@ def is_acyclic(graph: Graph, call: Ints, ret: Ints) -> bool:
     return bool(is_acyclic_kernel(graph.vertices, *_build_adjacency(graph.vertices, graph.source, graph.target), call, ret))
 
 
-def find_components(graph: Graph, lines: int, call: Ints, ret: Ints, committed: Flags) -> Components:
+def find_components(graph: Graph, op_count: int, call: Ints, ret: Ints, committed: Flags) -> Components:
     """Return the components of dependencies and real time, with and without rw edges."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import fill_realtime_chain
 
-    txns = len(call)
+    txn_count = len(call)
     # Each transaction adds at most three edges to the real-time chain: one into it, one out of it, and one between
     # helpers.
-    source, target = np.empty(3 * txns + 3, np.int32), np.empty(3 * txns + 3, np.int32)
-    edges, helpers = fill_realtime_chain(lines, call, ret, committed, NEVER, graph.vertices, source, target)
-    found = []
+    chain_source, chain_target = np.empty(3 * txn_count + 3, np.int32), np.empty(3 * txn_count + 3, np.int32)
+    chain_edge_count, helper_count = fill_realtime_chain(op_count, call, ret, committed, NEVER, graph.vertices, chain_source, chain_target)
+    labels = []
     for keep in (slice(None), graph.kind != 2):  # all edges, then all but rw
-        sources, targets = np.concatenate((graph.source[keep], source[:edges])), np.concatenate((graph.target[keep], target[:edges]))
-        found.append(label_components(graph.vertices + helpers, sources, targets)[:txns])
-    return Components(found[0], found[1], np.bincount(found[0])[found[0]] > 1)
+        sources, targets = (
+            np.concatenate((graph.source[keep], chain_source[:chain_edge_count])),
+            np.concatenate((graph.target[keep], chain_target[:chain_edge_count])),
+        )
+        labels.append(label_components(graph.vertices + helper_count, sources, targets)[:txn_count])
+    return Components(labels[0], labels[1], np.bincount(labels[0])[labels[0]] > 1)
 
 
-def label_components(count: int, source: Any, target: Any) -> Int32s:
+def label_components(vertex_count: int, source: Any, target: Any) -> Int32s:
     """Return the strongly connected component of each vertex."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import fill_components
 
-    component = np.empty(count, np.int32)
-    fill_components(count, *_build_adjacency(count, source, target), component)
+    component = np.empty(vertex_count, np.int32)
+    fill_components(vertex_count, *_build_adjacency(vertex_count, source, target), component)
     return component
 
 
-def _build_adjacency(count: int, source: Int32s, target: Int32s) -> tuple[Ints, Int32s]:
+def _build_adjacency(vertex_count: int, source: Int32s, target: Int32s) -> tuple[Ints, Int32s]:
     """Return (offset, successors), such that the successors of v are successors[offset[v] : offset[v + 1]]."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import fill_adjacency
 
-    offset, following = np.zeros(count + 1, np.int64), np.empty(len(source), np.int32)
-    fill_adjacency(count, source, target, offset, following)
-    return offset, following
+    offset, successors = np.zeros(vertex_count + 1, np.int64), np.empty(len(source), np.int32)
+    fill_adjacency(vertex_count, source, target, offset, successors)
+    return offset, successors

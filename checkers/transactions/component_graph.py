@@ -57,11 +57,13 @@ class ComponentGraph:
     """
 
     def __init__(
-        self, txns: Sequence[Txn], members: Sequence[int], following: Mapping[int, Sequence[tuple[int, int]]], rank: Sequence[int]
+        self, txns: Sequence[Txn], members: Sequence[int], edges_by_source: Mapping[int, Sequence[tuple[int, int]]], rank: Sequence[int]
     ) -> None:
         self.members = members
-        at = {number: i for i, number in enumerate(members)}
-        self.following = [[(at[target], kind) for target, kind in following.get(number, ()) if target in at] for number in members]
+        vertex_of = {number: i for i, number in enumerate(members)}
+        self.following = [
+            [(vertex_of[target], kind) for target, kind in edges_by_source.get(number, ()) if target in vertex_of] for number in members
+        ]
         self.process = [txns[number].process for number in members]
         self.call = [txns[number].call for number in members]
         self.ret = [txns[number].ret for number in members]
@@ -83,25 +85,25 @@ class ComponentGraph:
         Process order chains the transactions of a process. No process edge leaves a transaction with unknown outcome, which may take effect
         later.
         """
-        lists = [[target for target, kind in edges if kind in kinds] for edges in self.following]
+        successors = [[target for target, kind in edges if kind in kinds] for edges in self.following]
         if PROCESS in kinds:
             for session in self.sessions.values():
-                last = -1
+                last_acknowledged = -1
                 for vertex in session:
-                    if last >= 0:
-                        lists[last].append(vertex)
+                    if last_acknowledged >= 0:
+                        successors[last_acknowledged].append(vertex)
                     if self.acknowledged[vertex]:
-                        last = vertex
-        return lists
+                        last_acknowledged = vertex
+        return successors
 
     def rw_sources_by_target(self) -> dict[int, list[int]]:
         """Return the sources of the rw edges into each vertex. Keys and lists are sorted."""
-        into: dict[int, list[int]] = {}
+        sources_by_target: dict[int, list[int]] = {}
         for vertex, edges in enumerate(self.following):
             for target, kind in edges:
                 if kind == RW:
-                    into.setdefault(target, []).append(vertex)
-        return dict(sorted(into.items()))
+                    sources_by_target.setdefault(target, []).append(vertex)
+        return dict(sorted(sources_by_target.items()))
 
     def has_realtime_edge_back(self, first: int, last: int) -> bool:
         """Return whether `last` completed before `first` was invoked, in a different process."""
@@ -112,7 +114,7 @@ class ComponentGraph:
         automaton: Automaton,
         start: int,
         accept: Callable[[int], bool],
-        limit: int,
+        max_edges: int,
         floor: int = 0,
         rank: Sequence[int] | None = None,
         low: int = 0,
@@ -122,63 +124,67 @@ class ComponentGraph:
         The path has at most `max_edges` edges. It uses only vertices numbered `floor` or higher and, if `rank` is given, only those whose
         rank is at least `low`. A path that visits a vertex twice is skipped, and the search continues with longer ones.
         """
-        table, states = automaton.table, len(automaton.table)
-        accepting, sessions, place, process = automaton.good, self.sessions, self.session_index, self.process
+        table, state_count = automaton.table, len(automaton.table)
+        accepting, sessions, session_index, process = automaton.good, self.sessions, self.session_index, self.process
         # A product node is vertex * states + state. `parent` maps each node reached to (previous node, edge kind).
-        parent: dict[int, tuple[int, int]] = {start * states + automaton.start: (-1, 0)}
-        walked: set[tuple[int, int]] = set()
-        frontier = [start * states + automaton.start]
+        parent: dict[int, tuple[int, int]] = {start * state_count + automaton.start: (-1, 0)}
+        reached_by_process: set[tuple[int, int]] = set()
+        frontier = [start * state_count + automaton.start]
         depth = 0
         # Expand one level per round, so the first accepted path is a shortest one.
-        while frontier and depth < limit:
+        while frontier and depth < max_edges:
             depth += 1
-            reached: list[int] = []
+            next_frontier: list[int] = []
             for node in frontier:
-                vertex, state = divmod(node, states)
-                row = table[state]
+                vertex, state = divmod(node, state_count)
+                transitions = table[state]
                 edges = self.following[vertex]
                 # Process edges are generated on demand. None leaves a transaction with unknown outcome.
-                if row[PROCESS] >= 0 and self.acknowledged[vertex]:
-                    edges = edges + self._process_edges(sessions[process[vertex]], place[vertex], row[PROCESS], walked)
+                if transitions[PROCESS] >= 0 and self.acknowledged[vertex]:
+                    edges = edges + self._process_edges(
+                        sessions[process[vertex]], session_index[vertex], transitions[PROCESS], reached_by_process
+                    )
                 for target, kind in edges:
-                    next_state = row[kind]
+                    next_state = transitions[kind]
                     if next_state < 0 or target < floor or (rank is not None and rank[target] < low):
                         continue
-                    following = target * states + next_state
+                    next_node = target * state_count + next_state
                     # Test this before the visited check: a cycle ends at the start, which is already visited.
                     if next_state in accepting and accept(target):
-                        path = self._trace_path(parent, node, states)
+                        path = self._trace_path(parent, node, state_count)
                         path.append((vertex, kind, target))
                         # Distinct product nodes may be the same vertex in different states, so the path may still repeat a vertex.
                         if _is_simple_path(path):
                             return path
-                    if following not in parent:
-                        parent[following] = (node, kind)
-                        reached.append(following)
-            frontier = reached
+                    if next_node not in parent:
+                        parent[next_node] = (node, kind)
+                        next_frontier.append(next_node)
+            frontier = next_frontier
         return None
 
-    def _process_edges(self, session: list[int], at: int, state: int, walked: set[tuple[int, int]]) -> list[tuple[int, int]]:
+    def _process_edges(
+        self, session: list[int], position: int, state: int, reached_by_process: set[tuple[int, int]]
+    ) -> list[tuple[int, int]]:
         """Return the process edges from session[position], and record their targets in `reached_by_process`.
 
         Stop at the first successor that a process edge has already reached in this state: everything after it was reached together with it.
         """
         later = []
-        for vertex in session[at + 1 :]:
-            if (vertex, state) in walked:
+        for vertex in session[position + 1 :]:
+            if (vertex, state) in reached_by_process:
                 break
-            walked.add((vertex, state))
+            reached_by_process.add((vertex, state))
             later.append((vertex, PROCESS))
         return later
 
-    def _trace_path(self, parent: dict[int, tuple[int, int]], node: int, states: int) -> Path:
+    def _trace_path(self, parent: dict[int, tuple[int, int]], node: int, state_count: int) -> Path:
         """Return the path from the start to a product node, by following `parent` backwards."""
         path: Path = []
         while True:
             before, kind = parent[node]
             if before < 0:
                 return path[::-1]
-            path.append((before // states, kind, node // states))
+            path.append((before // state_count, kind, node // state_count))
             node = before
 
 

@@ -20,44 +20,44 @@ from collections.abc import Iterable, Sequence
 from splitbrain.checkers.transactions.txns import NEVER, Txn
 
 
-def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
+def strong_components(successors: Sequence[Sequence[int]]) -> list[int]:
     """Return the strongly connected component of each vertex, by an iterative form of Tarjan's algorithm in O(V + E).
 
     Components are numbered in reverse topological order: an edge between two components goes to the smaller number.
     """
-    count = len(following)
+    vertex_count = len(successors)
     # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
     # reach.
-    order, low, component = [0] * count, [0] * count, [-1] * count
+    discovered, low, component = [0] * vertex_count, [0] * vertex_count, [-1] * vertex_count
     stack: list[int] = []
     clock = next_component = 0
-    for root in range(count):
-        if order[root]:
+    for root in range(vertex_count):
+        if discovered[root]:
             continue
         clock += 1
-        order[root] = low[root] = clock
+        discovered[root] = low[root] = clock
         stack.append(root)
         # `path` replaces recursion. Each entry keeps its iterator, so a vertex resumes with its next edge.
-        path = [(root, iter(following[root]))]
+        path = [(root, iter(successors[root]))]
         while path:
             vertex, edges = path[-1]
             for target in edges:
-                if not order[target]:
+                if not discovered[target]:
                     clock += 1
-                    order[target] = low[target] = clock
+                    discovered[target] = low[target] = clock
                     stack.append(target)
-                    path.append((target, iter(following[target])))
+                    path.append((target, iter(successors[target])))
                     break
                 # A visited vertex that has no component yet is still on the stack.
-                if component[target] < 0 and order[target] < low[vertex]:
-                    low[vertex] = order[target]
+                if component[target] < 0 and discovered[target] < low[vertex]:
+                    low[vertex] = discovered[target]
             else:
                 # All edges of this vertex are done: return to its parent.
                 path.pop()
                 if path and low[vertex] < low[path[-1][0]]:
                     low[path[-1][0]] = low[vertex]
                 # The vertex reaches nothing older on the stack, so it and everything above it form a component.
-                if low[vertex] == order[vertex]:
+                if low[vertex] == discovered[vertex]:
                     while True:
                         member = stack.pop()
                         component[member] = next_component
@@ -67,40 +67,40 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
     return component
 
 
-def with_real_time(txns: Sequence[Txn], nodes: Iterable[int], edges: Iterable[tuple[int, int]]) -> list[list[int]]:
+def with_real_time(txns: Sequence[Txn], txn_numbers: Iterable[int], edges: Iterable[tuple[int, int]]) -> list[list[int]]:
     """Return adjacency lists of `edges` and the real-time order of `txn_numbers`. Vertices are transactions, then helpers."""
-    following: list[list[int]] = [[] for _ in txns]
+    successors: list[list[int]] = [[] for _ in txns]
     for source, target in edges:
-        following[source].append(target)
+        successors[source].append(target)
     # An event is (position in the history, node) for an invocation, and (position, ~node) for a completion.
-    events = [(txns[node].call, node) for node in nodes]
+    events = [(txns[node].call, node) for node in txn_numbers]
     events += [(txns[node].ret, ~node) for _, node in list(events) if txns[node].ret != NEVER]
     events.sort()
-    newest, sealed = -1, True
+    newest_helper, needs_new_helper = -1, True
     for _, node in events:
         # An invocation follows every completion so far, and all of those reach the newest helper.
         if node >= 0:
-            if newest >= 0:
-                following[newest].append(node)
-                sealed = True
+            if newest_helper >= 0:
+                successors[newest_helper].append(node)
+                needs_new_helper = True
             continue
         # A completion must not join a helper that already leads to an invocation: it came after that invocation.
-        if sealed:
-            following.append([])
-            if newest >= 0:
-                following[newest].append(len(following) - 1)
-            newest, sealed = len(following) - 1, False
-        following[~node].append(newest)
-    return following
+        if needs_new_helper:
+            successors.append([])
+            if newest_helper >= 0:
+                successors[newest_helper].append(len(successors) - 1)
+            newest_helper, needs_new_helper = len(successors) - 1, False
+        successors[~node].append(newest_helper)
+    return successors
 
 
-def cyclic_components(following: Sequence[Sequence[int]], count: int) -> list[list[int]]:
+def cyclic_components(successors: Sequence[Sequence[int]], txn_count: int) -> list[list[int]]:
     """Return the components with more than one transaction, each sorted, in order of their first member.
 
     The first `txn_count` vertices are the transactions; helper vertices are left out.
     """
-    component = strong_components(following)
+    component = strong_components(successors)
     members: dict[int, list[int]] = {}
-    for vertex in range(count):
+    for vertex in range(txn_count):
         members.setdefault(component[vertex], []).append(vertex)
     return [group for group in members.values() if len(group) > 1]

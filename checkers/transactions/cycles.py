@@ -69,7 +69,7 @@ class Cycle(NamedTuple):
 
 
 def find_component_cycles(
-    plain: ComponentGraph, process: ComponentGraph | None = None, realtime: ComponentGraph | None = None
+    plain_graph: ComponentGraph, process_graph: ComponentGraph | None = None, realtime_graph: ComponentGraph | None = None
 ) -> Iterator[Cycle]:
     """Yield one shortest cycle of each type that the component contains and that no other type found there implies.
 
@@ -77,25 +77,29 @@ def find_component_cycles(
     dependencies that can be inferred only by assuming process order or real-time order. Each defaults to the one before it. A cycle with
     such an inferred edge needs no real-time step of its own.
     """
-    process = process or plain
-    realtime = realtime or process
-    found: set[str] = set()
-    for suffix, region in (("", plain), ("-process", process), ("-realtime", realtime)):
+    process_graph = process_graph or plain_graph
+    realtime_graph = realtime_graph or process_graph
+    found_types: set[str] = set()
+    for suffix, graph in (("", plain_graph), ("-process", process_graph), ("-realtime", realtime_graph)):
         for base in BASE_TYPES:
             # Skip this type if one that implies it was already found, with this suffix or without a suffix.
-            if any(other + other_suffix in found for other in IMPLIED_BY[base] for other_suffix in ("", suffix)):
+            if any(other + other_suffix in found_types for other in IMPLIED_BY[base] for other_suffix in ("", suffix)):
                 continue
-            path = _FINDERS[suffix][base](region)
+            path = _FINDERS[suffix][base](graph)
             # Real time may have contributed only inferred dependencies, so also look for a cycle without a real-time step.
-            if suffix == "-realtime" and realtime is not process and not any(other + "-process" in found for other in IMPLIED_BY[base]):
-                inferred_path = _FINDERS["-process"][base](region)
+            if (
+                suffix == "-realtime"
+                and realtime_graph is not process_graph
+                and not any(other + "-process" in found_types for other in IMPLIED_BY[base])
+            ):
+                inferred_path = _FINDERS["-process"][base](graph)
                 path = inferred_path if path is None or (inferred_path is not None and len(inferred_path) < len(path)) else path
             if path is not None:
-                found.add(base + suffix)
+                found_types.add(base + suffix)
                 # Rotate the cycle to begin at its smallest vertex, so that a cycle is always reported in the same way.
-                first = path.index(min(path))
-                members = region.members
-                steps = [(members[source], kind, members[target]) for source, kind, target in path[first:] + path[:first]]
+                smallest_step = path.index(min(path))
+                members = graph.members
+                steps = [(members[source], kind, members[target]) for source, kind, target in path[smallest_step:] + path[:smallest_step]]
                 yield Cycle(base + suffix, steps)
 
 
@@ -104,19 +108,19 @@ def _plain_cycle_finder(table: TransitionTable) -> Callable[[ComponentGraph], Pa
     kinds = frozenset(kind for kind in (WW, WR, RW, PROCESS) if table[0][kind] == 0)
     automaton = Automaton(table, 0, ACCEPT_START_STATE)
 
-    def find(region: ComponentGraph) -> Path | None:
+    def find(graph: ComponentGraph) -> Path | None:
         # Only vertices in a component of two or more, over the allowed edge kinds, lie on such a cycle.
-        component = strong_components(region.adjacency(kinds))
-        sizes: dict[int, int] = {}
+        component = strong_components(graph.adjacency(kinds))
+        component_sizes: dict[int, int] = {}
         for number in component:
-            sizes[number] = sizes.get(number, 0) + 1
+            component_sizes[number] = component_sizes.get(number, 0) + 1
         best: Path | None = None
-        for start in range(len(region)):
-            if sizes[component[start]] > 1:
+        for start in range(len(graph)):
+            if component_sizes[component[start]] > 1:
                 limit = NO_LIMIT if best is None else len(best) - 1
                 # Each cycle is found from its smallest vertex (floor). Components with a lower number cannot lead back to
                 # start.
-                path = region.find_shortest_path(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
+                path = graph.find_shortest_path(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
                 best = path or best
                 # There are no self-loops, so no cycle is shorter than two edges.
                 if best is not None and len(best) == 2:
@@ -126,9 +130,9 @@ def _plain_cycle_finder(table: TransitionTable) -> Callable[[ComponentGraph], Pa
     return find
 
 
-def find_shortest_ww_wr_cycle(region: ComponentGraph) -> Path | None:
+def find_shortest_ww_wr_cycle(graph: ComponentGraph) -> Path | None:
     """Return the shortest cycle of ww and wr edges, or None."""
-    return _plain_cycle_finder(WW_OR_WR)(region)
+    return _plain_cycle_finder(WW_OR_WR)(graph)
 
 
 def _rw_cycle_finder(
@@ -139,26 +143,26 @@ def _rw_cycle_finder(
     `candidates` gives the vertices that can be on such a cycle, or None for all. `prune_by_rank` is valid only for paths without rw edges.
     """
 
-    def find(region: ComponentGraph) -> Path | None:
-        allowed = candidates(region)
-        if allowed is not None:
-            inside = [0] * len(region)
-            for vertex in allowed:
-                inside[vertex] = 1
-            if not any(inside):
+    def find(graph: ComponentGraph) -> Path | None:
+        candidate_vertices = candidates(graph)
+        if candidate_vertices is not None:
+            is_candidate = [0] * len(graph)
+            for vertex in candidate_vertices:
+                is_candidate[vertex] = 1
+            if not any(is_candidate):
                 return None
         best: Path | None = None
         # One search from v covers all rw edges into v: it stops at whichever of their sources is nearest.
-        for target, sources in region.rw_sources_by_target().items():
-            if allowed is not None and not inside[target]:
+        for target, sources in graph.rw_sources_by_target().items():
+            if candidate_vertices is not None and not is_candidate[target]:
                 continue
             # Rank never increases along a path without rw, so a vertex ranked below every source cannot reach one.
-            rank, low = (region.rank, min(region.rank[source] for source in sources)) if prune_by_rank else (None, 0)
-            if allowed is not None:
+            rank, low = (graph.rank, min(graph.rank[source] for source in sources)) if prune_by_rank else (None, 0)
+            if candidate_vertices is not None:
                 # Reuse the rank filter to stay among the candidates.
-                rank, low = inside, 1
+                rank, low = is_candidate, 1
             limit = NO_LIMIT if best is None else len(best) - 2  # with the closing edge, it must be shorter than the best
-            path = region.find_shortest_path(automaton, target, frozenset(sources).__contains__, limit, rank=rank, low=low)
+            path = graph.find_shortest_path(automaton, target, frozenset(sources).__contains__, limit, rank=rank, low=low)
             if path is not None:
                 best = [*path, (path[-1][2], RW, target)]
                 if len(best) == 2:
@@ -168,41 +172,45 @@ def _rw_cycle_finder(
     return find
 
 
-def _nonadjacent_candidates(process: bool) -> Callable[[ComponentGraph], Iterable[int]]:
+def _nonadjacent_candidates(with_process_edges: bool) -> Callable[[ComponentGraph], Iterable[int]]:
     """Return a function that lists the vertices on closed walks that have an rw edge but no two adjacent ones."""
-    kinds = frozenset({WW, WR, PROCESS} if process else {WW, WR})
+    kinds = frozenset({WW, WR, PROCESS} if with_process_edges else {WW, WR})
 
-    def candidates(region: ComponentGraph) -> Iterable[int]:
+    def candidates(graph: ComponentGraph) -> Iterable[int]:
         # Split each vertex v in two: 2v + 1 is entered by rw and may not be left by rw; 2v is entered by any other edge.
-        product: list[list[int]] = []
-        without_rw = region.adjacency(kinds)
-        for vertex, edges in enumerate(region.following):
-            plain = [target * 2 for target in without_rw[vertex]]
-            product.append(plain + [target * 2 + 1 for target, kind in edges if kind == RW])
-            product.append(plain)
-        component = strong_components(product)
+        split_graph: list[list[int]] = []
+        without_rw = graph.adjacency(kinds)
+        for vertex, edges in enumerate(graph.following):
+            non_rw_targets = [target * 2 for target in without_rw[vertex]]
+            split_graph.append(non_rw_targets + [target * 2 + 1 for target, kind in edges if kind == RW])
+            split_graph.append(non_rw_targets)
+        component = strong_components(split_graph)
         # In the split graph no walk has adjacent rw edges. Keep the components in which some rw edge lies on a cycle.
-        cyclic = {
+        components_with_rw = {
             component[vertex * 2]
-            for vertex, edges in enumerate(region.following)
+            for vertex, edges in enumerate(graph.following)
             for target, kind in edges
             if kind == RW and component[vertex * 2] == component[target * 2 + 1]
         }
-        return [vertex for vertex in range(len(region)) if component[vertex * 2] in cyclic or component[vertex * 2 + 1] in cyclic]
+        return [
+            vertex
+            for vertex in range(len(graph))
+            if component[vertex * 2] in components_with_rw or component[vertex * 2 + 1] in components_with_rw
+        ]
 
     return candidates
 
 
-def _cyclic_candidates(process: bool) -> Callable[[ComponentGraph], Iterable[int]]:
+def _cyclic_candidates(with_process_edges: bool) -> Callable[[ComponentGraph], Iterable[int]]:
     """Return a function that lists the vertices on cycles of dependencies, optionally including process edges."""
-    kinds = frozenset({WW, WR, RW, PROCESS} if process else {WW, WR, RW})
+    kinds = frozenset({WW, WR, RW, PROCESS} if with_process_edges else {WW, WR, RW})
 
-    def candidates(region: ComponentGraph) -> Iterable[int]:
-        component = strong_components(region.adjacency(kinds))
-        sizes: dict[int, int] = {}
+    def candidates(graph: ComponentGraph) -> Iterable[int]:
+        component = strong_components(graph.adjacency(kinds))
+        component_sizes: dict[int, int] = {}
         for number in component:
-            sizes[number] = sizes.get(number, 0) + 1
-        return [vertex for vertex in range(len(region)) if sizes[component[vertex]] > 1]
+            component_sizes[number] = component_sizes.get(number, 0) + 1
+        return [vertex for vertex in range(len(graph)) if component_sizes[component[vertex]] > 1]
 
     return candidates
 
@@ -210,15 +218,15 @@ def _cyclic_candidates(process: bool) -> Callable[[ComponentGraph], Iterable[int
 def _realtime_cycle_finder(automaton: Automaton) -> Callable[[ComponentGraph], Path | None]:
     """Return a function that finds the shortest cycle made of one real-time step a -> b and an accepted path from b to a."""
 
-    def find(region: ComponentGraph) -> Path | None:
+    def find(graph: ComponentGraph) -> Path | None:
         # One linear pass decides whether such a cycle exists. Its start is tried first, to bound the other searches.
-        seed = _find_realtime_start(region, automaton)
-        if seed is None:
+        known_start = _find_realtime_start(graph, automaton)
+        if known_start is None:
             return None
         best: Path | None = None
-        for start in (seed, *range(len(region))):
+        for start in (known_start, *range(len(graph))):
             limit = NO_LIMIT if best is None else len(best) - 2
-            path = region.find_shortest_path(automaton, start, partial(region.has_realtime_edge_back, start), limit)
+            path = graph.find_shortest_path(automaton, start, partial(graph.has_realtime_edge_back, start), limit)
             if path is not None:
                 best = [*path, (path[-1][2], REALTIME, start)]
                 if len(best) == 2:
@@ -228,7 +236,7 @@ def _realtime_cycle_finder(automaton: Automaton) -> Callable[[ComponentGraph], P
     return find
 
 
-def _find_realtime_start(region: ComponentGraph, automaton: Automaton) -> int | None:
+def _find_realtime_start(graph: ComponentGraph, automaton: Automaton) -> int | None:
     """Return a vertex with an accepted path to a transaction that completed before the vertex was invoked, or None.
 
     Starts are tried from the latest invocation to the earliest. The later a start was invoked, the more completions precede it, so the
@@ -236,47 +244,49 @@ def _find_realtime_start(region: ComponentGraph, automaton: Automaton) -> int | 
     order within a process is not a real-time step. The best start from another process is therefore followed too. Each (vertex, state) is
     visited at most twice.
     """
-    table, states = automaton.table, len(automaton.table)
+    table, state_count = automaton.table, len(automaton.table)
     # Per (vertex, state): the first start that reached it, and whether a start of another process has reached it too.
-    first_start: list[int] = [-1] * (len(region) * states)
-    visited_twice = bytearray(len(region) * states)
-    for start in sorted(range(len(region)), key=region.call.__getitem__, reverse=True):
-        process = region.process[start]
-        waiting = [start * states + automaton.start]
-        while waiting:
-            node = waiting.pop()
+    first_start: list[int] = [-1] * (len(graph) * state_count)
+    visited_twice = bytearray(len(graph) * state_count)
+    for start in sorted(range(len(graph)), key=graph.call.__getitem__, reverse=True):
+        process = graph.process[start]
+        stack = [start * state_count + automaton.start]
+        while stack:
+            node = stack.pop()
             # An earlier start, which was invoked later, has already explored everything that this start could find from here.
-            if visited_twice[node] or (first_start[node] >= 0 and region.process[first_start[node]] == process):
+            if visited_twice[node] or (first_start[node] >= 0 and graph.process[first_start[node]] == process):
                 continue
             if first_start[node] < 0:
                 first_start[node] = start
             else:
                 visited_twice[node] = 1
-            vertex, state = divmod(node, states)
-            if state in automaton.good and region.has_realtime_edge_back(start, vertex):
+            vertex, state = divmod(node, state_count)
+            if state in automaton.good and graph.has_realtime_edge_back(start, vertex):
                 return start
-            row = table[state]
-            waiting += [target * states + row[kind] for target, kind in region.following[vertex] if row[kind] >= 0]
+            transitions = table[state]
+            stack += [target * state_count + transitions[kind] for target, kind in graph.following[vertex] if transitions[kind] >= 0]
     return None
 
 
-def _all_candidates(region: ComponentGraph) -> None:  # None means that every vertex is a candidate
+def _all_candidates(graph: ComponentGraph) -> None:  # None means that every vertex is a candidate
     return None
 
 
-def _build_finders(process: bool) -> dict[str, Callable[[ComponentGraph], Path | None]]:
+def _build_finders(with_process_edges: bool) -> dict[str, Callable[[ComponentGraph], Path | None]]:
     """Return the search function for each cycle type, with or without process edges."""
-    widen = allow_process_edges if process else tuple
+    adapt_table = allow_process_edges if with_process_edges else tuple
     return {
-        "G0": _plain_cycle_finder(widen(WW_ONLY)),
-        "G1c": _plain_cycle_finder(widen(WW_OR_WR)),
-        "G-single-item": _rw_cycle_finder(Automaton(widen(WW_OR_WR), 0, ACCEPT_START_STATE), True, _all_candidates),
+        "G0": _plain_cycle_finder(adapt_table(WW_ONLY)),
+        "G1c": _plain_cycle_finder(adapt_table(WW_OR_WR)),
+        "G-single-item": _rw_cycle_finder(Automaton(adapt_table(WW_OR_WR), 0, ACCEPT_START_STATE), True, _all_candidates),
         # Start in state 1, just after the closing rw edge, and accept only state 4, in which that edge may follow.
         "G-nonadjacent-item": _rw_cycle_finder(
-            Automaton(widen(NONADJACENT_RW), 1, frozenset({4})), False, _nonadjacent_candidates(process)
+            Automaton(adapt_table(NONADJACENT_RW), 1, frozenset({4})), False, _nonadjacent_candidates(with_process_edges)
         ),
         # Any way back will do: this search runs only if the two types above were not found.
-        "G2-item": _rw_cycle_finder(Automaton(widen(ANY_DEPENDENCY), 0, ACCEPT_START_STATE), False, _cyclic_candidates(process)),
+        "G2-item": _rw_cycle_finder(
+            Automaton(adapt_table(ANY_DEPENDENCY), 0, ACCEPT_START_STATE), False, _cyclic_candidates(with_process_edges)
+        ),
     }
 
 

@@ -35,7 +35,7 @@ Graph = Mapping[tuple[int, int], EdgeEvidence]  # (from, to) as transaction numb
 def group_by_source(edges: Graph, inside: Collection[int] | None = None) -> dict[int, list[tuple[int, int]]]:
     """Return the edges by source as sorted (target, kind) pairs. If `inside` is given, keep only edges between those transactions."""
     pairs = edges if inside is None else [pair for pair in edges if pair[0] in inside and pair[1] in inside]
-    following: dict[int, list[tuple[int, int]]] = {}
+    edges_by_source: dict[int, list[tuple[int, int]]] = {}
     for source, target in sorted(pairs):
-        following.setdefault(source, []).append((target, edges[source, target].kind))
-    return following
+        edges_by_source.setdefault(source, []).append((target, edges[source, target].kind))
+    return edges_by_source

@@ -18,138 +18,141 @@ from splitbrain.harness.compiled.kernels import njit
 
 
 @njit(cache=True, nogil=True)
-def fill_adjacency(count, source, target, offset, following):  # type: ignore[no-untyped-def]
+def fill_adjacency(vertex_count, source, target, offset, successors):  # type: ignore[no-untyped-def]
     """Fill the zeroed `offset` and `successors` so that the successors of v are successors[offset[v] : offset[v + 1]].
 
     This is a counting sort by source, O(V + E), which keeps the given order of each vertex's edges.
     """
     for e in range(len(source)):
         offset[source[e] + 1] += 1
-    for v in range(count):
+    for v in range(vertex_count):
         offset[v + 1] += offset[v]
-    at = offset[:-1].copy()
+    next_slot = offset[:-1].copy()
     for e in range(len(source)):
-        following[at[source[e]]] = target[e]
-        at[source[e]] += 1
+        successors[next_slot[source[e]]] = target[e]
+        next_slot[source[e]] += 1
 
 
 @njit(cache=True, nogil=True)
-def is_acyclic_kernel(count, offset, following, call, ret):  # type: ignore[no-untyped-def]
+def is_acyclic_kernel(vertex_count, offset, successors, call, ret):  # type: ignore[no-untyped-def]
     """Return True if the edges and real time together have no cycle. The first len(call) vertices are transactions.
 
     Uses Kahn's topological sort (1962), O(V + E).
     """
     # latest_call[v]: the latest invocation of any transaction that reaches v, including v. It is final once v is dequeued.
-    latest = np.full(count, -1, np.int64)
+    latest_call = np.full(vertex_count, -1, np.int64)
     for t in range(len(call)):
-        latest[t] = call[t]
-    in_degree = np.zeros(count, np.int32)
-    for e in range(len(following)):
-        in_degree[following[e]] += 1
-    ready = np.empty(count, np.int32)
-    end = 0
-    for v in range(count):
+        latest_call[t] = call[t]
+    in_degree = np.zeros(vertex_count, np.int32)
+    for e in range(len(successors)):
+        in_degree[successors[e]] += 1
+    queue = np.empty(vertex_count, np.int32)
+    queue_tail = 0
+    for v in range(vertex_count):
         if in_degree[v] == 0:
-            ready[end] = v
-            end += 1
-    at = 0
+            queue[queue_tail] = v
+            queue_tail += 1
+    queue_head = 0
     # A vertex is queued once all its predecessors are done, and passes its latest invocation on to its successors.
-    while at < end:
-        v = ready[at]
-        at += 1
-        if v < len(call) and latest[v] >= ret[v]:
+    while queue_head < queue_tail:
+        v = queue[queue_head]
+        queue_head += 1
+        if v < len(call) and latest_call[v] >= ret[v]:
             return False  # v depends on a transaction that was called after v returned
         for e in range(offset[v], offset[v + 1]):
-            w = following[e]
-            latest[w] = max(latest[w], latest[v])
+            w = successors[e]
+            latest_call[w] = max(latest_call[w], latest_call[v])
             in_degree[w] -= 1
             if in_degree[w] == 0:
-                ready[end] = w
-                end += 1
-    return end == count  # vertices on a cycle never become ready
+                queue[queue_tail] = w
+                queue_tail += 1
+    return queue_tail == vertex_count  # vertices on a cycle never become ready
 
 
 @njit(cache=True, nogil=True)
-def fill_realtime_chain(lines, call, ret, committed, never, first_helper, source, target):  # type: ignore[no-untyped-def]
+def fill_realtime_chain(op_count, call, ret, committed, never, first_helper, source, target):  # type: ignore[no-untyped-def]
     """Write the edges of the real-time chain (components.py) to `source` and `target`. Return the numbers of edges and helpers.
 
     Helpers are numbered from `first_helper`. `never` is the value of `ret` for an unknown outcome.
     """
     # Per position in the history: t + 1 for the invocation of a committed transaction t, -(t + 1) for its completion.
-    event = np.zeros(lines, np.int32)
+    event = np.zeros(op_count, np.int32)
     for t in range(len(call)):
         if committed[t]:
             event[call[t]] = t + 1
             if ret[t] != never:
                 event[ret[t]] = -(t + 1)
-    edges = helpers = 0
-    sealed = True
-    for at in range(lines):
-        t = event[at]
-        newest = first_helper + helpers - 1
+    edge_count = helper_count = 0
+    needs_new_helper = True
+    for position in range(op_count):
+        t = event[position]
+        newest_helper = first_helper + helper_count - 1
         # An invocation follows every completion so far, and all of those reach the newest helper.
-        if t > 0 and helpers > 0:
-            source[edges], target[edges] = newest, t - 1
-            edges += 1
-            sealed = True
+        if t > 0 and helper_count > 0:
+            source[edge_count], target[edge_count] = newest_helper, t - 1
+            edge_count += 1
+            needs_new_helper = True
         elif t < 0:
             # A completion must not join a helper that already leads to an invocation: it came after that invocation.
-            if sealed:
-                if helpers > 0:
-                    source[edges], target[edges] = newest, newest + 1
-                    edges += 1
-                helpers += 1
-                sealed = False
-            source[edges], target[edges] = -t - 1, first_helper + helpers - 1
-            edges += 1
-    return edges, helpers
+            if needs_new_helper:
+                if helper_count > 0:
+                    source[edge_count], target[edge_count] = newest_helper, newest_helper + 1
+                    edge_count += 1
+                helper_count += 1
+                needs_new_helper = False
+            source[edge_count], target[edge_count] = -t - 1, first_helper + helper_count - 1
+            edge_count += 1
+    return edge_count, helper_count
 
 
 @njit(cache=True, nogil=True)
-def fill_components(count, offset, following, component):  # type: ignore[no-untyped-def]
+def fill_components(vertex_count, offset, successors, component):  # type: ignore[no-untyped-def]
     """Fill `component` with the strongly connected component of each vertex, and return the number of components.
 
     An edge between components goes to the smaller number. This is Tarjan's algorithm (1972), O(V + E), as in components.py.
     """
     # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
     # reach.
-    order, low = np.zeros(count, np.int32), np.zeros(count, np.int32)
-    at = offset[:-1].copy()  # the next edge to follow from each vertex
-    stack, path = np.empty(count, np.int32), np.empty(count, np.int32)  # visited vertices without a component; the depth-first path
+    discovered, low = np.zeros(vertex_count, np.int32), np.zeros(vertex_count, np.int32)
+    next_edge = offset[:-1].copy()  # the next edge to follow from each vertex
+    stack, path = (
+        np.empty(vertex_count, np.int32),
+        np.empty(vertex_count, np.int32),
+    )  # visited vertices without a component; the depth-first path
     component[:] = -1
-    clock = found = stack_size = depth = 0
-    for root in range(count):
-        if order[root]:
+    clock = component_count = stack_size = depth = 0
+    for root in range(vertex_count):
+        if discovered[root]:
             continue
         clock += 1
-        order[root] = low[root] = clock
+        discovered[root] = low[root] = clock
         stack[stack_size] = path[depth] = root
         stack_size, depth = stack_size + 1, depth + 1
         while depth:
             v = path[depth - 1]
             # Follow v's next edge: descend into an unvisited vertex, or note a visited one that is still on the stack.
-            if at[v] < offset[v + 1]:
-                w = following[at[v]]
-                at[v] += 1
-                if not order[w]:
+            if next_edge[v] < offset[v + 1]:
+                w = successors[next_edge[v]]
+                next_edge[v] += 1
+                if not discovered[w]:
                     clock += 1
-                    order[w] = low[w] = clock
+                    discovered[w] = low[w] = clock
                     stack[stack_size] = path[depth] = w
                     stack_size, depth = stack_size + 1, depth + 1
-                elif component[w] < 0 and order[w] < low[v]:
-                    low[v] = order[w]
+                elif component[w] < 0 and discovered[w] < low[v]:
+                    low[v] = discovered[w]
                 continue
             # All edges of v are done: return to its parent, which reaches whatever v reaches.
             depth -= 1
             if depth and low[v] < low[path[depth - 1]]:
                 low[path[depth - 1]] = low[v]
             # v reaches nothing older on the stack, so it and everything above it form a component.
-            if low[v] == order[v]:
+            if low[v] == discovered[v]:
                 while True:
                     stack_size -= 1
                     w = stack[stack_size]
-                    component[w] = found
+                    component[w] = component_count
                     if w == v:
                         break
-                found += 1
-    return found
+                component_count += 1
+    return component_count

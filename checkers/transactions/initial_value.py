@@ -41,8 +41,8 @@ class InitialValueOption:
         """Return the transactions with the initial value replaced by null."""
         if self.initial is None:
             return list(txns)
-        start = to_hashable(self.initial)
-        return [txn._replace(mops=tuple(m._replace(value=None) if m.value == start else m for m in txn.mops)) for txn in txns]
+        initial_value = to_hashable(self.initial)
+        return [txn._replace(mops=tuple(m._replace(value=None) if m.value == initial_value else m for m in txn.mops)) for txn in txns]
 
     def add_initial_note(self, verdict: Verdict) -> Verdict:
         """Add a note to each anomaly's message that null also stands for the initial value, and return the verdict."""

@@ -17,7 +17,7 @@ class LazyTxns(Sequence[Txn]):
 
     def __init__(self, length: int) -> None:
         self.length = length
-        self.made: dict[int, Txn] = {}
+        self.cache: dict[int, Txn] = {}
 
     @abstractmethod
     def make(self, number: int) -> Txn:
@@ -35,6 +35,6 @@ class LazyTxns(Sequence[Txn]):
     def __getitem__(self, number: int | slice) -> Txn | Sequence[Txn]:
         if isinstance(number, slice):
             return [self[at] for at in range(*number.indices(len(self)))]
-        if number not in self.made:
-            self.made[number] = self.make(number)
-        return self.made[number]
+        if number not in self.cache:
+            self.cache[number] = self.make(number)
+        return self.cache[number]

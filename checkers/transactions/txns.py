@@ -107,29 +107,29 @@ def select_mops_op(call: Call) -> tuple[Op, bool]:
     If the outcome is unknown, some clients report only how far they got. The remaining micro-ops may have happened too, so the invocation
     is used. Other clients choose their micro-ops as they run, so their completion is used even for a failure.
     """
-    done = call.completion
-    if done is None or (call.outcome == INFO and not isinstance(done.value, list)):
+    completion = call.completion
+    if completion is None or (call.outcome == INFO and not isinstance(completion.value, list)):
         return call.invoke, False
     if call.outcome == FAIL:
-        return done if not call.invoke.value and isinstance(done.value, list) else call.invoke, False
-    if call.outcome == INFO and find_missing_write(call.invoke.value, done.value) is not None:
+        return completion if not call.invoke.value and isinstance(completion.value, list) else call.invoke, False
+    if call.outcome == INFO and find_missing_write(call.invoke.value, completion.value) is not None:
         return call.invoke, False
-    return done, True
+    return completion, True
 
 
-def find_missing_write(asked: Any, done: list[Any]) -> list[Any] | None:
+def find_missing_write(invoked_mops: Any, completed_mops: list[Any]) -> list[Any] | None:
     """Return a write of the invocation that is missing from the completion, or None."""
-    for at, mop in enumerate(asked if isinstance(asked, list) else ()):
+    for i, mop in enumerate(invoked_mops if isinstance(invoked_mops, list) else ()):
         if type(mop) is not list or len(mop) != 3 or mop[0] == READ or mop[2] is None:  # null: the value is known only afterwards
             continue
         # Look at the same position first, which avoids a scan in the usual case.
-        if (at >= len(done) or done[at] != mop) and mop not in done:
+        if (i >= len(completed_mops) or completed_mops[i] != mop) and mop not in completed_mops:
             return mop
     return None
 
 
 def _parse_txn(number: int, call: Call, parse_mops: MopParser) -> Txn:
-    outcome, done = call.outcome, call.completion
+    outcome, completion = call.outcome, call.completion
     op, has_results = select_mops_op(call)
     if not isinstance(op.value, list):
         raise HistoryError(
@@ -143,16 +143,16 @@ def _parse_txn(number: int, call: Call, parse_mops: MopParser) -> Txn:
         )
     assert isinstance(call.invoke.process, int)
     mops = tuple(parse_mops(op.index, op.value, outcome if has_results else FAIL))  # reads of an invocation have no results
-    ret = done.index if done is not None and outcome != INFO else NEVER
-    return Txn(number, call.invoke.process, call.invoke.index, ret, None if done is None else done.index, outcome, mops)
+    ret = completion.index if completion is not None and outcome != INFO else NEVER
+    return Txn(number, call.invoke.process, call.invoke.index, ret, None if completion is None else completion.index, outcome, mops)
 
 
-def _parse_list_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
+def _parse_list_mops(op_index: int, raw_mops: list[Any], outcome: str) -> Iterable[Mop]:
     """Parse list micro-ops. A read of null is the empty list if the transaction is ok, and has an unknown result otherwise."""
-    for mop in value:
+    for mop in raw_mops:
         if not isinstance(mop, list | tuple) or len(mop) != 3 or mop[0] not in (APPEND, READ):
             raise HistoryError(
-                f"op {index}: {str(mop)[:60]!r} is not a micro-op of a list",
+                f"op {op_index}: {str(mop)[:60]!r} is not a micro-op of a list",
                 way_out='each is ["append", key, element] or ["r", key, [elements]]; registers are another model (--as)',
             )
         kind, key, argument = mop
@@ -164,17 +164,17 @@ def _parse_list_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop
             yield Mop(kind, to_hashable(key), tuple(map(to_hashable, argument)))
         else:
             raise HistoryError(
-                f"op {index}: a read of {str(key)[:30]!r} returned {str(argument)[:60]!r}, not a list",
+                f"op {op_index}: a read of {str(key)[:30]!r} returned {str(argument)[:60]!r}, not a list",
                 way_out="a list-append read holds the elements in order, or null",
             )
 
 
-def _parse_register_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
+def _parse_register_mops(op_index: int, raw_mops: list[Any], outcome: str) -> Iterable[Mop]:
     """Parse register micro-ops. A read is UNSEEN if its transaction failed, or if the outcome is unknown and it reports null."""
-    for mop in value:
+    for mop in raw_mops:
         if not isinstance(mop, list | tuple) or len(mop) != 3 or mop[0] not in (WRITE, READ):
             raise HistoryError(
-                f"op {index}: {str(mop)[:60]!r} is not a micro-op of a register",
+                f"op {op_index}: {str(mop)[:60]!r} is not a micro-op of a register",
                 way_out='each is ["w", key, value] or ["r", key, value]; lists are another model (--as list-append)',
             )
         kind, key, argument = mop

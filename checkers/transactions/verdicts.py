@@ -49,33 +49,35 @@ def build_verdict(
     weakest ones, which are listed in `not`.
     """
     anomalies = list(anomalies)
-    banned = prohibited(expected)
+    prohibited_types = prohibited(expected)
     # A type violates the promised model if the table says so, or if one of its anomalies names that model itself.
-    broken = {type_ for type_ in counts if type_ in banned} | {anomaly.type for anomaly in anomalies if expected in anomaly.rules_out}
-    violated = ruled_out(counts).union(*(anomaly.rules_out for anomaly in anomalies))
+    violating_types = {type_ for type_ in counts if type_ in prohibited_types} | {
+        anomaly.type for anomaly in anomalies if expected in anomaly.rules_out
+    }
+    violated_models = ruled_out(counts).union(*(anomaly.rules_out for anomaly in anomalies))
     # Report the violating types first, and the more severe ones first within each group.
-    order = {type_: (type_ not in broken, SEVERITY.get(type_, len(SEVERITY)), type_) for type_ in counts}
-    tolerated = sorted(frozenset(counts) - broken, key=order.__getitem__)
-    holding = decided - violated
+    sort_key = {type_: (type_ not in violating_types, SEVERITY.get(type_, len(SEVERITY)), type_) for type_ in counts}
+    tolerated_types = sorted(frozenset(counts) - violating_types, key=sort_key.__getitem__)
+    holding_models = decided - violated_models
     # The absence of anomalies is not enough: a decided model that holds must imply the promised one.
-    valid: Any = False if broken else True if expected in implied(holding) else "unknown"
+    valid: Any = False if violating_types else True if expected in implied(holding_models) else "unknown"
     reason = ""
     if valid == "unknown":
         reason = undecided or f"the anomalies do not violate {expected}, but these rules cannot show that it holds either"
-        if not banned:
+        if not prohibited_types:
             reason = f"no anomaly violates {expected}, but no model that implies it was shown to hold either"
     elif counts and valid:
-        reason = f"{expected} allows what was found: {', '.join(tolerated)}"
-    lowest = weakest(violated)
+        reason = f"{expected} allows what was found: {', '.join(tolerated_types)}"
+    weakest_violated = weakest(violated_models)
     return Verdict(
         valid,
         reason=reason,
-        anomalies=sorted(anomalies, key=lambda anomaly: order[anomaly.type]),
-        counts={type_: counts[type_] for type_ in sorted(counts, key=order.__getitem__)},
-        not_models=lowest,
-        holds=strongest(holding),
-        facts={**facts, "also_not": sorted(violated - set(lowest))} if violated else facts,
-        broken=sorted(broken & counts.keys(), key=order.__getitem__),
+        anomalies=sorted(anomalies, key=lambda anomaly: sort_key[anomaly.type]),
+        counts={type_: counts[type_] for type_ in sorted(counts, key=sort_key.__getitem__)},
+        not_models=weakest_violated,
+        holds=strongest(holding_models),
+        facts={**facts, "also_not": sorted(violated_models - set(weakest_violated))} if violated_models else facts,
+        broken=sorted(violating_types & counts.keys(), key=sort_key.__getitem__),
     )
 
 
@@ -107,9 +109,9 @@ def select_findings(findings: Sequence[F], limit: int) -> list[F]:
     return chosen
 
 
-def select_cycles(found: Sequence[Cycle]) -> list[Cycle]:
+def select_cycles(cycles: Sequence[Cycle]) -> list[Cycle]:
     """Return the cycles to report: the MAX_SHOWN shortest of each type."""
     by_type: dict[str, list[Cycle]] = {}
-    for cycle in found:
+    for cycle in cycles:
         by_type.setdefault(cycle.type, []).append(cycle)
     return [cycle for group in by_type.values() for cycle in sorted(group, key=lambda cycle: (len(cycle.steps), cycle.steps))[:MAX_SHOWN]]

@@ -29,18 +29,18 @@ class UniqueIds:
         ([lowest, highest]).
         """
         findings = Findings(context.expected, [DUPLICATE])
-        attempted, given, duplicated = 0, 0, {}
+        attempted, acknowledged, duplicated = 0, 0, {}
         values: list[Any] = []
         for key, acts in acts_by_key(history).items():
             attempted += len(acts)
             holders = _group_by_id(acts)
-            given += sum(map(len, holders.values()))
+            acknowledged += sum(map(len, holders.values()))
             values += [to_json_value(id_) for id_ in holders]
             for id_, owners in holders.items():
                 if len(owners) > 1:
                     duplicated[format_key_prefix(key) + format_value(id_)] = len(owners)
                     findings.add(DUPLICATE, (), partial(_explain, key, id_, owners))
-        facts: dict[str, Any] = {"attempted": attempted, "acknowledged": given}
+        facts: dict[str, Any] = {"attempted": attempted, "acknowledged": acknowledged}
         facts["duplicated"] = dict(sorted(duplicated.items(), key=lambda item: (-item[1], item[0]))[:MAX_SHOWN_IDS])
         if values and (all(type(value) is int for value in values) or all(type(value) is str for value in values)):
             facts["range"] = [min(values), max(values)]
@@ -72,6 +72,8 @@ def _explain(key: Hashable, id_: Hashable, owners: list[Act]) -> Anomaly:
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether at least two ops are quoted, and all succeeded and returned that id."""
-    given = {act.call: act.given for act in get_acts_of_key(history, anomaly.key) if act.ok}
+    id_by_call = {act.call: act.given for act in get_acts_of_key(history, anomaly.key) if act.ok}
     quoted = set(anomaly.witness["given"])
-    return len(quoted) > 1 and all(call in given and to_hashable(given[call]) == to_hashable(anomaly.witness["id"]) for call in quoted)
+    return len(quoted) > 1 and all(
+        call in id_by_call and to_hashable(id_by_call[call]) == to_hashable(anomaly.witness["id"]) for call in quoted
+    )

@@ -46,12 +46,12 @@ class Witnesses:
         family = _register_family(anomaly) if self.family in REGISTER_CHECKERS else self.family
         verify = getattr(import_module(PACKAGE + family), "verify_witness", None)
         if verify is not None:
-            for part in self._excerpt_builders(family):
-                yield partial(self._attempt, verify, part, anomaly)
+            for build_excerpt in self._excerpt_builders(family):
+                yield partial(self._attempt, verify, build_excerpt, anomaly)
             yield lambda: bool(verify(self._whole, anomaly))
 
-    def _attempt(self, verify: Callable[[History, Anomaly], bool], part: Callable[[Anomaly], History], anomaly: Anomaly) -> bool:
-        return verify(self._as_checked(part(anomaly)), anomaly)
+    def _attempt(self, verify: Callable[[History, Anomaly], bool], build_excerpt: Callable[[Anomaly], History], anomaly: Anomaly) -> bool:
+        return verify(self._as_checked(build_excerpt(anomaly)), anomaly)
 
     def _excerpt_builders(self, family: str) -> list[Callable[[Anomaly], History]]:
         if family in TRANSACTION_CHECKERS:

@@ -34,17 +34,17 @@ class Excerpts:
 
     def of_calls(self, positions: Iterable[int]) -> History:
         """Return a history of the complete calls that have an op at one of these positions."""
-        ops = {op.index: op for at in positions for op in self.call(at)}
+        ops = {op.index: op for position in positions for op in self.call(position)}
         return History([ops[index] for index in sorted(ops)], self.history.header)
 
-    def call(self, at: int) -> list[Op]:
+    def call(self, position: int) -> list[Op]:
         """Return the invocation and, if there is one, the completion of the call that has an op at this position."""
-        if at not in self._calls:
-            op = self.history.ops[at]
+        if position not in self._calls:
+            op = self.history.ops[position]
             other = self._find_other(op) if op.is_client else None
-            found = [op] if other is None else sorted((op, self.history.ops[other]), key=lambda one: one.index)
-            self._calls.update((one.index, found) for one in found)
-        return self._calls[at]
+            call_ops = [op] if other is None else sorted((op, self.history.ops[other]), key=lambda call_op: call_op.index)
+            self._calls.update((call_op.index, call_ops) for call_op in call_ops)
+        return self._calls[position]
 
     def of_values(self, anomaly: Anomaly) -> History:
         """Return the excerpt for a witness about one object, in a history that was read as columns.
@@ -82,8 +82,8 @@ class Excerpts:
         columns = self.history.columns
         assert columns is not None
         rows = np.concatenate((self._partner[columns.kind == TYPES.index(INFO)], np.flatnonzero(self._partner < 0)))
-        changes = np.array([f != "read" for f in columns.fs])
-        return rows[columns.null[rows] & changes[columns.f[rows]]]
+        is_mutating = np.array([f != "read" for f in columns.fs])
+        return rows[columns.null[rows] & is_mutating[columns.f[rows]]]
 
     def _find_other(self, op: Op) -> int | None:
         """Return the position of the other half of a call: the process's next op for an invocation, else its previous op."""
@@ -93,11 +93,11 @@ class Excerpts:
         arrays = history.txns or history.lines
         if arrays is None:
             ops, end = history.ops, len(history) if step > 0 else -1
-            return next((at for at in range(op.index + step, end, step) if ops[at].process == op.process), None)
+            return next((position for position in range(op.index + step, end, step) if ops[position].process == op.process), None)
         others = arrays.process[op.index + 1 :] if step > 0 else arrays.process[: op.index][::-1]
         # The other half is usually close, so try short windows before comparing the whole array.
-        for part in (others[:SEARCH_WINDOW], others[: SEARCH_WINDOW**2], others):
-            if len(found := (part == op.process).nonzero()[0]):
+        for window in (others[:SEARCH_WINDOW], others[: SEARCH_WINDOW**2], others):
+            if len(matches := (window == op.process).nonzero()[0]):
                 # `others` starts one step away from the op.
-                return op.index + step * (int(found[0]) + 1)
+                return op.index + step * (int(matches[0]) + 1)
         return None

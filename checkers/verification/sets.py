@@ -31,9 +31,9 @@ class SetExcerpts:
 
     def of_elements(self, anomaly: Anomaly, reads: int) -> History:
         """Return the excerpt for one witness, including the set's last `reads` reads."""
-        changes = [at for element in _elements(anomaly) for at in self._changes.get(encode_element(element), ())]
-        last = (op.index for op in self._reads_backwards() if not self.keyed or _key(op.value) == anomaly.key)
-        ops = self.excerpts.of_calls([*anomaly.ops, *changes, *islice(last, reads)]).ops
+        changes = [position for element in _elements(anomaly) for position in self._changes.get(encode_element(element), ())]
+        last_reads = (op.index for op in self._reads_backwards() if not self.keyed or _key(op.value) == anomaly.key)
+        ops = self.excerpts.of_calls([*anomaly.ops, *changes, *islice(last_reads, reads)]).ops
         return History([self._reduce(op) for op in ops], self.history.header)
 
     @cached_property
@@ -45,21 +45,25 @@ class SetExcerpts:
         """Element -> the positions of the invocations that add or remove it, in any set."""
         wanted, lines = self._wanted, self.history.lines
         if lines is not None and not is_decoded(self.history):  # a long run that only adds integers
-            return {one: ((lines.value == one) & (lines.kind == 0)).nonzero()[0].tolist() for one in wanted if type(one) is int}
-        found: dict[Hashable, list[int]] = {}
+            return {
+                wanted_element: ((lines.value == wanted_element) & (lines.kind == 0)).nonzero()[0].tolist()
+                for wanted_element in wanted
+                if type(wanted_element) is int
+            }
+        positions: dict[Hashable, list[int]] = {}
         for op in self.history.ops:
             if op.type == INVOKE and op.f != "read":
                 value = op.value
                 element = value if type(value) is int else encode_element(strip_key(value, True) if self.keyed else value)
                 if element in wanted and op.is_client:
-                    found.setdefault(element, []).append(op.index)
-        return found
+                    positions.setdefault(element, []).append(op.index)
+        return positions
 
     def _reads_backwards(self) -> Iterator[Op]:
         history = self.history
         if is_decoded(history) or history.lines is None:
             return (op for op in reversed(history.ops) if op.f == "read" and op.type == OK and op.is_client)
-        return (self.excerpts.call(int(at))[-1] for at in self._read_positions[::-1])
+        return (self.excerpts.call(int(position))[-1] for position in self._read_positions[::-1])
 
     @cached_property
     def _read_positions(self) -> Any:
@@ -67,7 +71,12 @@ class SetExcerpts:
 
     def _reduce(self, op: Op) -> Op:
         """Return a read with only the wanted elements, if the set has no keys and holds integers or strings; else the op itself."""
-        if self.keyed or op.f != "read" or not isinstance(op.value, list) or any(isinstance(one, bytes) for one in self._wanted):
+        if (
+            self.keyed
+            or op.f != "read"
+            or not isinstance(op.value, list)
+            or any(isinstance(wanted_element, bytes) for wanted_element in self._wanted)
+        ):
             return op
         if op.index not in self._reduced:
             try:
@@ -83,8 +92,8 @@ def keep_last_reads(history: History, keyed: bool) -> History:
     for invoke, done in history.calls():
         if invoke.f == "read" and done is not None and done.type == OK:
             last[encode_element(_key(invoke.value)) if keyed else None, done.node or invoke.node] = (invoke.index, done.index)
-    kept = {index for call in last.values() for index in call}
-    return History([op for op in history.ops if op.f != "read" or op.index in kept], history.header)
+    kept_indices = {index for call in last.values() for index in call}
+    return History([op for op in history.ops if op.f != "read" or op.index in kept_indices], history.header)
 
 
 def _elements(anomaly: Anomaly) -> list[Any]:

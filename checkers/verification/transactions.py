@@ -49,18 +49,18 @@ class TxnExcerpts:
 
     def of_values(self, anomaly: Anomaly) -> History:
         """Return the small excerpt, selected by the values of the quoted transactions."""
-        found, positions = self._found, [*self.first, *self._quoted(anomaly)]
-        for at in self._quoted(anomaly):
-            not_ok = self.excerpts.call(at)[-1].type != OK
-            for pair in self.table.pairs(at, anomaly.type == "garbage-read"):
-                positions += found.writers.get(pair, ())
-                positions += [found.reader[pair]] if not_ok and pair in found.reader else []
-                positions += [found.longest[pair[0]]] if pair[0] in found.longest and self._needs_order(anomaly, not_ok) else []
+        value_index, positions = self._value_index, [*self.first, *self._quoted(anomaly)]
+        for position in self._quoted(anomaly):
+            not_ok = self.excerpts.call(position)[-1].type != OK
+            for pair in self.table.pairs(position, anomaly.type == "garbage-read"):
+                positions += value_index.writers.get(pair, ())
+                positions += [value_index.reader[pair]] if not_ok and pair in value_index.reader else []
+                positions += [value_index.longest[pair[0]]] if pair[0] in value_index.longest and self._needs_order(anomaly, not_ok) else []
         return self.excerpts.of_calls(positions)
 
     def of_keys(self, anomaly: Anomaly) -> History:
         """Return the large excerpt, selected by the keys of the quoted transactions."""
-        keys = {key for at in self._quoted(anomaly) for key, _ in self.table.pairs(at, False)}
+        keys = {key for position in self._quoted(anomaly) for key, _ in self.table.pairs(position, False)}
         return self.excerpts.of_calls([*self.first, *self._quoted(anomaly), *self.table.using(keys)])
 
     @staticmethod
@@ -73,15 +73,15 @@ class TxnExcerpts:
         return not_ok or bool(anomaly.witness.get("edges") or anomaly.witness.get("lines"))
 
     @cached_property
-    def _found(self) -> ValueIndex:
-        quoted = [(at, anomaly.type == "garbage-read") for anomaly in self.anomalies for at in self._quoted(anomaly)]
-        return self.table.find({pair for at, elements in quoted for pair in self.table.pairs(at, elements)})
+    def _value_index(self) -> ValueIndex:
+        quoted = [(position, anomaly.type == "garbage-read") for anomaly in self.anomalies for position in self._quoted(anomaly)]
+        return self.table.find({pair for position, elements in quoted for pair in self.table.pairs(position, elements)})
 
     def _quoted(self, anomaly: Anomaly) -> set[int]:
         """Return the invocation positions of the witness's transactions, and of those that it cites for a version order."""
         steps = [*anomaly.witness.get("edges", ()), *anomaly.witness.get("claims", ())]
-        shown = [at for step in steps if step.get("by") and isinstance(step.get("shown"), list) for at in step["shown"]]
-        return {self.excerpts.call(at)[0].index for at in (*anomaly.ops, *shown)}
+        cited = [position for step in steps if step.get("by") and isinstance(step.get("shown"), list) for position in step["shown"]]
+        return {self.excerpts.call(position)[0].index for position in (*anomaly.ops, *cited)}
 
 
 class _ObjectLookup:
@@ -94,37 +94,37 @@ class _ObjectLookup:
     def _calls(self) -> dict[int, Call]:
         return {call.invoke.index: call for call in self.history.calls()}
 
-    def pairs(self, at: int, elements: bool) -> Iterator[Pair]:
+    def pairs(self, position: int, elements: bool) -> Iterator[Pair]:
         """Yield the (key, value) pairs that a transaction read or wrote; with `elements`, also each element of the lists it read."""
-        for _, key, value in select_mops_op(self._calls[at])[0].value:
+        for _, key, value in select_mops_op(self._calls[position])[0].value:
             yield to_hashable(key), to_hashable(value)
             if elements and isinstance(value, list):
                 yield from ((to_hashable(key), to_hashable(element)) for element in value)
 
     def find(self, pairs: set[Pair]) -> ValueIndex:
         """Return the index of these pairs and their keys, in one pass over the history."""
-        found, keys, lengths = ValueIndex({}, {}, {}), {key for key, _ in pairs}, dict[Hashable, int]()
-        for at, call in self._calls.items():
+        value_index, keys, lengths = ValueIndex({}, {}, {}), {key for key, _ in pairs}, dict[Hashable, int]()
+        for position, call in self._calls.items():
             for f, name, value in select_mops_op(call)[0].value:
                 if (key := to_hashable(name)) not in keys or (f == "r" and call.outcome != OK):
                     continue
                 if f == "r" and isinstance(value, list) and len(value) > lengths.get(key, 0):
-                    lengths[key], found.longest[key] = len(value), at
+                    lengths[key], value_index.longest[key] = len(value), position
                 elif (pair := (key, to_hashable(value))) in pairs:
-                    _record_access(found, pair, at, f != "r")
-        return found
+                    _record_access(value_index, pair, position, f != "r")
+        return value_index
 
     def using(self, keys: set[Hashable]) -> list[int]:
         """Return the invocation positions of the transactions that use one of these keys."""
-        return [at for key in keys for at in self._by_key.get(key, ())]
+        return [position for key in keys for position in self._by_key.get(key, ())]
 
     @cached_property
     def _by_key(self) -> dict[Hashable, list[int]]:
-        found: dict[Hashable, list[int]] = {}
-        for at, call in self._calls.items():
+        positions_by_key: dict[Hashable, list[int]] = {}
+        for position, call in self._calls.items():
             for _, key, _ in select_mops_op(call)[0].value:
-                found.setdefault(to_hashable(key), []).append(at)
-        return found
+                positions_by_key.setdefault(to_hashable(key), []).append(position)
+        return positions_by_key
 
 
 class _ColumnLookup:
@@ -145,8 +145,8 @@ class _ColumnLookup:
         else:
             self.call, self.first, self.ok, self.write = columns.call, columns.first, columns.outcome == TYPES.index(OK), columns.f
 
-    def pairs(self, at: int, elements: bool) -> Iterator[Pair]:
-        txn = int(self.call.searchsorted(at))
+    def pairs(self, position: int, elements: bool) -> Iterator[Pair]:
+        txn = int(self.call.searchsorted(position))
         mops = slice(int(self.first[txn]), int(self.first[txn] + self.size[txn]))
         keys = self.key[mops].tolist()
         yield from zip(keys, self.value[mops].tolist(), strict=True)
@@ -157,21 +157,26 @@ class _ColumnLookup:
     def find(self, pairs: set[Pair]) -> ValueIndex:
         import numpy as np
 
-        found = ValueIndex({}, {}, {})
+        value_index = ValueIndex({}, {}, {})
         mops, txns = self._with_keys({key for key, _ in pairs})
         writes = self.write[mops] != 0
-        counts = writes | self.ok[txns]
-        named = counts & _is_among(self.value[mops], {value for _, value in pairs})
+        is_relevant = writes | self.ok[txns]
+        has_wanted_value = is_relevant & _is_among(self.value[mops], {value for _, value in pairs})
         if self.txns is not None:
             length = self.txns.length[mops]
-            lists = np.flatnonzero(~writes & counts & (length > 0))
+            lists = np.flatnonzero(~writes & is_relevant & (length > 0))
             lists = lists[np.argsort(length[lists], kind="stable")]  # the longest of a key comes last, and wins
-            found.longest.update(zip(self.key[mops[lists]].tolist(), self.call[txns[lists]].tolist(), strict=True))
-        rows = (self.key[mops[named]], self.value[mops[named]], self.call[txns[named]], writes[named])
-        for key, value, at, write in zip(*(column.tolist() for column in rows), strict=True):
+            value_index.longest.update(zip(self.key[mops[lists]].tolist(), self.call[txns[lists]].tolist(), strict=True))
+        rows = (
+            self.key[mops[has_wanted_value]],
+            self.value[mops[has_wanted_value]],
+            self.call[txns[has_wanted_value]],
+            writes[has_wanted_value],
+        )
+        for key, value, position, write in zip(*(column.tolist() for column in rows), strict=True):
             if (key, value) in pairs:
-                _record_access(found, (key, value), at, write)
-        return found
+                _record_access(value_index, (key, value), position, write)
+        return value_index
 
     def using(self, keys: set[Hashable]) -> list[int]:
         return list(set(self.call[self._with_keys(keys)[1]].tolist()))
@@ -203,13 +208,13 @@ def _is_among(numbers: Any, wanted: set[Hashable]) -> Any:
     table[ordered.astype(np.uint16)] = True
     among = table[numbers.astype(np.uint16)]
     # The table has false positives, so confirm its hits by binary search.
-    maybe = numbers[among]
-    among[among] = ordered[np.minimum(ordered.searchsorted(maybe), len(ordered) - 1)] == maybe
+    candidates = numbers[among]
+    among[among] = ordered[np.minimum(ordered.searchsorted(candidates), len(ordered) - 1)] == candidates
     return among
 
 
-def _record_access(found: ValueIndex, pair: Pair, at: int, write: bool) -> None:
+def _record_access(value_index: ValueIndex, pair: Pair, position: int, write: bool) -> None:
     if write:
-        found.writers.setdefault(pair, []).append(at)
+        value_index.writers.setdefault(pair, []).append(position)
     else:
-        found.reader.setdefault(pair, at)
+        value_index.reader.setdefault(pair, position)

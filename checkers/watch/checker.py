@@ -76,22 +76,22 @@ class Watch:
 def find_revision_errors(writes: Sequence[Write]) -> Iterator[tuple[str, Write, Write]]:
     """Yield (type, earlier write, later write) for writes that share a revision, or whose revisions contradict real time."""
     numbered = [write for write in writes if write.revision is not None]
-    holder: dict[int, Write] = {}
+    first_by_revision: dict[int, Write] = {}
     for write in numbered:
         assert write.revision is not None, "it was numbered"
-        if write.revision in holder:
-            yield SHARED_REVISION, holder[write.revision], write
-        holder.setdefault(write.revision, write)
+        if write.revision in first_by_revision:
+            yield SHARED_REVISION, first_by_revision[write.revision], write
+        first_by_revision.setdefault(write.revision, write)
     # Sweep over the writes in order of invocation. `highest` is the write with the highest revision among those that
     # completed before the current one began, so one comparison covers them all.
     by_end = sorted(numbered, key=lambda write: write.ret)
     highest: Write | None = None
-    at = 0
+    next_ended = 0
     for write in sorted(numbered, key=lambda write: write.call):
-        while at < len(by_end) and by_end[at].ret < write.call:
-            ended = by_end[at]
+        while next_ended < len(by_end) and by_end[next_ended].ret < write.call:
+            ended = by_end[next_ended]
             highest = ended if highest is None or _revision(ended) > _revision(highest) else highest
-            at += 1
+            next_ended += 1
         if highest is not None and _revision(write) < _revision(highest):
             yield REVISION_ORDER, highest, write
 
@@ -123,15 +123,15 @@ def _explain_violation(violation: Violation, model: WriteSequence) -> Anomaly:
     else:
         assert violation.missing is not None, "an event came or is missing"
         revision, key = violation.missing
-        by = violation.reference
-        assert isinstance(by, int), "of what is missing somebody knows"
+        known_by = violation.reference
+        assert isinstance(known_by, int), "of what is missing somebody knows"
         change = model.at[revision][key]
-        witness |= {"revision": revision, "key": to_json_value(key), "missing": True, "known_by": by}
-        ops.append(by)
+        witness |= {"revision": revision, "key": to_json_value(key), "missing": True, "known_by": known_by}
+        ops.append(known_by)
         value = f" {format_value(change.value)}" if change.kind == "put" else ""
         message = (
             f"{watch} (from revision {stream.start}) never delivered {change.kind} {format_value(key)}{value} at revision "
-            f"{revision} (#{by})"
+            f"{revision} (#{known_by})"
         )
         message += _explain_missing(violation)
     return Anomaly(violation.type, message, sorted(set(ops)), witness=witness)

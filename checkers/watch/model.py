@@ -56,13 +56,13 @@ class WriteSequence:
                 for key, (kind, value) in write.changes.items():
                     sure = kind == PUT or write.f == DELETE
                     self.at.setdefault(write.revision, {}).setdefault(key, Change(kind, value, sure, write.call))
-        waiting = [write for write in writes if write.revision is None]
+        unnumbered_writes = [write for write in writes if write.revision is None]
         self.ambiguous_revisions: set[int] = set()
         placed: set[tuple[int, Hashable]] = set()  # changes of waiting writes whose revision an event shows
         for stream in sorted(streams, key=lambda stream: stream.ret):  # so that the set of candidate writes only grows
             for event in stream.events:
-                self._place_event(stream, event, waiting, placed)
-        self.unplaced_writes = [write for write in waiting if any((write.call, key) not in placed for key in write.changes)]
+                self._place_event(stream, event, unnumbered_writes, placed)
+        self.unplaced_writes = [write for write in unnumbered_writes if any((write.call, key) not in placed for key in write.changes)]
         self._placed = placed
         self.revisions = sorted(self.at)
         self.of_key: dict[Hashable, list[int]] = {}
@@ -70,7 +70,7 @@ class WriteSequence:
             for key in self.at[revision]:
                 self.of_key.setdefault(key, []).append(revision)
 
-    def _place_event(self, stream: Stream, event: Event, waiting: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
+    def _place_event(self, stream: Stream, event: Event, unnumbered_writes: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
         """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it.
 
         `unnumbered_writes` are the writes whose revision no acknowledgement shows. `placed` holds (write's invocation, key) for those of
@@ -88,7 +88,7 @@ class WriteSequence:
             return
         # Nothing is known of this key at this revision, so the event needs a write that explains it. Each change of a write
         # happens once, so it can explain only one revision.
-        candidates = [w for w in waiting if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
+        candidates = [w for w in unnumbered_writes if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
         write = next((write for write in candidates if (write.call, event.key) not in placed), None)
         if write is None:
             self.phantom_events.append((stream, event))
@@ -108,21 +108,21 @@ class WriteSequence:
     def value_before(self, key: Hashable, revision: int) -> tuple[Hashable, int]:
         """Return the key's last known value before this revision, and the revision that wrote it, or 0."""
         revisions = self.of_key.get(key, [])
-        at = bisect_left(revisions, revision)
-        if at == 0:
+        index = bisect_left(revisions, revision)
+        if index == 0:
             return ABSENT, 0
-        made = revisions[at - 1]
-        return self.at[made][key].value, made
+        previous_revision = revisions[index - 1]
+        return self.at[previous_revision][key].value, previous_revision
 
-    def possible_changes(self, key: Hashable, made: int, revision: int) -> list[tuple[str, Hashable]]:
+    def possible_changes(self, key: Hashable, previous_revision: int, revision: int) -> list[tuple[str, Hashable]]:
         """Return the changes that writes with unknown revision may have made to the key between two revisions.
 
         There are none if no revision between the two is free.
         """
         # Count the revisions strictly between the two that are occupied. An ambiguous revision counts as free, since it may
         # hold further changes.
-        taken = bisect_left(self.revisions, revision) - bisect_right(self.revisions, made)
-        taken -= sum(made < unsure < revision for unsure in self.ambiguous_revisions)
-        if revision - made - 1 <= taken:
+        occupied_count = bisect_left(self.revisions, revision) - bisect_right(self.revisions, previous_revision)
+        occupied_count -= sum(previous_revision < ambiguous < revision for ambiguous in self.ambiguous_revisions)
+        if revision - previous_revision - 1 <= occupied_count:
             return []
         return [write.changes[key] for write in self.unplaced_writes if key in write.changes and (write.call, key) not in self._placed]

@@ -45,44 +45,48 @@ def find_stream_violations(stream: Stream, model: WriteSequence) -> Iterator[Vio
 def _check_delivered(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
     """Yield the violations among the delivered events, by comparing each with the filter and with what came before it."""
     seen: dict[tuple[int, Hashable], Event] = {}
-    first_of: dict[int, Event] = {}
+    first_by_revision: dict[int, Event] = {}
     highest: Event | None = None
-    mark: ProgressMark | None = None
+    highest_mark: ProgressMark | None = None
     for item in stream.items:
         if isinstance(item, ProgressMark):
-            mark = item if mark is None or item.revision > mark.revision else mark
+            highest_mark = item if highest_mark is None or item.revision > highest_mark.revision else highest_mark
             continue
         if not stream.matches_filter(item.key, item.kind):
             yield Violation(FILTER, stream, item)
         if item.revision <= stream.start:
             yield Violation(RESUME, stream, item)
-        if mark is not None and item.revision <= mark.revision:
-            yield Violation(BOOKMARK, stream, item, reference=mark)
+        if highest_mark is not None and item.revision <= highest_mark.revision:
+            yield Violation(BOOKMARK, stream, item, reference=highest_mark)
         # A repeated event would also look unordered or split, so those rules apply only to its first delivery.
         if (item.revision, item.key) in seen:
             yield Violation(DUPLICATE, stream, item, reference=seen[item.revision, item.key])
         else:
             if highest is not None and item.revision < highest.revision:
                 yield Violation(UNORDERED, stream, item, reference=highest)
-            elif item.revision in first_of and first_of[item.revision].at != item.at:
-                yield Violation(SPLIT, stream, item, reference=first_of[item.revision])
+            elif item.revision in first_by_revision and first_by_revision[item.revision].at != item.at:
+                yield Violation(SPLIT, stream, item, reference=first_by_revision[item.revision])
             yield from _check_previous(stream, item, model)
         seen.setdefault((item.revision, item.key), item)
-        first_of.setdefault(item.revision, item)
+        first_by_revision.setdefault(item.revision, item)
         highest = item if highest is None or item.revision > highest.revision else highest
 
 
 def _check_previous(stream: Stream, event: Event, model: WriteSequence) -> Iterator[Violation]:
     """Yield violations of the previous value and is-create, unless a write with unknown revision may explain them."""
-    before, previous_revision = model.value_before(event.key, event.revision)
-    others = model.possible_changes(event.key, previous_revision, event.revision)
-    if event.prev is not None and event.prev != _as_prev(before) and not any(event.prev == _as_prev(value) for _, value in others):
-        yield Violation(PREV, stream, event, reference=before)
-    if event.create is not None and event.create != (event.kind == PUT and before == ABSENT):
+    previous_value, previous_revision = model.value_before(event.key, event.revision)
+    possible_changes = model.possible_changes(event.key, previous_revision, event.revision)
+    if (
+        event.prev is not None
+        and event.prev != _as_prev(previous_value)
+        and not any(event.prev == _as_prev(value) for _, value in possible_changes)
+    ):
+        yield Violation(PREV, stream, event, reference=previous_value)
+    if event.create is not None and event.create != (event.kind == PUT and previous_value == ABSENT):
         # An unplaced delete can explain a put that created the key, and an unplaced put can explain one that did not.
-        excused = event.kind == PUT and any((value == ABSENT) == event.create for _, value in others)
+        excused = event.kind == PUT and any((value == ABSENT) == event.create for _, value in possible_changes)
         if not excused:
-            yield Violation(CREATE, stream, event, reference=before)
+            yield Violation(CREATE, stream, event, reference=previous_value)
 
 
 def _as_prev(value: Hashable) -> Hashable:
@@ -93,22 +97,22 @@ def _as_prev(value: Hashable) -> Hashable:
 def _find_missing(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
     """Yield a violation for each certain change that matches the filter and that the stream passed without delivering it."""
     events = stream.events
-    marked = max((item.revision for item in stream.items if isinstance(item, ProgressMark)), default=stream.start)
+    highest_marked = max((item.revision for item in stream.items if isinstance(item, ProgressMark)), default=stream.start)
     last_delivered = max((event.revision for event in events), default=stream.start)
     delivered = {(event.revision, event.key) for event in events}
-    revisions = {event.revision for event in events}
-    first = min(revisions, default=0)
+    delivered_revisions = {event.revision for event in events}
+    first_delivered = min(delivered_revisions, default=0)
     # Walk over the known revisions from the watch's start to the furthest that it reached. Later events might still have
     # come.
-    at = bisect_right(model.revisions, stream.start)
-    while at < len(model.revisions) and (revision := model.revisions[at]) <= max(marked, last_delivered):
-        at += 1
+    next_revision = bisect_right(model.revisions, stream.start)
+    while next_revision < len(model.revisions) and (revision := model.revisions[next_revision]) <= max(highest_marked, last_delivered):
+        next_revision += 1
         for key, change in model.at[revision].items():
             if not change.sure or (revision, key) in delivered or not stream.matches_filter(key, change.kind):
                 continue
-            if revision <= marked:
+            if revision <= highest_marked:
                 yield Violation(BOOKMARK, stream, missing=(revision, key), reference=change.by)
-            elif revision in revisions:
+            elif revision in delivered_revisions:
                 yield Violation(SPLIT, stream, missing=(revision, key), reference=change.by)
             else:
-                yield Violation(RESUME if revision < first else GAP, stream, missing=(revision, key), reference=change.by)
+                yield Violation(RESUME if revision < first_delivered else GAP, stream, missing=(revision, key), reference=change.by)

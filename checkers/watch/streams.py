@@ -133,11 +133,11 @@ def _parse_stream(call: Call) -> Stream:
     assert done is not None, "checked by the caller"
     index = done.index
     items: list[Event | ProgressMark] = []
-    for at, delivery in enumerate(done.value):
+    for delivery_number, delivery in enumerate(done.value):
         if isinstance(delivery, dict) and "progress" in delivery:
-            items.append(ProgressMark(_require_int(index, delivery["progress"], "progress mark"), at))
+            items.append(ProgressMark(_require_int(index, delivery["progress"], "progress mark"), delivery_number))
             continue
-        items += [_parse_event(index, event, at) for event in (delivery if isinstance(delivery, list) else [delivery])]
+        items += [_parse_event(index, event, delivery_number) for event in (delivery if isinstance(delivery, list) else [delivery])]
     prefix = request.get("prefix")
     return Stream(
         call.invoke.index,
@@ -150,7 +150,7 @@ def _parse_stream(call: Call) -> Stream:
     )
 
 
-def _parse_event(index: int, event: Any, at: int) -> Event:
+def _parse_event(index: int, event: Any, delivery_number: int) -> Event:
     if not isinstance(event, dict) or not {"revision", "key", "kind"} <= event.keys() or event["kind"] not in (PUT, DELETE):
         raise HistoryError(f"op {index}: {str(event)[:80]!r} is not an event of a watch", way_out=FORMAT_HINT)
     return Event(
@@ -160,11 +160,11 @@ def _parse_event(index: int, event: Any, at: int) -> Event:
         to_hashable(event.get("value")) if event["kind"] == PUT else ABSENT,
         to_hashable(event["prev"]) if "prev" in event else None,
         bool(event["create"]) if event.get("create") is not None else None,
-        at,
+        delivery_number,
     )
 
 
-def _require_int(index: int, value: Any, what: str) -> int:
+def _require_int(index: int, value: Any, field_name: str) -> int:
     if type(value) is not int:
-        raise HistoryError(f"op {index}: the {what} {str(value)[:40]!r} is not a whole number", way_out=FORMAT_HINT)
+        raise HistoryError(f"op {index}: the {field_name} {str(value)[:40]!r} is not a whole number", way_out=FORMAT_HINT)
     return value

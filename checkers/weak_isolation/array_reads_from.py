@@ -70,25 +70,25 @@ class ArrayReadsFrom:
 
         self.columns = columns
         self.n = len(columns.ok)
-        count = len(columns.key)
-        self.key = np.empty(count, np.int64)
-        keys = kernels.number_keys(columns.key, self.key)
-        self.of = np.empty(count, np.int64)
-        self.final, self.external, self.wrong = (np.zeros(count, np.bool_) for _ in range(3))
-        txns = (columns.ok, columns.start, columns.size)
+        mop_count = len(columns.key)
+        self.key = np.empty(mop_count, np.int64)
+        key_count = kernels.number_keys(columns.key, self.key)
+        self.of = np.empty(mop_count, np.int64)
+        self.final, self.external, self.wrong = (np.zeros(mop_count, np.bool_) for _ in range(3))
+        txn_arrays = (columns.ok, columns.start, columns.size)
         kernels.classify_mops(
-            *txns, columns.write, self.key, keys, columns.value, columns.null, self.of, self.final, self.external, self.wrong
+            *txn_arrays, columns.write, self.key, key_count, columns.value, columns.null, self.of, self.final, self.external, self.wrong
         )
-        (table, twice), (start, op, w_start, w_key) = run_both(self._index_writes, self._by_transaction, count)
-        writer, found = np.empty(len(op), np.int64), (self.key, columns.value, columns.null, self.of, table, twice)
-        run_in_parts(lambda begin, end: kernels.resolve_writers(op[begin:end], *found, writer[begin:end]), len(op))
+        (table, is_rewritten), (start, op, w_start, w_key) = run_both(self._index_writes, self._by_transaction, mop_count)
+        writer, lookup_arrays = np.empty(len(op), np.int64), (self.key, columns.value, columns.null, self.of, table, is_rewritten)
+        run_in_parts(lambda begin, end: kernels.resolve_writers(op[begin:end], *lookup_arrays, writer[begin:end]), len(op))
         # Take out the reads with no writer or several. Each transaction's offset drops by the number of those before it.
         odd = np.flatnonzero(writer <= kernels.AMBIGUOUS)
         self.odd = op[odd]
         self.written = self._writers_of_odd()
         if len(odd):
             op, writer, start = self._restore_odd_reads(np.delete(op, odd), np.delete(writer, odd), start - np.searchsorted(odd, start))
-        self.reads = Reads(start, op, self.key[op], writer, w_start, w_key, max(1, keys))
+        self.reads = Reads(start, op, self.key[op], writer, w_start, w_key, max(1, key_count))
 
     def _index_writes(self) -> tuple[NDArray[np.int32], NDArray[np.bool_]]:
         """Return the hash table of last writes, and a mask of its entries whose key and value are written again."""
@@ -97,9 +97,9 @@ class ArrayReadsFrom:
         from splitbrain.checkers.weak_isolation.kernels import index_writes
 
         final = np.flatnonzero(self.final)
-        table, twice = np.full(1 << max(4, (2 * len(final)).bit_length()), -1, np.int32), np.zeros(len(self.key), np.bool_)
-        index_writes(final, self.key, self.columns.value, table, twice)
-        return table, twice
+        table, is_rewritten = np.full(1 << max(4, (2 * len(final)).bit_length()), -1, np.int32), np.zeros(len(self.key), np.bool_)
+        index_writes(final, self.key, self.columns.value, table, is_rewritten)
+        return table, is_rewritten
 
     def _by_transaction(self) -> tuple[Ints, Ints, Ints, Ints]:
         """Return offsets and micro-ops of each transaction's external reads, then offsets and keys of its writes."""
@@ -120,9 +120,9 @@ class ArrayReadsFrom:
         value = self.columns.value
         written: dict[tuple[int, int], list[int]] = {(int(self.key[i]), int(value[i])): [] for i in self.odd.tolist()}
         if written:
-            wanted = np.zeros(int(self.key.max()) + 1, np.bool_)
-            wanted[self.key[self.odd]] = True
-            for i in np.flatnonzero(self.columns.write & wanted[self.key]).tolist():
+            is_wanted_key = np.zeros(int(self.key.max()) + 1, np.bool_)
+            is_wanted_key[self.key[self.odd]] = True
+            for i in np.flatnonzero(self.columns.write & is_wanted_key[self.key]).tolist():
                 pair = (int(self.key[i]), int(value[i]))
                 if pair in written:
                     written[pair].append(i)
@@ -132,12 +132,12 @@ class ArrayReadsFrom:
         """Add back the odd reads that have one writer after all, because the value's other writer is the reader itself."""
         import numpy as np
 
-        more = [
+        restored = [
             (i, writers[0]) for i in self.odd.tolist() for type_, writers in [self._classify_read(i)] if not type_ and len(writers) == 1
         ]
-        if not more:
+        if not restored:
             return op, writer, start
-        op, writer = np.r_[op, [i for i, _ in more]], np.r_[writer, [t for _, t in more]]
+        op, writer = np.r_[op, [i for i, _ in restored]], np.r_[writer, [t for _, t in restored]]
         # Restore the order by transaction and micro-op, and recompute the offsets.
         order = np.lexsort((op, self.of[op]))
         op, writer = op[order], writer[order]
@@ -148,16 +148,20 @@ class ArrayReadsFrom:
         import numpy as np
 
         wrong = np.flatnonzero(self.wrong)
-        found: dict[str, list[tuple[int, int | None]]] = {INTERNAL: [(i, None) for i in wrong.tolist()]} if len(wrong) else {}
-        unclear: tuple[AmbiguousRead, Sequence[Txn]] | None = None
+        reads_by_type: dict[str, list[tuple[int, int | None]]] = {INTERNAL: [(i, None) for i in wrong.tolist()]} if len(wrong) else {}
+        ambiguous: tuple[AmbiguousRead, Sequence[Txn]] | None = None
         for i in self.odd.tolist():
             type_, writers = self._classify_read(i)
             if type_:
-                found.setdefault(type_, []).append((i, writers[0] if writers else None))
-            elif len(writers) > 1 and unclear is None:
-                unclear = self._build_ambiguous_read(i, writers)
-        counts = Counter({type_: len(group) for type_, group in found.items()})
-        return [self._build_finding(type_, i, writer) for type_, group in found.items() for i, writer in group[:MAX_SHOWN]], counts, unclear
+                reads_by_type.setdefault(type_, []).append((i, writers[0] if writers else None))
+            elif len(writers) > 1 and ambiguous is None:
+                ambiguous = self._build_ambiguous_read(i, writers)
+        counts = Counter({type_: len(group) for type_, group in reads_by_type.items()})
+        return (
+            [self._build_finding(type_, i, writer) for type_, group in reads_by_type.items() for i, writer in group[:MAX_SHOWN]],
+            counts,
+            ambiguous,
+        )
 
     def _classify_read(self, i: int) -> tuple[str, list[int]]:
         """Return (the anomaly type of read i, or "" if it has a possible writer; the transactions that wrote its value)."""
@@ -176,10 +180,10 @@ class ArrayReadsFrom:
         reader = int(self.of[i])
         involved = sorted({reader} | ({writer} if writer is not None else set()))
         txns = [self.txn(number, t) for number, t in enumerate(involved)]
-        at = i - int(self.columns.start[reader])
-        *before, (_, key, _) = txns[involved.index(reader)].mops[: at + 1]
-        own = next((mop.value for mop in reversed(before) if mop.kind == WRITE and mop.key == key), None)
-        finding = Finding(type_, involved.index(reader), at, None if writer is None else involved.index(writer), own)
+        position = i - int(self.columns.start[reader])
+        *earlier_mops, (_, key, _) = txns[involved.index(reader)].mops[: position + 1]
+        own_last_write = next((mop.value for mop in reversed(earlier_mops) if mop.kind == WRITE and mop.key == key), None)
+        finding = Finding(type_, involved.index(reader), position, None if writer is None else involved.index(writer), own_last_write)
         # The order only carries the transactions to the explanation, so none of their reads is checked again.
         return finding, BaseOrder(ReadsFrom(txns, lambda *_: False), True, False)
 

@@ -45,32 +45,38 @@ class BaseOrder:
     members   the committed transactions
     """
 
-    def __init__(self, reading: ReadsFrom, sessions: bool, first: bool) -> None:
-        self.reading, self.sessions = reading, sessions
-        txns = reading.txns
-        self.first = 0 if first and txns and reading.committed[0] else INITIAL
+    def __init__(self, reads_from: ReadsFrom, sessions: bool, first: bool) -> None:
+        self.reading, self.sessions = reads_from, sessions
+        txns = reads_from.txns
+        self.first = 0 if first and txns and reads_from.committed[0] else INITIAL
         self.before = [INITIAL] * len(txns)
         self.place: list[tuple[int, int]] = [(0, 0)] * len(txns)
-        newest: dict[int, int] = {}
-        length: dict[int, int] = {}
+        last_acknowledged: dict[int, int] = {}
+        session_length: dict[int, int] = {}
         for txn in txns:
-            if not reading.committed[txn.number]:
+            if not reads_from.committed[txn.number]:
                 continue
-            self.place[txn.number] = (txn.process, length.get(txn.process, 0))
+            self.place[txn.number] = (txn.process, session_length.get(txn.process, 0))
             if sessions:
-                self.before[txn.number] = newest.get(txn.process, INITIAL)
+                self.before[txn.number] = last_acknowledged.get(txn.process, INITIAL)
             # A transaction with unknown outcome may take effect at any later time, so it precedes nothing in its session.
             if txn.outcome == OK:
-                newest[txn.process] = txn.number
-                length[txn.process] = length.get(txn.process, 0) + 1
-        self.members = [txn for txn in txns if reading.committed[txn.number]]
+                last_acknowledged[txn.process] = txn.number
+                session_length[txn.process] = session_length.get(txn.process, 0) + 1
+        self.members = [txn for txn in txns if reads_from.committed[txn.number]]
 
     def precedes(self, earlier: int, later: int) -> bool:
         """Return whether `earlier` precedes `later` in their session, or as the initial state or first transaction."""
         if earlier in (INITIAL, self.first) and later not in (INITIAL, earlier):
             return True
-        one, other = self.place[earlier], self.place[later]
-        return self.sessions and later != INITIAL and one[0] == other[0] and one[1] < other[1] and self.reading.txns[earlier].outcome == OK
+        earlier_place, later_place = self.place[earlier], self.place[later]
+        return (
+            self.sessions
+            and later != INITIAL
+            and earlier_place[0] == later_place[0]
+            and earlier_place[1] < later_place[1]
+            and self.reading.txns[earlier].outcome == OK
+        )
 
     def writes(self, number: int, key: Hashable) -> bool:
         """Return whether a transaction writes a key. The initial state writes every key."""

@@ -20,19 +20,19 @@ BITS_PER_PASS = 4096  # bits per pass
 
 def sort_topologically(order: BaseOrder) -> list[int] | None:
     """Return the committed transactions in a topological order of session order and reads-from, or None if those have a cycle."""
-    following: list[list[int]] = [[] for _ in order.reading.txns]
-    waiting = [0] * len(order.reading.txns)
+    successors: list[list[int]] = [[] for _ in order.reading.txns]
+    in_degree = [0] * len(order.reading.txns)
     for source, target in order.base_edges():
-        following[source].append(target)
-        waiting[target] += 1
-    ready = [txn.number for txn in reversed(order.members) if not waiting[txn.number]]
+        successors[source].append(target)
+        in_degree[target] += 1
+    ready = [txn.number for txn in reversed(order.members) if not in_degree[txn.number]]
     sorted_: list[int] = []
     while ready:
         number = ready.pop()
         sorted_.append(number)
-        for target in following[number]:
-            waiting[target] -= 1
-            if not waiting[target]:
+        for target in successors[number]:
+            in_degree[target] -= 1
+            if not in_degree[target]:
                 ready.append(target)
     return sorted_ if len(sorted_) == len(order.members) else None
 
@@ -41,7 +41,7 @@ def find_latest_causes(order: BaseOrder) -> Iterator[tuple[int, Read, int]]:
     """Yield (reader, read, cause) for the latest causes of each read, other than the writer that it read from."""
     sorted_txns = sort_topologically(order)
     assert sorted_txns is not None, "the caller checked that the base has no cycle"
-    place = {number: at for at, number in enumerate(sorted_txns)}
+    position = {number: i for i, number in enumerate(sorted_txns)}
     readers: dict[Hashable, list[tuple[int, Read]]] = {}
     writers: dict[Hashable, list[int]] = {}
     for number in sorted_txns:
@@ -50,22 +50,22 @@ def find_latest_causes(order: BaseOrder) -> Iterator[tuple[int, Read, int]]:
         for read in order.reading.reads[number]:
             readers.setdefault(read.key, []).append((number, read))
     for keys in _batch_keys(writers, readers):
-        chosen = sorted({number for key in keys for number in writers[key]}, key=place.__getitem__)
-        bit = {number: at for at, number in enumerate(chosen)}
+        batch_writers = sorted({number for key in keys for number in writers[key]}, key=position.__getitem__)
+        bit_of = {number: i for i, number in enumerate(batch_writers)}
         # Only the stretch from the batch's first writer to its last reader can carry a path between them.
-        last = max(place[readers[key][-1][0]] for key in keys)
-        reaching = _propagate_bits(order, sorted_txns[place[chosen[0]] : last + 1], bit)
+        last_position = max(position[readers[key][-1][0]] for key in keys)
+        reaching = _propagate_bits(order, sorted_txns[position[batch_writers[0]] : last_position + 1], bit_of)
         for key in keys:
-            mask = sum(1 << bit[number] for number in writers[key])
+            key_writer_bits = sum(1 << bit_of[number] for number in writers[key])
             for reader, read in readers[key]:
-                own = 1 << bit[read.writer] if read.writer != INITIAL else 0
-                remaining = reaching.get(reader, 0) & mask & ~own
+                read_writer_bit = 1 << bit_of[read.writer] if read.writer != INITIAL else 0
+                remaining = reaching.get(reader, 0) & key_writer_bits & ~read_writer_bit
                 # Bits are in topological order, so the highest one reaches none of the others. Report it, and drop all that
                 # reach it.
                 while remaining:
-                    top = chosen[remaining.bit_length() - 1]
-                    yield reader, read, top
-                    remaining &= ~(reaching[top] | 1 << bit[top])
+                    cause = batch_writers[remaining.bit_length() - 1]
+                    yield reader, read, cause
+                    remaining &= ~(reaching[cause] | 1 << bit_of[cause])
 
 
 def _batch_keys(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tuple[int, Read]]]) -> Iterator[list[Hashable]]:
@@ -83,25 +83,25 @@ def _batch_keys(writers: dict[Hashable, list[int]], readers: dict[Hashable, list
         yield batch
 
 
-def _propagate_bits(order: BaseOrder, sorted_txns: Sequence[int], bit: dict[int, int]) -> dict[int, int]:
+def _propagate_bits(order: BaseOrder, sorted_txns: Sequence[int], bit_of: dict[int, int]) -> dict[int, int]:
     """Map each transaction in this part of the topological order to the bits of the writers that reach it."""
     reaching: dict[int, int] = {}
     for number in sorted_txns:
-        found = 0
+        bits = 0
         for source in (order.before[number], *(read.writer for read in order.reading.reads[number])):
             if source in reaching:
-                found |= reaching[source]
-                if source in bit:
-                    found |= 1 << bit[source]
-        reaching[number] = found
+                bits |= reaching[source]
+                if source in bit_of:
+                    bits |= 1 << bit_of[source]
+        reaching[number] = bits
     return reaching
 
 
-def reaching_bits(order: BaseOrder, bit: dict[int, int]) -> dict[int, int]:
+def reaching_bits(order: BaseOrder, bit_of: dict[int, int]) -> dict[int, int]:
     """Map each transaction to the bits of the transactions that reach it. `bit_of` gives the bit of each one of interest."""
     sorted_txns = sort_topologically(order)
     assert sorted_txns is not None, "the caller checked that the base has no cycle"
-    return _propagate_bits(order, sorted_txns, bit)
+    return _propagate_bits(order, sorted_txns, bit_of)
 
 
 def find_causal_path(order: BaseOrder, source: int, target: int) -> list[int]:
@@ -111,30 +111,30 @@ def find_causal_path(order: BaseOrder, source: int, target: int) -> list[int]:
     """
     # Search backwards from the target, because only predecessors are stored.
     successor: dict[int, int] = {target: target}
-    waiting = [target]
-    for number in waiting:
+    queue = [target]
+    for number in queue:
         if number == source:
             break
-        steps = [read.writer for read in order.reading.reads[number]]
+        predecessors = [read.writer for read in order.reading.reads[number]]
         if order.sessions and order.precedes(source, number):
-            steps.insert(0, source)
+            predecessors.insert(0, source)
         elif order.before[number] != INITIAL:
-            steps.append(order.before[number])
-        for step in steps:
-            if step not in successor and step != INITIAL:
-                successor[step] = number
-                waiting.append(step)
-    found = [source]
-    while found[-1] != target:
-        found.append(successor[found[-1]])
-    return _merge_session_steps(order, found)
+            predecessors.append(order.before[number])
+        for predecessor in predecessors:
+            if predecessor not in successor and predecessor != INITIAL:
+                successor[predecessor] = number
+                queue.append(predecessor)
+    route = [source]
+    while route[-1] != target:
+        route.append(successor[route[-1]])
+    return _merge_session_steps(order, route)
 
 
 def _merge_session_steps(order: BaseOrder, route: list[int]) -> list[int]:
     """Merge consecutive steps along one session."""
-    kept = [route[0]]
-    for at, number in enumerate(route[1:], 1):
-        if at + 1 < len(route) and order.precedes(kept[-1], route[at + 1]) and order.precedes(number, route[at + 1]):
+    merged = [route[0]]
+    for i, number in enumerate(route[1:], 1):
+        if i + 1 < len(route) and order.precedes(merged[-1], route[i + 1]) and order.precedes(number, route[i + 1]):
             continue
-        kept.append(number)
-    return kept
+        merged.append(number)
+    return merged

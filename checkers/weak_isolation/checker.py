@@ -75,10 +75,10 @@ class WeakIsolation(InitialValueOption):
         `holds` is the strongest level that is satisfied. Counts are of reads, or of components that have a cycle.
         """
         expected = self.consistency or model_named(context.expected or "causal")
-        first = bool(history.header.get("first_txn"))
-        judgement = _check_large(history, first, _required_level(expected), self.initial)
-        judgement = judgement or check_levels(self.replace_initial(read_register_txns(history)), sessions=True, first=first)
-        return self.add_initial_note(build_level_verdict(judgement, expected, history.by_sessions))
+        has_first_txn = bool(history.header.get("first_txn"))
+        result = _check_large(history, has_first_txn, _required_level(expected), self.initial)
+        result = result or check_levels(self.replace_initial(read_register_txns(history)), sessions=True, first=has_first_txn)
+        return self.add_initial_note(build_level_verdict(result, expected, history.by_sessions))
 
 
 def _required_level(expected: str) -> Level:
@@ -86,7 +86,7 @@ def _required_level(expected: str) -> Level:
     return next((level for level, name in LEVEL_NAMES.items() if expected in implied([model_named(name)])), Level.CAUSAL)
 
 
-def _check_large(history: History, first: bool, wanted: Level, initial: Any) -> LevelResult | None:
+def _check_large(history: History, has_first_txn: bool, wanted_level: Level, initial: Any) -> LevelResult | None:
     """Return the result of the fast path, or None if the history is small or too unusual for it."""
     columns = get_session_columns(history)
     if columns is not None and initial is not None:
@@ -95,38 +95,38 @@ def _check_large(history: History, first: bool, wanted: Level, initial: Any) -> 
         return None
     from splitbrain.checkers.weak_isolation.fast import check_session_columns
 
-    return check_session_columns(columns, first, wanted)
+    return check_session_columns(columns, has_first_txn, wanted_level)
 
 
-def build_level_verdict(judgement: LevelResult, expected: str, by_sessions: bool) -> Verdict:
+def build_level_verdict(result: LevelResult, expected: str, by_sessions: bool) -> Verdict:
     """Return the verdict for the promised model."""
-    if not judgement.seen:
+    if not result.seen:
         reason = "no transaction that read anything succeeded, so nothing was observed"
-        return Verdict("unknown", reason=reason, facts=judgement.figures)
-    counts = judgement.counts + Counter({cycles.type: cycles.found for cycles in judgement.cycles})
+        return Verdict("unknown", reason=reason, facts=result.figures)
+    counts = result.counts + Counter({cycles.type: cycles.found for cycles in result.cycles})
     # In a history of sessions the levels include session order; in others these names mean models without sessions.
-    violated_names = violated_level_names(judgement.violated_level) if by_sessions and judgement.violated_level is not None else []
+    violated_names = violated_level_names(result.violated_level) if by_sessions and result.violated_level is not None else []
     violated = {model_named(name) for name in violated_names} | ruled_out(counts)
-    checked = [name for level, name in reversed(LEVEL_NAMES.items()) if level <= judgement.upto]
+    checked = [name for level, name in reversed(LEVEL_NAMES.items()) if level <= result.upto]
     holding = [name for name in checked if model_named(name) not in violated][:1]
     valid: Valid = True
     reason = f"{expected} allows what was found: {', '.join(sorted(counts, key=SEVERITY.index))}" if counts else ""
-    if not counts and judgement.upto < Level.CAUSAL:
+    if not counts and result.upto < Level.CAUSAL:
         reason = "whether causal holds too was not checked, as it takes longer and was not asked for"
     if expected in violated:  # by name only: a level with sessions implies nothing about other models
         valid, reason = False, ""
-    elif judgement.unclear is not None:
-        valid, reason, holding = "unknown", _format_ambiguous_read(*judgement.unclear), []
+    elif result.unclear is not None:
+        valid, reason, holding = "unknown", _format_ambiguous_read(*result.unclear), []
     elif not is_decidable(expected):
         valid, reason = "unknown", f"read-committed, read-atomic and causal do not decide {expected}"
     return Verdict(
         valid,
         reason=reason,
-        anomalies=_explain_anomalies(judgement, by_sessions),
+        anomalies=_explain_anomalies(result, by_sessions),
         counts={type_: counts[type_] for type_ in SEVERITY if counts[type_]},
         not_models=weakest_ruled_out(violated, by_sessions),
         holds=holding,
-        facts=judgement.figures,
+        facts=result.figures,
     )
 
 
@@ -135,16 +135,19 @@ def is_decidable(expected: str) -> bool:
     return expected in load_model_table().implies["causal-cerone"]
 
 
-def _explain_anomalies(judgement: LevelResult, by_sessions: bool) -> list[Anomaly]:
-    anomalies = [explain_finding(finding, order, by_sessions) for finding, order in judgement.shown]
+def _explain_anomalies(result: LevelResult, by_sessions: bool) -> list[Anomaly]:
+    anomalies = [explain_finding(finding, order, by_sessions) for finding, order in result.shown]
     anomalies += [
-        explain_cycle(cycles.type, cycles.level, steps, order, by_sessions) for cycles in judgement.cycles for order, steps in cycles.cycles
+        explain_cycle(cycles.type, cycles.level, steps, order, by_sessions) for cycles in result.cycles for order, steps in cycles.cycles
     ]
     return sorted(anomalies, key=lambda anomaly: SEVERITY.index(anomaly.type))
 
 
-def _format_ambiguous_read(one: AmbiguousRead, txns: Sequence[Txn]) -> str:
-    mop = txns[one.reader].mops[one.at]
+def _format_ambiguous_read(ambiguous_read: AmbiguousRead, txns: Sequence[Txn]) -> str:
+    mop = txns[ambiguous_read.reader].mops[ambiguous_read.at]
     value = "null" if mop.value is None else format_value(mop.value)
-    writers = ["the initial state" if number == INITIAL else f"#{txns[number].call}" for number in one.writers]
-    return f"#{txns[one.reader].call} read {value} in {format_value(mop.key)}, which has several possible writers ({', '.join(writers)})"
+    writers = ["the initial state" if number == INITIAL else f"#{txns[number].call}" for number in ambiguous_read.writers]
+    return (
+        f"#{txns[ambiguous_read.reader].call} read {value} in {format_value(mop.key)}, which has several possible writers "
+        f"({', '.join(writers)})"
+    )

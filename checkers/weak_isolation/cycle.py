@@ -21,32 +21,32 @@ MAX_EXHAUSTIVE_SIZE, MAX_STARTS = 200, 16
 Step = tuple[int, int, EdgeReason]
 
 
-def find_cyclic_parts(edges: Edges, count: int) -> list[list[int]]:
+def find_cyclic_parts(edges: Edges, txn_count: int) -> list[list[int]]:
     """Return the cyclic components, smallest first, each sorted. The initial state appears as INITIAL."""
     # Shift by one so that INITIAL (-1) becomes vertex 0.
-    following: list[list[int]] = [[] for _ in range(count + 1)]
+    successors: list[list[int]] = [[] for _ in range(txn_count + 1)]
     for source, target in edges:
-        following[source + 1].append(target + 1)
-    found = [[vertex - 1 for vertex in part] for part in cyclic_components(following, count + 1)]
-    return sorted(found, key=lambda part: (len(part), part))
+        successors[source + 1].append(target + 1)
+    components = [[vertex - 1 for vertex in component] for component in cyclic_components(successors, txn_count + 1)]
+    return sorted(components, key=lambda component: (len(component), component))
 
 
-def find_shortest_cycle(order: BaseOrder, level: Level, part: Sequence[int], few: Edges) -> list[Step]:
+def find_shortest_cycle(order: BaseOrder, level: Level, component: Sequence[int], minimal_edges: Edges) -> list[Step]:
     """Return a cycle with the fewest steps in the component, preferring the earliest start. `minimal_edges` are from graph.py."""
-    members = set(part)
+    members = set(component)
     edges: Edges = {}
-    if len(part) <= MAX_EXHAUSTIVE_SIZE:
-        for source, target, why in _all_edges(order, level, part):
+    if len(component) <= MAX_EXHAUSTIVE_SIZE:
+        for source, target, reason in _all_edges(order, level, component):
             if source != target:
-                edges.setdefault((source, target), why)
+                edges.setdefault((source, target), reason)
     else:
-        edges = {pair: why for pair, why in few.items() if members.issuperset(pair)}
-    following: dict[int, list[int]] = {number: [] for number in part}
+        edges = {pair: reason for pair, reason in minimal_edges.items() if members.issuperset(pair)}
+    successors: dict[int, list[int]] = {number: [] for number in component}
     for source, target in edges:
-        following[source].append(target)
+        successors[source].append(target)
     best: list[int] = []
-    for start in part if len(part) <= MAX_EXHAUSTIVE_SIZE else part[:MAX_STARTS]:
-        route = _cycle_through(start, following, len(best) - 1 if best else len(part))
+    for start in component if len(component) <= MAX_EXHAUSTIVE_SIZE else component[:MAX_STARTS]:
+        route = _cycle_through(start, successors, len(best) - 1 if best else len(component))
         if route:
             best = route
         if len(best) == 2:
@@ -55,15 +55,15 @@ def find_shortest_cycle(order: BaseOrder, level: Level, part: Sequence[int], few
     return [(source, target, edges[source, target]) for source, target in zip(best, [*best[1:], best[0]], strict=True)]
 
 
-def _cycle_through(start: int, following: dict[int, list[int]], longest: int) -> list[int]:
+def _cycle_through(start: int, successors: dict[int, list[int]], max_steps: int) -> list[int]:
     """Return the vertices of a shortest cycle through `start` with at most `max_steps` steps, or an empty list."""
     parent: dict[int, int] = {}
-    waiting, steps = [start], 0
-    while waiting and steps < longest:
+    frontier, steps = [start], 0
+    while frontier and steps < max_steps:
         steps += 1
         reached = []
-        for source in waiting:
-            for target in following[source]:
+        for source in frontier:
+            for target in successors[source]:
                 if target == start:
                     route = [source]
                     while route[-1] != start:
@@ -72,20 +72,20 @@ def _cycle_through(start: int, following: dict[int, list[int]], longest: int) ->
                 if target not in parent:
                     parent[target] = source
                     reached.append(target)
-        waiting = reached
+        frontier = reached
     return []
 
 
-def _all_edges(order: BaseOrder, level: Level, part: Sequence[int]) -> Iterator[Step]:
+def _all_edges(order: BaseOrder, level: Level, component: Sequence[int]) -> Iterator[Step]:
     """Yield every edge within a component: reads-from first, then session order, then those that the axiom forces."""
-    members = set(part)
+    members = set(component)
     reads = order.reading.reads
-    for number in part:
+    for number in component:
         for read in reads[number] if number != INITIAL else ():
             if read.writer in members:
                 yield read.writer, number, EdgeReason(WR, number, read.at)
-    for source in part:
-        for target in part:
+    for source in component:
+        for target in component:
             if source != target and order.precedes(source, target):
                 yield source, target, EdgeReason(FIRST if source in (INITIAL, order.first) else SESSION)
     if level == Level.READ_COMMITTED:
@@ -93,7 +93,7 @@ def _all_edges(order: BaseOrder, level: Level, part: Sequence[int]) -> Iterator[
     elif level == Level.READ_ATOMIC:
         yield from _read_atomic_edges(order, members)
     elif level == Level.CAUSAL:
-        yield from _causal_edges(order, part)
+        yield from _causal_edges(order, component)
 
 
 def _read_committed_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
@@ -119,23 +119,23 @@ def _read_atomic_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
                         yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at)
 
 
-def _causal_edges(order: BaseOrder, part: Sequence[int]) -> Iterator[Step]:
+def _causal_edges(order: BaseOrder, component: Sequence[int]) -> Iterator[Step]:
     """Yield t2 -> t1 wherever a transaction read from t1 a key that t2 also writes, and t2 reaches that transaction."""
-    writers = _writers_by_key(order, part)
-    bit = {number: at for at, number in enumerate(number for number in part if number != INITIAL)}
-    reaching = reaching_bits(order, bit)
-    members = set(part)
+    writers = _writers_by_key(order, component)
+    bit_of = {number: at for at, number in enumerate(number for number in component if number != INITIAL)}
+    reaching = reaching_bits(order, bit_of)
+    members = set(component)
     for txn in order.members:
         for read in order.reading.reads[txn.number]:
             if read.writer in members:
                 for writer in writers.get(read.key, ()):
-                    if reaching[txn.number] >> bit[writer] & 1 or order.precedes(writer, txn.number):
+                    if reaching[txn.number] >> bit_of[writer] & 1 or order.precedes(writer, txn.number):
                         yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at)
 
 
-def _writers_by_key(order: BaseOrder, part: Sequence[int]) -> dict[Hashable, list[int]]:
+def _writers_by_key(order: BaseOrder, component: Sequence[int]) -> dict[Hashable, list[int]]:
     writers: dict[Hashable, list[int]] = {}
-    for number in part:
+    for number in component:
         for key in order.reading.last[number] if number != INITIAL else ():
             writers.setdefault(key, []).append(number)
     return writers

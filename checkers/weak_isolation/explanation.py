@@ -60,9 +60,9 @@ class _TxnNames(NamedTuple):
             return INITIAL_STATE_NAME
         return self.names.setdefault(number, f"T{len(self.names) + 1}")
 
-    def mop(self, number: int, at: int) -> Mop:
-        mop = self.order.reading.txns[number].mops[at]
-        self.places.add((number, at))
+    def mop(self, number: int, position: int) -> Mop:
+        mop = self.order.reading.txns[number].mops[position]
+        self.places.add((number, position))
         self.keys.add(mop.key)
         return mop
 
@@ -71,7 +71,9 @@ class _TxnNames(NamedTuple):
         txn = self.order.reading.txns[number]
         if len(txn.mops) > MAX_QUOTED_MOPS:
             mentioned = [
-                mop for at, mop in enumerate(txn.mops) if (number, at) in self.places or (mop.kind == WRITE and mop.key in self.keys)
+                mop
+                for position, mop in enumerate(txn.mops)
+                if (number, position) in self.places or (mop.kind == WRITE and mop.key in self.keys)
             ]
             txn = txn._replace(mops=(*mentioned, ELLIPSIS_MOP))
         return format_txn(self.names[number], txn, format_mop)
@@ -90,30 +92,39 @@ def explain_cycle(type_: str, level: Level, steps: Sequence[Step], order: BaseOr
     )
 
 
-def _build_witness_edge(txn_names: _TxnNames, level: Level, source: int, target: int, why: EdgeReason) -> dict[str, Any]:
-    one, other = txn_names.name(source), txn_names.name(target)
-    edge: dict[str, Any] = {"from": one, "to": other, "kind": why.kind}
-    if why.kind == SESSION:
+def _build_witness_edge(txn_names: _TxnNames, level: Level, source: int, target: int, edge_reason: EdgeReason) -> dict[str, Any]:
+    source_name, target_name = txn_names.name(source), txn_names.name(target)
+    edge: dict[str, Any] = {"from": source_name, "to": target_name, "kind": edge_reason.kind}
+    if edge_reason.kind == SESSION:
         process = txn_names.order.reading.txns[source].process
-        return {**edge, "why": f"process {process} executed {one} before {other}"}
-    if why.kind == FIRST:
+        return {**edge, "why": f"process {process} executed {source_name} before {target_name}"}
+    if edge_reason.kind == FIRST:
         reason = "precedes every transaction" if source == INITIAL else "writes the initial values and precedes every transaction"
-        return {**edge, "why": f"{one} {reason}, {other} too"}
-    mop = txn_names.mop(why.reader, why.at)
-    edge |= {"key": to_json_value(mop.key), "value": _mop_to_json(mop), "reader": txn_names.name(why.reader), "at": why.at}
-    if why.kind == WR:
-        return {**edge, "why": f"{other} read {_format_register(mop.value)} in {format_value(mop.key)}, which {one} wrote"}
-    reader, key = txn_names.name(why.reader), format_value(mop.key)
-    saw = f"read {_format_register(mop.value)} in {key}, " + ("its initial value" if target == INITIAL else f"which {other} wrote")
-    conclusion = f"so {one} is before {other}"
-    if why.by != NO_READ:
-        by = txn_names.mop(why.reader, why.by)
-        when = "then " if level == Level.READ_COMMITTED else "and "
-        seen = f"{reader} read {_format_register(by.value)} in {format_value(by.key)} from {one}, which also wrote to {key}"
-        return {**edge, "by": why.by, "why": f"{seen}, {when}{saw}: {conclusion}"}
-    route = _premise_path(txn_names, level, source, why.reader)
+        return {**edge, "why": f"{source_name} {reason}, {target_name} too"}
+    mop = txn_names.mop(edge_reason.reader, edge_reason.at)
+    edge |= {"key": to_json_value(mop.key), "value": _mop_to_json(mop), "reader": txn_names.name(edge_reason.reader), "at": edge_reason.at}
+    if edge_reason.kind == WR:
+        return {**edge, "why": f"{target_name} read {_format_register(mop.value)} in {format_value(mop.key)}, which {source_name} wrote"}
+    reader, key = txn_names.name(edge_reason.reader), format_value(mop.key)
+    forcing_read_text = f"read {_format_register(mop.value)} in {key}, " + (
+        "its initial value" if target == INITIAL else f"which {target_name} wrote"
+    )
+    conclusion = f"so {source_name} is before {target_name}"
+    if edge_reason.by != NO_READ:
+        premise_mop = txn_names.mop(edge_reason.reader, edge_reason.by)
+        conjunction = "then " if level == Level.READ_COMMITTED else "and "
+        premise_text = (
+            f"{reader} read {_format_register(premise_mop.value)} in {format_value(premise_mop.key)} from {source_name}, which also "
+            f"wrote to {key}"
+        )
+        return {**edge, "by": edge_reason.by, "why": f"{premise_text}, {conjunction}{forcing_read_text}: {conclusion}"}
+    route = _premise_path(txn_names, level, source, edge_reason.reader)
     edge["path"] = [txn_names.name(number) for number in route]
-    return {**edge, "why": f"{one} wrote to {key} and precedes {reader} ({_explain_path(txn_names, route)}), which {saw}: {conclusion}"}
+    return {
+        **edge,
+        "why": f"{source_name} wrote to {key} and precedes {reader} ({_explain_path(txn_names, route)}), which {forcing_read_text}: "
+        f"{conclusion}",
+    }
 
 
 def _premise_path(txn_names: _TxnNames, level: Level, source: int, reader: int) -> list[int]:
@@ -125,15 +136,16 @@ def _premise_path(txn_names: _TxnNames, level: Level, source: int, reader: int) 
 def _explain_path(txn_names: _TxnNames, route: Sequence[int]) -> str:
     sentences = []
     for source, target in pairwise(route):
-        one, other = txn_names.name(source), txn_names.name(target)
+        source_name, target_name = txn_names.name(source), txn_names.name(target)
         if source == txn_names.order.first:
-            sentences.append(f"{one} writes the initial values before every transaction")
+            sentences.append(f"{source_name} writes the initial values before every transaction")
         elif txn_names.order.precedes(source, target):
-            sentences.append(f"process {txn_names.order.reading.txns[source].process} executed {one} before {other}")
+            sentences.append(f"process {txn_names.order.reading.txns[source].process} executed {source_name} before {target_name}")
         else:
             read = next(read for read in txn_names.order.reading.reads[target] if read.writer == source)
             sentences.append(
-                f"{other} read {_format_register(txn_names.mop(target, read.at).value)} in {format_value(read.key)} from {one}"
+                f"{target_name} read {_format_register(txn_names.mop(target, read.at).value)} in {format_value(read.key)} from "
+                f"{source_name}"
             )
     return ", ".join(sentences)
 
@@ -148,23 +160,23 @@ def explain_finding(finding: Finding, order: BaseOrder, by_sessions: bool) -> An
     mop = txn_names.mop(finding.reader, finding.at)
     reader, key, value = txn_names.name(finding.reader), format_value(mop.key), _format_register(mop.value)
     if finding.type == GARBAGE:
-        what = f"{reader} read {value} in {key}, though it was never written"
+        sentence = f"{reader} read {value} in {key}, though it was never written"
     elif finding.type == ABORTED:
-        what = f"T1 failed and so never wrote {value} to {key}, yet {reader} read it"
+        sentence = f"T1 failed and so never wrote {value} to {key}, yet {reader} read it"
     elif finding.type == INTERMEDIATE:
-        what = (
+        sentence = (
             f"{reader} read {value} in {key}, after which T1 still wrote "
             f"{_format_register(_last_write(order.reading.txns, finding, mop))} to it"
         )
     elif finding.type == FUTURE:
-        what = f"{reader} read {value} in {key} before it wrote it"
+        sentence = f"{reader} read {value} in {key} before it wrote it"
     else:
-        what = (
+        sentence = (
             f"{reader} wrote {_format_register(finding.own)} to {key} and then read {value}, though no other transaction may "
             "write in between"
         )
     witness = {"edges": [], "key": to_json_value(mop.key), "value": _mop_to_json(mop), "reader": reader, "at": finding.at}
-    return _build_level_anomaly(finding.type, Level.READ_COMMITTED, f"{what}: a contradiction.", txn_names, witness, by_sessions)
+    return _build_level_anomaly(finding.type, Level.READ_COMMITTED, f"{sentence}: a contradiction.", txn_names, witness, by_sessions)
 
 
 def _last_write(txns: Sequence[Txn], finding: Finding, mop: Mop) -> Any:
@@ -183,5 +195,5 @@ def _build_level_anomaly(type_: str, level: Level, text: str, txn_names: _TxnNam
 
 def weakest_ruled_out(models: set[str], by_sessions: bool) -> list[str]:
     """Return the weakest of these models. For a history of sessions, causal-cerone is called causal."""
-    found = weakest({"causal-cerone" if model == "causal" else model for model in models})
-    return ["causal" if model == "causal-cerone" and by_sessions else model for model in found]
+    weakest_models = weakest({"causal-cerone" if model == "causal" else model for model in models})
+    return ["causal" if model == "causal-cerone" and by_sessions else model for model in weakest_models]

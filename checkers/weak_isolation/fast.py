@@ -88,8 +88,8 @@ def compile_all() -> None:
     others = (read_awdit(b"w 1 1\n", lambda: History([])), read_cobra([(0, log)], lambda: History([])))
     assert history is not None and None not in others, "the compiled readers know their formats"
     columns = get_session_columns(history)
-    judgement = None if columns is None else check_session_columns(columns, first=False)
-    assert judgement is not None and judgement.violated_level == Level.CAUSAL, "it reads a value that one of its causes overwrote"
+    result = None if columns is None else check_session_columns(columns, first=False)
+    assert result is not None and result.violated_level == Level.CAUSAL, "it reads a value that one of its causes overwrote"
 
 
 class _Analysis:
@@ -103,38 +103,38 @@ class _Analysis:
     violated  a cache: (level, whether session order counts) -> the level's edges if they form a cycle, else None
     """
 
-    def __init__(self, columns: SessionColumns, first: bool, wanted: Level) -> None:
+    def __init__(self, columns: SessionColumns, has_first_txn: bool, wanted: Level) -> None:
         self.columns, self.n, self.wanted = columns, len(columns.ok), wanted
         self.resolved, self.session_order = run_both(lambda: ArrayReadsFrom(columns), self._build_sessions, self.n)
         self.violated: dict[tuple[Level, bool], Int32s | None] = {}
         self.reads, self.of = self.resolved.reads, self.resolved.of
-        self.first = 0 if first and columns.ok[0] else INITIAL
+        self.first = 0 if has_first_txn and columns.ok[0] else INITIAL
 
     def _build_sessions(self) -> _Sessions:
         import numpy as np
 
         ok = self.columns.ok
         # Transactions are stored session by session, so a running count of the boundaries numbers the sessions.
-        starts = np.flatnonzero(np.r_[True, self.columns.session[1:] != self.columns.session[:-1]])
-        chain = np.zeros(self.n, np.int64)
-        chain[starts[1:]] = 1
-        chain = np.cumsum(chain)
+        session_starts = np.flatnonzero(np.r_[True, self.columns.session[1:] != self.columns.session[:-1]])
+        session = np.zeros(self.n, np.int64)
+        session[session_starts[1:]] = 1
+        session = np.cumsum(session)
         # Count the committed transactions before each one, and subtract the count at the start of its session.
-        counted: Ints = np.cumsum(ok) - ok
-        place: Ints = counted - counted[starts][chain]
+        committed_before: Ints = np.cumsum(ok) - ok
+        session_pos: Ints = committed_before - committed_before[session_starts][session]
         # The latest committed transaction before each one is its predecessor, unless it belongs to an earlier session.
-        newest = np.maximum.accumulate(np.where(ok, np.arange(self.n), -1))
-        before = np.r_[np.int64(-1), newest[:-1]]
-        before[(before < starts[chain]) | ~ok] = -1
-        return _Sessions(chain, place, before, np.r_[starts[1:], self.n].astype(np.int64))
+        latest_committed = np.maximum.accumulate(np.where(ok, np.arange(self.n), -1))
+        session_prev = np.r_[np.int64(-1), latest_committed[:-1]]
+        session_prev[(session_prev < session_starts[session]) | ~ok] = -1
+        return _Sessions(session, session_pos, session_prev, np.r_[session_starts[1:], self.n].astype(np.int64))
 
     def check_levels(self, upto: Level) -> LevelResult:
         """Return the violated levels, each with a few of the transactions that show it."""
-        shown, counts, unclear = self.resolved.report_odd_reads()
-        seen = int((~self.columns.write & self.columns.ok[self.of]).sum())
+        shown, counts, ambiguous = self.resolved.report_odd_reads()
+        read_count = int((~self.columns.write & self.columns.ok[self.of]).sum())
         outcomes = {"ok": int(self.columns.ok.sum()), "fail": int((~self.columns.ok).sum()), "info": 0}
-        figures: dict[str, Any] = {"txns": self.n, **outcomes, "sessions": len(self.session_order.session_end)}
-        return LevelResult(figures, seen, counts, shown, unclear, self._find_cycles(upto), upto)
+        facts: dict[str, Any] = {"txns": self.n, **outcomes, "sessions": len(self.session_order.session_end)}
+        return LevelResult(facts, read_count, counts, shown, ambiguous, self._find_cycles(upto), upto)
 
     def _find_cycles(self, upto: Level) -> list[Cycles]:
         # The common case first: if the strongest level holds with session order, nothing is violated.
@@ -152,7 +152,7 @@ class _Analysis:
         with_sessions = self._find_weakest_violation(
             [level for level in levels_to_check if without_sessions is None or level < without_sessions.level], True
         )
-        return [found for found in (without_sessions, with_sessions) if found is not None]
+        return [violation for violation in (without_sessions, with_sessions) if violation is not None]
 
     def _sort_base(self, sessions: bool) -> Ints | None:
         """Return the transactions in topological order of the base, or None if it has a cycle."""
@@ -160,8 +160,8 @@ class _Analysis:
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
-        line = np.empty(self.n, np.int64)
-        return line if kernels.fill_topological_order(self.n, *self._base_edges(sessions), line) == self.n else None
+        topo_order = np.empty(self.n, np.int64)
+        return topo_order if kernels.fill_topological_order(self.n, *self._base_edges(sessions), topo_order) == self.n else None
 
     def _base_edges(self, sessions: bool) -> tuple[Int32s, Int32s]:
         """Return the sources and targets of the reads-from edges and, with `sessions`, the session edges."""
@@ -181,15 +181,17 @@ class _Analysis:
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         reads, session_order = self.reads, self.session_order
-        by_read = (reads.start, reads.key, reads.writer)
-        by_write = (reads.w_start, reads.w_key, reads.keys)
+        read_arrays = (reads.start, reads.key, reads.writer)
+        write_arrays = (reads.w_start, reads.w_key, reads.keys)
         if level == Level.DEPENDENCY:
             return np.empty((0, 4), np.int32)
         if level == Level.READ_COMMITTED:
             return np.concatenate(run_in_parts(self._read_committed, self.n))
         if level == Level.CAUSAL:
             return np.concatenate([self._causal(sessions), self._missed_first_edges()])
-        return np.concatenate([kernels.read_atomic_edges(session_order.chain, *by_read, *by_write, sessions), self._missed_first_edges()])
+        return np.concatenate(
+            [kernels.read_atomic_edges(session_order.chain, *read_arrays, *write_arrays, sessions), self._missed_first_edges()]
+        )
 
     def _read_committed(self, low: int, high: int) -> Int32s:
         """Return the edges that read committed forces for the reads of these transactions."""
@@ -213,7 +215,7 @@ class _Analysis:
         reads, session_order = self.reads, self.session_order
         k_start, k_writer = np.zeros(reads.keys + 2, np.int64), np.empty(len(reads.w_key), np.int64)
         kernels.fill_key_writers(reads.w_start, reads.w_key, reads.keys, k_start, k_writer)
-        by_read = (reads.start, reads.key, reads.writer)
+        read_arrays = (reads.start, reads.key, reads.writer)
         # Vector clocks need an entry per transaction and session. If that is too much, or sessions do not count, use bit
         # sets.
         if sessions and self.n * len(session_order.session_end) <= MAX_CLOCK_ENTRIES:
@@ -223,21 +225,21 @@ class _Analysis:
             )
             return np.asarray(
                 kernels.causal_edges_by_clocks(
-                    session_order.chain, session_order.place, session_order.session_end, *by_read, k_start, k_writer, clock
+                    session_order.chain, session_order.place, session_order.session_end, *read_arrays, k_start, k_writer, clock
                 )
             )
         if sessions and self.wanted < Level.CAUSAL:
             raise _TooExpensiveError
         rank, batch, spans = self._rank(), np.empty(reads.keys, np.int64), np.empty((reads.keys, 3), np.int64)
-        spans = spans[: kernels.assign_batches(rank, *by_read[:2], k_start, k_writer, WRITERS_PER_PASS, batch, spans)]
+        spans = spans[: kernels.assign_batches(rank, *read_arrays[:2], k_start, k_writer, WRITERS_PER_PASS, batch, spans)]
         words = (spans[:, 1] - spans[:, 0] + 1) * ((spans[:, 2] + 63) // 64)
         if words.sum() > MAX_BITSET_WORDS or words.max(initial=0) > MAX_WORDS_PER_PASS:
             if sessions:
                 raise _TooExpensiveError
             return np.empty((0, 4), np.int32)
-        by_write = (reads.w_start, reads.w_key)
+        write_arrays = (reads.w_start, reads.w_key)
         return np.asarray(
-            kernels.causal_edges_by_bitsets(self.line, rank, session_order.before, sessions, *by_read, *by_write, batch, spans)
+            kernels.causal_edges_by_bitsets(self.line, rank, session_order.before, sessions, *read_arrays, *write_arrays, batch, spans)
         )
 
     def _rank(self) -> Ints:
@@ -269,11 +271,13 @@ class _Analysis:
         import numpy as np
 
         source, target = self._base_edges(sessions)
-        after = np.where(edges[:, 1] < 0, self.n, edges[:, 1])
-        entered_roots = [root for root in (self.first, self.n) if root >= 0 and ((target == root).any() or (after == root).any())]
+        forced_targets = np.where(edges[:, 1] < 0, self.n, edges[:, 1])
+        entered_roots = [root for root in (self.first, self.n) if root >= 0 and ((target == root).any() or (forced_targets == root).any())]
         followers = [np.flatnonzero(self.columns.ok & (np.arange(self.n) != root)) for root in entered_roots]
-        roots = [np.full(len(all_), root) for root, all_ in zip(entered_roots, followers, strict=True)]
-        return np.concatenate([source, edges[:, 0], *roots], dtype=np.int32), np.concatenate([target, after, *followers], dtype=np.int32)
+        roots = [np.full(len(targets), root) for root, targets in zip(entered_roots, followers, strict=True)]
+        return np.concatenate([source, edges[:, 0], *roots], dtype=np.int32), np.concatenate(
+            [target, forced_targets, *followers], dtype=np.int32
+        )
 
     def _has_cycle(self, edges: Int32s, sessions: bool) -> bool:
         import numpy as np
@@ -288,9 +292,9 @@ class _Analysis:
         for level in levels:
             # The base has a cycle only with session order, so no topological order is stored yet. Compute one without it.
             if level == Level.CAUSAL and not sessions and self._sort_base(sessions=True) is None:
-                line = self._sort_base(sessions=False)
-                assert line is not None, "a cycle of the base is found first"
-                self.line = line
+                topo_order = self._sort_base(sessions=False)
+                assert topo_order is not None, "a cycle of the base is found first"
+                self.line = topo_order
             if (edges := self._violating_edges(level, sessions)) is not None:
                 return self._select_cycles(level, edges, sessions)
         return None
@@ -316,47 +320,49 @@ class _Analysis:
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         source, target = self._graph(edges, sessions)
-        label, steps = run_both(
+        label, adjacency = run_both(
             lambda: label_components(self.n + 1, source, target), lambda: kernels.build_adjacency(self.n + 1, source, target), self.n
         )
         sizes = np.bincount(label)
-        cyclic, first = np.unique(label[sizes[label] > 1], return_index=True)
-        chosen = cyclic[np.lexsort((first, sizes[cyclic]))][:MAX_SHOWN].tolist()
-        routes = [self._find_short_cycle(edges, label == part, steps, sessions) for part in chosen]
+        cyclic, first_member = np.unique(label[sizes[label] > 1], return_index=True)
+        chosen = cyclic[np.lexsort((first_member, sizes[cyclic]))][:MAX_SHOWN].tolist()
+        routes = [self._find_short_cycle(edges, label == component, adjacency, sessions) for component in chosen]
         cycles = [self._explain_cycle(level, edges, sessions, route) for route in routes]
         return Cycles(CYCLE_TYPE_BY_LEVEL[level] + ("-process" if sessions else ""), level, len(cyclic), cycles)
 
-    def _find_short_cycle(self, edges: Int32s, inside: Flags, steps: Adjacency, sessions: bool) -> list[int]:
+    def _find_short_cycle(self, edges: Int32s, inside: Flags, adjacency: Adjacency, sessions: bool) -> list[int]:
         """Return a short cycle in a component: the shortest through one of its first edges that are not session edges."""
         import numpy as np
 
-        forced = np.where(edges[:, :2] < 0, self.n, edges[:, :2])
+        start_edges = np.where(edges[:, :2] < 0, self.n, edges[:, :2])
         # Without forced edges the cycle is in the base. Session order alone has none, so it contains a reads-from edge.
-        if not len(forced):
-            known = np.flatnonzero(self.reads.writer >= 0)
-            forced = np.stack([self.reads.writer[known], self.of[self.reads.op[known]]], axis=1)
-        forced = np.unique(forced[inside[forced[:, 0]] & inside[forced[:, 1]]], axis=0)
-        forced = forced[np.argsort(-forced[:, 1], kind="stable")]  # those into the initial state first: their cycles have two steps
+        if not len(start_edges):
+            reads_from_txns = np.flatnonzero(self.reads.writer >= 0)
+            start_edges = np.stack([self.reads.writer[reads_from_txns], self.of[self.reads.op[reads_from_txns]]], axis=1)
+        start_edges = np.unique(start_edges[inside[start_edges[:, 0]] & inside[start_edges[:, 1]]], axis=0)
+        start_edges = start_edges[
+            np.argsort(-start_edges[:, 1], kind="stable")
+        ]  # those into the initial state first: their cycles have two steps
         best: list[int] = []
-        for source, target in forced[:MAX_STARTS].tolist():
-            route = self._find_path(target, source, steps, inside, sessions)
+        for source, target in start_edges[:MAX_STARTS].tolist():
+            route = self._find_path(target, source, adjacency, inside, sessions)
             if not best or len(route) < len(best):
                 best = route
         return best
 
-    def _find_path(self, source: int, goal: int, steps: Adjacency, inside: Flags, sessions: bool) -> list[int]:
+    def _find_path(self, source: int, goal: int, adjacency: Adjacency, inside: Flags, sessions: bool) -> list[int]:
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         session_order = self.session_order
-        parent, waiting = np.full(self.n + 1, -1, np.int64), np.empty(self.n + 1, np.int64)
-        sessions_of = (sessions, session_order.chain, session_order.session_end, session_order.session_end.copy())
-        kernels.search_shortest_path(source, goal, *steps, inside, *sessions_of, parent, waiting)
-        found = [goal]
-        while found[-1] != source:
-            found.append(int(parent[found[-1]]))
-        return found[::-1]
+        parent, queue = np.full(self.n + 1, -1, np.int64), np.empty(self.n + 1, np.int64)
+        session_arrays = (sessions, session_order.chain, session_order.session_end, session_order.session_end.copy())
+        kernels.search_shortest_path(source, goal, *adjacency, inside, *session_arrays, parent, queue)
+        route = [goal]
+        while route[-1] != source:
+            route.append(int(parent[route[-1]]))
+        return route[::-1]
 
     def _explain_cycle(self, level: Level, edges: Int32s, sessions: bool, route: list[int]) -> tuple[BaseOrder, list[Any]]:
         """Apply the plain rules to a cycle's transactions and those that force its edges, and return their shortest cycle."""
@@ -366,35 +372,35 @@ class _Analysis:
 
         involved = {t for t in route if t < self.n}
         next_on_cycle = dict(zip(route, [*route[1:], route[0]], strict=True))
-        near = np.zeros(self.n, np.bool_)
-        near[list(involved)] = True
+        on_cycle = np.zeros(self.n, np.bool_)
+        on_cycle[list(involved)] = True
         base = kernels.build_adjacency(self.n + 1, *self._base_edges(sessions)) if level == Level.CAUSAL else None
         committed = np.r_[self.columns.ok, False]
         # To derive a forced edge again, the plain rules need its reader and, for causal consistency, the path to that
         # reader.
-        for before, after, read, _ in edges[near[edges[:, 0]]].tolist():
-            if next_on_cycle.get(before) == (after if after >= 0 else self.n):
-                del next_on_cycle[before]  # one reason per edge is enough
+        for source, target, read, _ in edges[on_cycle[edges[:, 0]]].tolist():
+            if next_on_cycle.get(source) == (target if target >= 0 else self.n):
+                del next_on_cycle[source]  # one reason per edge is enough
                 reader = int(self.of[self.reads.op[read]])
                 involved.add(reader)
-                if base is not None and before != self.first:
-                    involved.update(self._find_path(before, reader, base, committed, sessions))
+                if base is not None and source != self.first:
+                    involved.update(self._find_path(source, reader, base, committed, sessions))
         if self.first >= 0:
             involved.add(self.first)
         # Treat these transactions as a small history. Reads from outside it are left out, or they would look unexplained.
         numbers = sorted(involved)
         txns = [self.resolved.txn(number, t) for number, t in enumerate(numbers)]
-        known = self._reads_among(numbers, involved)
-        order = BaseOrder(ReadsFrom(txns, lambda number, at: (number, at) in known), sessions, self.first >= 0)
-        few = required_edges(order, level)
-        part = find_cyclic_parts(few, len(txns))[0]
-        return order, find_shortest_cycle(order, level, part, few)
+        relevant_reads = self._reads_among(numbers, involved)
+        order = BaseOrder(ReadsFrom(txns, lambda number, at: (number, at) in relevant_reads), sessions, self.first >= 0)
+        minimal_edges = required_edges(order, level)
+        component = find_cyclic_parts(minimal_edges, len(txns))[0]
+        return order, find_shortest_cycle(order, level, component, minimal_edges)
 
     def _reads_among(self, numbers: list[int], involved: set[int]) -> set[tuple[int, int]]:
         """Return (number, micro-op position) of these transactions' reads from one of them or from the initial state."""
-        known = set()
+        relevant_reads = set()
         for number, t in enumerate(numbers):
             for r in range(int(self.reads.start[t]), int(self.reads.start[t + 1])):
                 if self.reads.writer[r] < 0 or int(self.reads.writer[r]) in involved:
-                    known.add((number, int(self.reads.op[r] - self.columns.start[t])))
-        return known
+                    relevant_reads.add((number, int(self.reads.op[r] - self.columns.start[t])))
+        return relevant_reads

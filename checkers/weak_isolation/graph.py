@@ -47,9 +47,9 @@ def required_edges(order: BaseOrder, level: Level) -> Edges:
     edges = order.base_edges()
     axiom = {Level.READ_COMMITTED: _read_committed_edges, Level.READ_ATOMIC: _read_atomic_edges, Level.CAUSAL: _causal_edges}.get(level)
     if axiom is not None:
-        for before, after, why in axiom(order):
+        for before, after, reason in axiom(order):
             if before != after and before != INITIAL:
-                edges.setdefault((before, after), why)
+                edges.setdefault((before, after), reason)
     entered_roots = {target for source, target in edges if target in (INITIAL, order.first) and source != INITIAL}
     for root in sorted(entered_roots):  # edges out of these roots matter only if some edge leads into them
         for txn in order.members:
@@ -63,7 +63,7 @@ ForcedEdges = Iterator[tuple[int, int, EdgeReason]]
 
 def _read_committed_edges(order: BaseOrder) -> ForcedEdges:
     """Yield edges between successive reads of a key, and from each t2 to the next read, after it was seen, of each key it wrote."""
-    last = order.reading.last
+    last_writes = order.reading.last
     for txn in order.members:
         reads = order.reading.reads[txn.number]
         if len(reads) < 2:
@@ -73,35 +73,35 @@ def _read_committed_edges(order: BaseOrder) -> ForcedEdges:
             for earlier, later in pairwise(key_reads):
                 yield earlier.writer, later.writer, EdgeReason(FORCED, txn.number, later.at, earlier.at)
         # Only the next read of a key needs an edge from t2. Later reads of it follow through the edges above.
-        first: dict[int, int] = {}
+        first_read_from: dict[int, int] = {}
         for read in reads:
-            first.setdefault(read.writer, read.at)
-        for writer, at in first.items():
-            for key in _common_keys(last[writer], by_key) if writer != INITIAL else ():
-                following = next((read for read in by_key[key] if read.at > at), None)
-                if following is not None:
-                    yield writer, following.writer, EdgeReason(FORCED, txn.number, following.at, at)
+            first_read_from.setdefault(read.writer, read.at)
+        for writer, first_position in first_read_from.items():
+            for key in _common_keys(last_writes[writer], by_key) if writer != INITIAL else ():
+                next_read = next((read for read in by_key[key] if read.at > first_position), None)
+                if next_read is not None:
+                    yield writer, next_read.writer, EdgeReason(FORCED, txn.number, next_read.at, first_position)
 
 
 def _read_atomic_edges(order: BaseOrder) -> ForcedEdges:
     """Yield edges from the session's latest writer of each key read, and from each t2 that was read to the writers read for its keys."""
-    last = order.reading.last
-    newest: dict[tuple[int, Hashable], int] = {}
+    last_writes = order.reading.last
+    latest_session_writer: dict[tuple[int, Hashable], int] = {}
     for txn in order.members:
         reads = order.reading.reads[txn.number]
         if order.sessions:
             for read in reads:
-                yield newest.get((txn.process, read.key), INITIAL), read.writer, EdgeReason(FORCED, txn.number, read.at)
+                yield latest_session_writer.get((txn.process, read.key), INITIAL), read.writer, EdgeReason(FORCED, txn.number, read.at)
         yield from _missed_first_edges(order, txn, reads)
         if len(reads) > 1:
             by_key = _group_by_key(reads)
             # Going in reverse leaves each writer with the position of the first read from it.
-            for writer, by in {read.writer: read.at for read in reversed(reads)}.items():
-                for key in _common_keys(last[writer], by_key) if writer != INITIAL else ():
+            for writer, premise_position in {read.writer: read.at for read in reversed(reads)}.items():
+                for key in _common_keys(last_writes[writer], by_key) if writer != INITIAL else ():
                     for read in by_key[key]:
-                        yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at, by)
+                        yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at, premise_position)
         if txn.outcome == OK:
-            newest.update(((txn.process, key), txn.number) for key in last[txn.number])
+            latest_session_writer.update(((txn.process, key), txn.number) for key in last_writes[txn.number])
 
 
 def _causal_edges(order: BaseOrder) -> ForcedEdges:

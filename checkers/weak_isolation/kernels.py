@@ -28,115 +28,117 @@ def _hash(one, other, mask):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def number_keys(key, number):  # type: ignore[no-untyped-def]
+def number_keys(mop_key, dense_key):  # type: ignore[no-untyped-def]
     """Fill `dense_key` with dense key numbers in order of first appearance, and return the number of keys."""
     table = np.full(1 << 12, -1, np.int64)
-    known = np.empty(1 << 11, np.int64)
+    distinct_keys = np.empty(1 << 11, np.int64)
     count = 0
-    for i in range(len(key)):
-        slot = _hash(key[i], 0, len(table) - 1)
-        while table[slot] >= 0 and known[table[slot]] != key[i]:
+    for i in range(len(mop_key)):
+        slot = _hash(mop_key[i], 0, len(table) - 1)
+        while table[slot] >= 0 and distinct_keys[table[slot]] != mop_key[i]:
             slot = (slot + 1) & (len(table) - 1)
         if table[slot] < 0:
             table[slot] = count
-            known[count] = key[i]
+            distinct_keys[count] = mop_key[i]
             count += 1
-            number[i] = count - 1
+            dense_key[i] = count - 1
             if 2 * count >= len(table):  # half full: double the table and rehash
-                known = np.concatenate((known, np.empty(len(known), np.int64)))
+                distinct_keys = np.concatenate((distinct_keys, np.empty(len(distinct_keys), np.int64)))
                 table = np.full(2 * len(table), -1, np.int64)
                 for k in range(count):
-                    slot = _hash(known[k], 0, len(table) - 1)
+                    slot = _hash(distinct_keys[k], 0, len(table) - 1)
                     while table[slot] >= 0:
                         slot = (slot + 1) & (len(table) - 1)
                     table[slot] = k
         else:
-            number[i] = table[slot]
+            dense_key[i] = table[slot]
     return count
 
 
 @njit(cache=True, nogil=True)
-def classify_mops(ok, start, size, write, key, keys, value, null, of, final, external, wrong):  # type: ignore[no-untyped-def]
+def classify_mops(  # type: ignore[no-untyped-def]
+    ok, txn_first_mop, txn_mop_count, is_write, mop_key, key_count, mop_value, is_null, mop_txn, is_final, is_external, is_wrong
+):
     """Fill `mop_txn`, and mark the final writes, the external reads, and the internal reads that returned a wrong value.
 
     The micro-ops of failed transactions are not marked.
     """
-    written_by = np.full(keys, -1, np.int64)  # per key: the last transaction that wrote it; `latest_write` is that micro-op
-    last = np.empty(keys, np.int64)
+    written_by = np.full(key_count, -1, np.int64)  # per key: the last transaction that wrote it; `latest_write` is that micro-op
+    latest_write = np.empty(key_count, np.int64)
     for t in range(len(ok)):
-        for i in range(start[t], start[t] + size[t]):
-            of[i] = t
+        for i in range(txn_first_mop[t], txn_first_mop[t] + txn_mop_count[t]):
+            mop_txn[i] = t
             if not ok[t]:
                 continue
-            k = key[i]
-            if write[i]:
+            k = mop_key[i]
+            if is_write[i]:
                 if written_by[k] == t:
-                    final[last[k]] = False
-                written_by[k], last[k] = t, i
-                final[i] = True
+                    is_final[latest_write[k]] = False
+                written_by[k], latest_write[k] = t, i
+                is_final[i] = True
             elif written_by[k] != t:
-                external[i] = True
-            elif null[i] or value[last[k]] != value[i]:
-                wrong[i] = True
+                is_external[i] = True
+            elif is_null[i] or mop_value[latest_write[k]] != mop_value[i]:
+                is_wrong[i] = True
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _find_slot(table, key, value, i):  # type: ignore[no-untyped-def]
+def _find_slot(table, mop_key, mop_value, i):  # type: ignore[no-untyped-def]
     """Return the slot for micro-op i's key and value, or the free slot where it belongs. Consecutive values share a cache line."""
     mask = len(table) - 1
-    slot = (_hash(key[i], value[i] >> 4, mask) + (value[i] & 15)) & mask
-    while table[slot] >= 0 and (key[table[slot]] != key[i] or value[table[slot]] != value[i]):
+    slot = (_hash(mop_key[i], mop_value[i] >> 4, mask) + (mop_value[i] & 15)) & mask
+    while table[slot] >= 0 and (mop_key[table[slot]] != mop_key[i] or mop_value[table[slot]] != mop_value[i]):
         slot = (slot + 1) & mask
     return slot
 
 
 @njit(cache=True, nogil=True)
-def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-def]
+def index_writes(final_writes, mop_key, mop_value, table, is_rewritten):  # type: ignore[no-untyped-def]
     """Insert the micro-ops `final_writes` into the table, and mark in `is_rewritten` each entry whose key and value are written again."""
-    for i in final:
-        slot = _find_slot(table, key, value, i)
+    for i in final_writes:
+        slot = _find_slot(table, mop_key, mop_value, i)
         if table[slot] >= 0:
-            twice[table[slot]] = True
+            is_rewritten[table[slot]] = True
         else:
             table[slot] = i
 
 
 @njit(cache=True, nogil=True)
-def resolve_writers(reads, key, value, null, of, table, twice, r_writer):  # type: ignore[no-untyped-def]
+def resolve_writers(reads, mop_key, mop_value, is_null, mop_txn, table, is_rewritten, r_writer):  # type: ignore[no-untyped-def]
     """Fill `r_writer` with the transaction that each micro-op in `reads` read from, or with INITIAL, AMBIGUOUS or UNEXPLAINED."""
     for r in range(len(reads)):
         i, writer = reads[r], INITIAL
-        if not null[i]:
-            found = table[_find_slot(table, key, value, i)]
-            writer = UNEXPLAINED if found < 0 else AMBIGUOUS if twice[found] else of[found]
+        if not is_null[i]:
+            write_mop = table[_find_slot(table, mop_key, mop_value, i)]
+            writer = UNEXPLAINED if write_mop < 0 else AMBIGUOUS if is_rewritten[write_mop] else mop_txn[write_mop]
             # An external read cannot have seen its own transaction's later write.
-            if writer == of[i]:
+            if writer == mop_txn[i]:
                 writer = UNEXPLAINED
         r_writer[r] = writer
 
 
 @njit(cache=True, nogil=True)
-def fill_external_reads(start, size, external, r_start, r_op):  # type: ignore[no-untyped-def]
+def fill_external_reads(txn_first_mop, txn_mop_count, is_external, r_start, r_op):  # type: ignore[no-untyped-def]
     """Fill `r_op` with each transaction's external reads, starting at r_start[t]. `r_op` needs one spare entry."""
     count = 0
-    for t in range(len(start)):
+    for t in range(len(txn_first_mop)):
         r_start[t] = count
-        for i in range(start[t], start[t] + size[t]):
+        for i in range(txn_first_mop[t], txn_first_mop[t] + txn_mop_count[t]):
             # Always store, but advance only for an external read. This avoids a branch, and is why a spare entry is needed.
             r_op[count] = i
-            count += external[i]
-    r_start[len(start)] = count
+            count += is_external[i]
+    r_start[len(txn_first_mop)] = count
 
 
 @njit(cache=True, nogil=True)
-def fill_written_keys(ok, start, size, key, final, w_start, w_key):  # type: ignore[no-untyped-def]
+def fill_written_keys(ok, txn_first_mop, txn_mop_count, mop_key, is_final, w_start, w_key):  # type: ignore[no-untyped-def]
     """Fill `w_key` with the sorted keys that each transaction writes, starting at w_start[t]."""
     count = 0
     for t in range(len(ok)):
         w_start[t] = count
-        for i in range(start[t], start[t] + size[t]):
-            if final[i]:
-                w_key[count] = key[i]
+        for i in range(txn_first_mop[t], txn_first_mop[t] + txn_mop_count[t]):
+            if is_final[i]:
+                w_key[count] = mop_key[i]
                 count += 1
         if count - w_start[t] > MAX_INSERTION_SORT:
             w_key[w_start[t] : count] = np.sort(w_key[w_start[t] : count])

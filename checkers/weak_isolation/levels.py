@@ -63,7 +63,7 @@ class LevelResult(NamedTuple):
         """The weakest violated level, or None."""
         if self.counts:
             return Level.READ_COMMITTED
-        return min((max(found.level, Level.READ_COMMITTED) for found in self.cycles), default=None)
+        return min((max(violation.level, Level.READ_COMMITTED) for violation in self.cycles), default=None)
 
 
 def check_levels(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: bool = True, first: bool = False) -> LevelResult:
@@ -72,15 +72,15 @@ def check_levels(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: 
     With `sessions`, the order within each process counts. With `first`, the first transaction precedes all others. Read committed and read
     atomic take O(n^1.5). Causal takes one pass per 4096 writes, over the part of the history where their keys are used.
     """
-    reading = ReadsFrom(txns)
-    order = BaseOrder(reading, sessions, first)
+    reads_from = ReadsFrom(txns)
+    order = BaseOrder(reads_from, sessions, first)
     outcomes = Counter(txn.outcome for txn in txns)
-    figures: dict[str, Any] = {"txns": len(txns), **{outcome: outcomes[outcome] for outcome in (OK, FAIL, INFO)}}
-    figures["sessions"] = len({txn.process for txn in txns})
-    counts = Counter(finding.type for finding in reading.findings)
-    shown = [(one, order) for type_ in FINDING_TYPES for one in [one for one in reading.findings if one.type == type_][:MAX_SHOWN]]
-    unclear = (reading.unclear[0], txns) if reading.unclear else None
-    return LevelResult(figures, reading.seen, counts, shown, unclear, _find_cycles(order, level), level)
+    facts: dict[str, Any] = {"txns": len(txns), **{outcome: outcomes[outcome] for outcome in (OK, FAIL, INFO)}}
+    facts["sessions"] = len({txn.process for txn in txns})
+    counts = Counter(finding.type for finding in reads_from.findings)
+    shown = [(one, order) for type_ in FINDING_TYPES for one in [one for one in reads_from.findings if one.type == type_][:MAX_SHOWN]]
+    ambiguous = (reads_from.unclear[0], txns) if reads_from.unclear else None
+    return LevelResult(facts, reads_from.seen, counts, shown, ambiguous, _find_cycles(order, level), level)
 
 
 def _find_cycles(order: BaseOrder, upto: Level) -> list[Cycles]:
@@ -91,7 +91,7 @@ def _find_cycles(order: BaseOrder, upto: Level) -> list[Cycles]:
     if not order.sessions or (without_sessions is not None and without_sessions.level == Level.DEPENDENCY):
         return [without_sessions] if without_sessions is not None else []
     with_sessions = _find_weakest_violation(order, upto if without_sessions is None else Level(without_sessions.level - 1), "-process")
-    return [found for found in (without_sessions, with_sessions) if found is not None]
+    return [violation for violation in (without_sessions, with_sessions) if violation is not None]
 
 
 def _satisfies(order: BaseOrder, level: Level) -> bool:
@@ -106,8 +106,8 @@ def _find_weakest_violation(order: BaseOrder, upto: Level, suffix: str) -> Cycle
         if level > upto:
             break
         edges = required_edges(order, level)
-        found = find_cyclic_parts(edges, len(order.reading.txns))
-        if found:
-            cycles = [(order, find_shortest_cycle(order, level, part, edges)) for part in found[:MAX_SHOWN]]
-            return Cycles(CYCLE_TYPE_BY_LEVEL[level] + suffix, level, len(found), cycles)
+        components = find_cyclic_parts(edges, len(order.reading.txns))
+        if components:
+            cycles = [(order, find_shortest_cycle(order, level, component, edges)) for component in components[:MAX_SHOWN]]
+            return Cycles(CYCLE_TYPE_BY_LEVEL[level] + suffix, level, len(components), cycles)
     return None

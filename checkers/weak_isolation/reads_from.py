@@ -64,10 +64,10 @@ class ReadsFrom:
     seen       how many reads of ok transactions returned a result
     """
 
-    def __init__(self, txns: Sequence[Txn], counts: Callable[[int, int], bool] | None = None) -> None:
+    def __init__(self, txns: Sequence[Txn], should_check: Callable[[int, int], bool] | None = None) -> None:
         """`should_check(number, position)` selects the reads to check if `txns` is only part of a history. The default is all."""
         self.txns = txns
-        self._counts = counts
+        self._should_check = should_check
         self.findings: list[Finding] = []
         self.unclear: list[AmbiguousRead] = []
         self.seen = 0
@@ -80,47 +80,47 @@ class ReadsFrom:
         self.reads = [self._resolve_reads(txn) if txn.outcome == OK else [] for txn in txns]
 
     def _resolve_reads(self, txn: Txn) -> list[Read]:
-        own: dict[Hashable, Any] = {}
+        own_writes: dict[Hashable, Any] = {}
         reads: list[Read] = []
-        for at, mop in enumerate(txn.mops):
+        for position, mop in enumerate(txn.mops):
             if mop.kind == WRITE:
-                own[mop.key] = mop.value
-            elif mop.value is UNSEEN or (self._counts is not None and not self._counts(txn.number, at)):
+                own_writes[mop.key] = mop.value
+            elif mop.value is UNSEEN or (self._should_check is not None and not self._should_check(txn.number, position)):
                 continue
-            elif mop.key in own:
+            elif mop.key in own_writes:
                 self.seen += 1
-                if own[mop.key] != mop.value:
-                    self.findings.append(Finding(INTERNAL, txn.number, at, own=own[mop.key]))
+                if own_writes[mop.key] != mop.value:
+                    self.findings.append(Finding(INTERNAL, txn.number, position, own=own_writes[mop.key]))
             else:
                 self.seen += 1
-                writer = self._find_writer(txn.number, at, mop.key, mop.value)
+                writer = self._find_writer(txn.number, position, mop.key, mop.value)
                 if writer is not None:
-                    reads.append(Read(at, mop.key, writer))
+                    reads.append(Read(position, mop.key, writer))
         return reads
 
-    def _find_writer(self, reader: int, at: int, key: Hashable, value: Any) -> int | None:
+    def _find_writer(self, reader: int, position: int, key: Hashable, value: Any) -> int | None:
         """Return the read's only possible writer. Otherwise record why there is none, or several, and return None."""
-        written = self._written.get((key, value), ())
-        explaining = [
-            number for number in written if number != reader and self.txns[number].outcome != FAIL and self.last[number][key] == value
+        writers = self._written.get((key, value), ())
+        possible_writers = [
+            number for number in writers if number != reader and self.txns[number].outcome != FAIL and self.last[number][key] == value
         ]
         if value is None:
-            explaining.insert(0, INITIAL)
-        if len(explaining) == 1:
-            if explaining[0] != INITIAL:
-                self.committed[explaining[0]] = True
-            return explaining[0]
-        if explaining:
-            self.unclear.append(AmbiguousRead(reader, at, tuple(explaining)))
+            possible_writers.insert(0, INITIAL)
+        if len(possible_writers) == 1:
+            if possible_writers[0] != INITIAL:
+                self.committed[possible_writers[0]] = True
+            return possible_writers[0]
+        if possible_writers:
+            self.unclear.append(AmbiguousRead(reader, position, tuple(possible_writers)))
             return None
-        others = [number for number in written if number != reader]
+        others = [number for number in writers if number != reader]
         not_failed = [number for number in others if self.txns[number].outcome != FAIL]
-        if reader in written:
-            self.findings.append(Finding(FUTURE, reader, at, reader))
+        if reader in writers:
+            self.findings.append(Finding(FUTURE, reader, position, reader))
         elif not_failed:
-            self.findings.append(Finding(INTERMEDIATE, reader, at, not_failed[0]))
+            self.findings.append(Finding(INTERMEDIATE, reader, position, not_failed[0]))
         elif others:
-            self.findings.append(Finding(ABORTED, reader, at, others[0]))
+            self.findings.append(Finding(ABORTED, reader, position, others[0]))
         else:
-            self.findings.append(Finding(GARBAGE, reader, at))
+            self.findings.append(Finding(GARBAGE, reader, position))
         return None

@@ -35,26 +35,26 @@ class Trial(NamedTuple):
     verdict: Verdict
 
 
-def annotate_assumptions(case: Case, question: CheckRequest, verdicts: dict[str, Verdict], make: CheckerFactory) -> None:
+def annotate_assumptions(case: Case, request: CheckRequest, verdicts: dict[str, Verdict], make_checker: CheckerFactory) -> None:
     """Set `rests_on`, the assumptions that an anomaly depends on, for the anomalies that violate the promised model."""
-    budget = question.budget
+    budget = request.budget
     for spec in case.specs:
         verdict = verdicts.get(spec.name)
         if verdict is None or verdict.valid is not False:
             continue
-        checker = make(spec, question)
+        checker = make_checker(spec, request)
         if not (hasattr(checker, "otherwise") or hasattr(checker, "demands")):
             continue
-        pure = is_builtin_check(checker, spec, question)
+        pure = is_builtin_check(checker, spec, request)
         # The second job is a fallback. It runs only if the first one fails or exceeds its budget, and so returns no
         # `rests_on`.
         for job in (
-            partial(_try_alternatives, case, spec, question, make, verdict),
-            partial(_list_untried_alternatives, case, checker, question, verdict),
+            partial(_try_alternatives, case, spec, request, make_checker, verdict),
+            partial(_list_untried_alternatives, case, checker, request, verdict),
         ):
-            found = run_jobs([Job(spec.name, job, pure)], min(budget.timeout_s, TIMEOUT_S), budget.memory_mb)[spec.name]
-            if "rests_on" in found.facts:
-                for anomaly, explanations in zip(verdict.anomalies, found.facts["rests_on"], strict=True):
+            outcome = run_jobs([Job(spec.name, job, pure)], min(budget.timeout_s, TIMEOUT_S), budget.memory_mb)[spec.name]
+            if "rests_on" in outcome.facts:
+                for anomaly, explanations in zip(verdict.anomalies, outcome.facts["rests_on"], strict=True):
                     anomaly.rests_on = explanations
                 break
 
@@ -70,7 +70,7 @@ def format_option(name: str, value: Any) -> str:
     return f"-o {shlex.quote(f'{name}={text}')}"
 
 
-def _try_alternatives(case: Case, spec: CheckerSpec, question: CheckRequest, make: CheckerFactory, verdict: Verdict) -> Verdict:
+def _try_alternatives(case: Case, spec: CheckerSpec, request: CheckRequest, make_checker: CheckerFactory, verdict: Verdict) -> Verdict:
     """Find, for each anomaly, the changes under which it disappears. Prefer the fewest remaining findings, then the fewest changes.
 
     The result is wrapped in a verdict, as the fact `rests_on`, because it comes from a child process.
@@ -78,58 +78,62 @@ def _try_alternatives(case: Case, spec: CheckerSpec, question: CheckRequest, mak
     # Discard trials that make an earlier operation wrong: such an assumption is less plausible than the original one.
     trials = [
         trial
-        for trial in _iter_trials(case, spec, question, make, Trial((), verdict))
+        for trial in _iter_trials(case, spec, request, make_checker, Trial((), verdict))
         if _find_first_violation(trial.verdict) >= _find_first_violation(verdict)
     ]
     rests_on = []
     for anomaly in verdict.anomalies:
-        gone = [
+        clearing_trials = [
             trial for trial in trials if _count_findings(trial.verdict) <= _count_findings(verdict) and _is_gone(anomaly, trial.verdict)
         ]
-        best = min(gone, key=lambda trial: (_count_findings(trial.verdict), len(trial.changed)), default=None)
-        rests_on.append([one.says for one in best.changed] if best is not None else [])
+        best = min(clearing_trials, key=lambda trial: (_count_findings(trial.verdict), len(trial.changed)), default=None)
+        rests_on.append([alternative.says for alternative in best.changed] if best is not None else [])
     return Verdict(True, facts={"rests_on": rests_on})
 
 
-def _list_untried_alternatives(case: Case, checker: Checker, question: CheckRequest, verdict: Verdict) -> Verdict:
+def _list_untried_alternatives(case: Case, checker: Checker, request: CheckRequest, verdict: Verdict) -> Verdict:
     """Return the suggested alternatives without trying them, for when that takes too long."""
-    explanations = [f"{one.says} (not tried: the check took too long)" for one in _iter_alternatives(case, checker, question, verdict)]
+    explanations = [
+        f"{alternative.says} (not tried: the check took too long)" for alternative in _iter_alternatives(case, checker, request, verdict)
+    ]
     return Verdict(True, facts={"rests_on": [explanations for _ in verdict.anomalies]})
 
 
-def _iter_trials(case: Case, spec: CheckerSpec, question: CheckRequest, make: CheckerFactory, before: Trial) -> Iterator[Trial]:
+def _iter_trials(
+    case: Case, spec: CheckerSpec, request: CheckRequest, make_checker: CheckerFactory, parent_trial: Trial
+) -> Iterator[Trial]:
     """Yield the trials with one more assumption changed and, recursively, with further ones that their findings suggest."""
-    changed = {name for one in before.changed for name in one.options}
-    checker = make(spec, _apply_alternatives(question, before.changed))
-    for one in _iter_alternatives(case, checker, question, before.verdict):
+    changed_options = {name for alternative in parent_trial.changed for name in alternative.options}
+    checker = make_checker(spec, _apply_alternatives(request, parent_trial.changed))
+    for alternative in _iter_alternatives(case, checker, request, parent_trial.verdict):
         # Change each option at most once along a chain of trials.
-        if changed & one.options.keys():
+        if changed_options & alternative.options.keys():
             continue
-        chosen = (*before.changed, one)
+        chosen = (*parent_trial.changed, alternative)
         try:
-            trial = Trial(chosen, make(spec, _apply_alternatives(question, chosen)).check(case.history, case.context))
+            trial = Trial(chosen, make_checker(spec, _apply_alternatives(request, chosen)).check(case.history, case.context))
         except SplitbrainError:  # the history does not fit these options
             continue
         yield trial
         if trial.verdict.valid is False and len(chosen) < MAX_CHANGED_ASSUMPTIONS:
-            yield from _iter_trials(case, spec, question, make, trial)
+            yield from _iter_trials(case, spec, request, make_checker, trial)
 
 
-def _iter_alternatives(case: Case, checker: Checker, question: CheckRequest, verdict: Verdict) -> Iterator[Otherwise]:
+def _iter_alternatives(case: Case, checker: Checker, request: CheckRequest, verdict: Verdict) -> Iterator[Otherwise]:
     """Yield the alternatives to try: dropping each stricter option that the user set, then the checker's own suggestions."""
-    demands: Sequence[str] = getattr(checker, "demands", ())
-    if question.failed_cas != "nothing" and "failed_cas" in demands:
+    stricter_options: Sequence[str] = getattr(checker, "demands", ())
+    if request.failed_cas != "nothing" and "failed_cas" in stricter_options:
         yield Otherwise({"failed_cas": "nothing"}, "--failed-cas observes was given; without it, this is not a finding")
-    for name, value in question.options.items():
-        if name in demands:
+    for name, value in request.options.items():
+        if name in stricter_options:
             # UNSET removes the option.
             yield Otherwise({name: msgspec.UNSET}, f"{format_option(name, value)} was given; without it, this is not a finding")
     if hasattr(checker, "otherwise") and not _is_after_first_fault(case, verdict):
-        for one in checker.otherwise(case.history, verdict):
+        for alternative in checker.otherwise(case.history, verdict):
             if not case.context.is_run:
-                yield one
-            elif "nil" not in one.options:  # our own clients always record what they read
-                yield one._replace(says=f"{one.says} (an option of `splitbrain check`)")
+                yield alternative
+            elif "nil" not in alternative.options:  # our own clients always record what they read
+                yield alternative._replace(says=f"{alternative.says} (an option of `splitbrain check`)")
 
 
 def _is_after_first_fault(case: Case, verdict: Verdict) -> bool:
@@ -148,14 +152,14 @@ def _find_first_violation(verdict: Verdict) -> float:
     return min((max(anomaly.ops) for anomaly in violations), default=inf)
 
 
-def _apply_alternatives(question: CheckRequest, changed: Sequence[Otherwise]) -> CheckRequest:
-    options = dict(question.options)
-    for one in changed:
-        options |= one.options
-    failed_cas = options.pop("failed_cas", question.failed_cas)
-    return question._replace(
+def _apply_alternatives(request: CheckRequest, alternatives: Sequence[Otherwise]) -> CheckRequest:
+    options = dict(request.options)
+    for alternative in alternatives:
+        options |= alternative.options
+    failed_cas = options.pop("failed_cas", request.failed_cas)
+    return request._replace(
         options={name: value for name, value in options.items() if value is not msgspec.UNSET},
-        failed_cas=question.failed_cas if failed_cas is msgspec.UNSET else failed_cas,
+        failed_cas=request.failed_cas if failed_cas is msgspec.UNSET else failed_cas,
     )
 
 
@@ -165,5 +169,5 @@ def _count_findings(verdict: Verdict) -> int:
 
 def _is_gone(anomaly: Anomaly, verdict: Verdict) -> bool:
     """Return whether no finding covers the anomaly's ops any more. Another may have replaced it, as only one is reported per object."""
-    same = [other for other in verdict.anomalies if other.type == anomaly.type]
-    return verdict.valid is not False or not any(set(anomaly.ops) <= set(other.ops) for other in same)
+    same_type = [other for other in verdict.anomalies if other.type == anomaly.type]
+    return verdict.valid is not False or not any(set(anomaly.ops) <= set(other.ops) for other in same_type)

@@ -53,13 +53,13 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
     """
     if expendable and all(job.pure for job in jobs):
         return {job.name: _run_in_process(job, min(timeout_s, IN_PROCESS_TIMEOUT_S), memory_mb) for job in jobs}
-    waiting, verdicts = list(jobs)[::-1], {}
+    queued, verdicts = list(jobs)[::-1], {}
     with selectors.DefaultSelector() as selector:
         try:
             # The selector holds one pipe for each running child.
-            while waiting or selector.get_map():
-                while waiting and len(selector.get_map()) < at_once:
-                    _start_child(waiting.pop(), timeout_s, memory_mb, selector)
+            while queued or selector.get_map():
+                while queued and len(selector.get_map()) < at_once:
+                    _start_child(queued.pop(), timeout_s, memory_mb, selector)
                 for name, verdict in _collect(selector, timeout_s, memory_mb):
                     verdicts[name] = verdict
         finally:  # the caller may survive Ctrl-C, as pytest does, so no child may be left
@@ -89,16 +89,16 @@ def _run_in_process(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
 
 
 def _start_child(job: Job, timeout_s: float, memory_mb: int, selector: selectors.BaseSelector) -> None:
-    reading, writing = os.pipe()
+    read_fd, write_fd = os.pipe()
     parent, pid = os.getpid(), os.fork()
     if pid == 0:
-        os.close(reading)
-        _run_child(job, writing, memory_mb, parent)
-    os.close(writing)
-    selector.register(reading, selectors.EVENT_READ, _Child(job, pid, time.monotonic() + timeout_s, []))
+        os.close(read_fd)
+        _run_child(job, write_fd, memory_mb, parent)
+    os.close(write_fd)
+    selector.register(read_fd, selectors.EVENT_READ, _Child(job, pid, time.monotonic() + timeout_s, []))
 
 
-def _run_child(job: Job, writing: int, memory_mb: int, parent: int) -> NoReturn:
+def _run_child(job: Job, write_fd: int, memory_mb: int, parent: int) -> NoReturn:
     """In the child: run the job, send its verdict, and exit without running the parent's clean-up."""
     code = 1
     try:
@@ -114,7 +114,7 @@ def _run_child(job: Job, writing: int, memory_mb: int, parent: int) -> NoReturn:
         except BaseException as error:  # whatever a checker does, the others must go on
             payload = _encode_unknown(f"the checker failed: {type(error).__name__}: {error}{_format_location(error)}")
         while payload:
-            payload = payload[os.write(writing, payload) :]
+            payload = payload[os.write(write_fd, payload) :]
         code = 0
     finally:
         os._exit(code)
@@ -212,7 +212,7 @@ def _reap_child(selector: selectors.BaseSelector, fd: int, child: _Child, verdic
         try:
             verdict = msgspec.json.decode(b"".join(child.chunks), type=Verdict)
         except msgspec.DecodeError:
-            how = f"signal {os.WTERMSIG(status)}" if os.WIFSIGNALED(status) else f"exit code {os.waitstatus_to_exitcode(status)}"
+            exit_cause = f"signal {os.WTERMSIG(status)}" if os.WIFSIGNALED(status) else f"exit code {os.waitstatus_to_exitcode(status)}"
             oom_note = ", as the kernel does when memory runs out" if status == signal.SIGKILL else ""
-            verdict = Verdict("unknown", reason=f"the checker's process ended by {how}{oom_note} (budget: {memory_mb} MB)")
+            verdict = Verdict("unknown", reason=f"the checker's process ended by {exit_cause}{oom_note} (budget: {memory_mb} MB)")
     return child.job.name, verdict

@@ -68,40 +68,40 @@ class Case(NamedTuple):
         return self._replace(specs=[spec for spec in self.specs if spec.name not in run_checkers and not spec.informs])
 
 
-def is_builtin_check(checker: object, spec: CheckerSpec, question: CheckRequest) -> bool:
+def is_builtin_check(checker: object, spec: CheckerSpec, request: CheckRequest) -> bool:
     """Return whether a check involves no code of a user or of another package."""
-    own_model = "model" in question.options or ".py" in str(spec.options)
+    own_model = "model" in request.options or ".py" in str(spec.options)
     return type(checker).__module__.startswith("splitbrain.checkers.") and not own_model
 
 
-def read_case(path: Path, question: CheckRequest) -> Case:
+def read_case(path: Path, request: CheckRequest) -> Case:
     """Load a run's folder according to its plan, or any other path as a history file. Raise SplitbrainError or OSError."""
-    if (path / "plan.toml").is_file() and not question.as_model:
-        return _read_run_case(path, question)
-    return _read_file_case(path, question)
+    if (path / "plan.toml").is_file() and not request.as_model:
+        return _read_run_case(path, request)
+    return _read_file_case(path, request)
 
 
-def _read_file_case(path: Path, question: CheckRequest) -> Case:
+def _read_file_case(path: Path, request: CheckRequest) -> Case:
     from splitbrain.harness.check.infer import explain_read_only_history, infer_model, normalize_op_names
     from splitbrain.harness.history.read import read_history
 
-    history = read_history(path, question.format)
-    if ".py" not in question.as_model:  # a user's model has its own names of operations
+    history = read_history(path, request.format)
+    if ".py" not in request.as_model:  # a user's model has its own names of operations
         normalize_op_names(history)
-    name = question.as_model or infer_model(history)
-    if ".py" in name and not question.as_model:  # never run code named by a history, which may be untrusted
+    name = request.as_model or infer_model(history)
+    if ".py" in name and not request.as_model:  # never run code named by a history, which may be untrusted
         raise UsageError(
             f"{path}: its header names code as the model, {name!r}", way_out="read that file; if you trust it, give it with --as"
         )
-    unproved = "" if question.as_model else explain_read_only_history(history, name)
+    uncheckable_reason = "" if request.as_model else explain_read_only_history(history, name)
     # Nothing can be checked, so only count the operations.
-    if unproved or (not name and not any(op.is_client for op in history.ops)):
-        stats = CheckerSpec("stats", {"unproved": unproved} if unproved else {})
-        return Case(str(path), history, [stats], CheckContext(expected=question.consistency))
+    if uncheckable_reason or (not name and not any(op.is_client for op in history.ops)):
+        stats = CheckerSpec("stats", {"unproved": uncheckable_reason} if uncheckable_reason else {})
+        return Case(str(path), history, [stats], CheckContext(expected=request.consistency))
     model = _resolve_model(path, name) if name else _raise_unknown_model(path, history)
     # A history `by_sessions` knows only the order within each session, so its default model may be a weaker one.
     default = model.by_sessions if history.by_sessions and model.by_sessions else model.consistency
-    expected = question.consistency or str(history.header.get("consistency") or default)
+    expected = request.consistency or str(history.header.get("consistency") or default)
     specs = model.specs(history.by_sessions, expected)
     return Case(str(path), history, [*specs, STATS], CheckContext(expected=expected))
 
@@ -113,15 +113,15 @@ def _resolve_model(path: Path, name: str) -> Model:
         loaded = find("checkers", name, accept=_is_checker_or_model)
         if hasattr(loaded, "check"):
             return Model("", [CheckerSpec(name)])
-        general = next(model for model in models.values() if model.takes_models)
-        return Model(general.consistency, [CheckerSpec(spec.name, {**spec.options, "model": name}) for spec in general.checkers])
+        object_model = next(model for model in models.values() if model.takes_models)
+        return Model(object_model.consistency, [CheckerSpec(spec.name, {**spec.options, "model": name}) for spec in object_model.checkers])
     if name not in models:
         if is_registered("checkers", name):
             find("checkers", name)  # raises the reason if its module could not be loaded
         from difflib import get_close_matches
 
-        near = get_close_matches(name, sorted(models), 1)
-        suggestion = f"did you mean {near[0]}? " if near else ""
+        close_matches = get_close_matches(name, sorted(models), 1)
+        suggestion = f"did you mean {close_matches[0]}? " if close_matches else ""
         raise UsageError(f"{path}: there is no model {name!r}", way_out=f"{suggestion}{ALL_MODELS_HINT}")
     return models[name]
 
@@ -147,12 +147,12 @@ def _raise_unknown_model(path: Path, history: History) -> NoReturn:
     raise UsageError(f"{path}: no model is known by its operations ({shown_names})", way_out=f"name it, --as MODEL: {ALL_MODELS_HINT}")
 
 
-def _read_run_case(folder: Path, question: CheckRequest) -> Case:
+def _read_run_case(folder: Path, request: CheckRequest) -> Case:
     from splitbrain.harness.store.plan import is_recorded, locate_files, read_plan
     from splitbrain.harness.store.resolve import make_workload
     from splitbrain.harness.store.stored_checkers import load_target_checkers, reject_code_in_options
 
-    plan = read_plan(folder / "plan.toml", question.allow_code, of_run=True)
+    plan = read_plan(folder / "plan.toml", request.allow_code, of_run=True)
     locate_files(plan, folder)
     events = read_events(folder / "events.jsonl")
     # What the running system promised overrides the plan (see promised.py).
@@ -162,21 +162,21 @@ def _read_run_case(folder: Path, question: CheckRequest) -> Case:
     # the prefix of the run's keys; the folder may have been renamed
     run_id = str(history.header.get("run") or folder.name).rpartition("-")[2]
     workload = make_workload(plan, nodes, run_id)
-    if question.consistency and (plan.expected or workload.model) != Workload.model:  # a weaker model's checker cannot decide another model
-        plan.consistency = question.consistency
+    if request.consistency and (plan.expected or workload.model) != Workload.model:  # a weaker model's checker cannot decide another model
+        plan.consistency = request.consistency
         workload = make_workload(plan, nodes, run_id)
-    expected = question.consistency or plan.expected or workload.model
+    expected = request.consistency or plan.expected or workload.model
     requires = [] if plan.steps else workload.requires()  # a directed run has only the few ops of its script
-    context = build_run_context(plan.require_faults or question.require_faults, events, nodes, requires, expected)
+    context = build_run_context(plan.require_faults or request.require_faults, events, nodes, requires, expected)
     context.logs = RunLogs(folder / "logs")
     kind = "directed" if plan.steps else "load"
     run_checkers = [CheckerSpec(name) for name, runs in collect_declarations("checkers", "RUNS").items() if kind in runs]
     workload_specs = workload.judges()
-    target_specs = load_target_checkers(folder, plan, [*workload_specs, STATS, *run_checkers], question.allow_code)
+    target_specs = load_target_checkers(folder, plan, [*workload_specs, STATS, *run_checkers], request.allow_code)
     # None means that the target's code was not loaded. Its checkers may be missing, so the run must not pass as valid.
     stats = STATS if target_specs is not None else CheckerSpec(STATS.name, {"unproved": _explain_missing_target(plan.target)})
     specs = [*workload_specs, *(target_specs or ()), stats, *run_checkers]
-    if not question.allow_code and not is_recorded(folder / "plan.toml"):
+    if not request.allow_code and not is_recorded(folder / "plan.toml"):
         reject_code_in_options(specs, plan)
     return Case(str(folder), history, specs, context, plan.seed, complete=target_specs is not None)
 
@@ -184,8 +184,8 @@ def _read_run_case(folder: Path, question: CheckRequest) -> Case:
 def _explain_missing_target(target: str) -> str:
     """Explain why a run of an earlier release, without a stored verdict, cannot be valid unless its target is loaded."""
     file = split_file(target)
-    first = "copy that file into the current folder" if file and not Path(file[0]).is_file() else "read it"
-    return f"its target may add checkers, and {describe_code(target)} was not executed; {first}, and if you trust it add {ALLOW_CODE}"
+    first_step = "copy that file into the current folder" if file and not Path(file[0]).is_file() else "read it"
+    return f"its target may add checkers, and {describe_code(target)} was not executed; {first_step}, and if you trust it add {ALLOW_CODE}"
 
 
 def read_recorded_case(folder: Path) -> Case:

@@ -50,20 +50,34 @@ class RunFaults:
         Within a rank the earlier fault comes first.
         """
         begin, end = self.history.ops[first].time, self.history.ops[last].time
-        down = [each for each in self.all_down if each.from_s * 1e9 <= end and (each.to_s is None or each.to_s * 1e9 >= begin)]
-        by = {index for each in down for index in each.faults}
+        downtimes = [
+            downtime
+            for downtime in self.all_down
+            if downtime.from_s * 1e9 <= end and (downtime.to_s is None or downtime.to_s * 1e9 >= begin)
+        ]
+        downtime_fault_ids = {index for downtime in downtimes for index in downtime.faults}
 
         def rank(fault: FaultInterval) -> int:
-            touched = get_affected_nodes(fault.value)
-            near = not nodes or not touched or not touched.isdisjoint(nodes)
-            loses = _get_effect(fault) in DATA_LOSS_EFFECTS
-            return 0 if fault.invoked in by else 1 if loses and near else 2 if near else 3 if loses else 4
+            affected = get_affected_nodes(fault.value)
+            is_near = not nodes or not affected or not affected.isdisjoint(nodes)
+            can_lose_data = _get_effect(fault) in DATA_LOSS_EFFECTS
+            return (
+                0
+                if fault.invoked in downtime_fault_ids
+                else 1
+                if can_lose_data and is_near
+                else 2
+                if is_near
+                else 3
+                if can_lose_data
+                else 4
+            )
 
         ranked = sorted(
             ((rank(fault), fault) for fault in select_active(self.intervals, first, last)), key=lambda pair: (pair[0], pair[1].first)
         )
         return RankedFaults(
-            [fault for priority, fault in ranked if priority < 4], [fault for priority, fault in ranked if priority == 4], down
+            [fault for priority, fault in ranked if priority < 4], [fault for priority, fault in ranked if priority == 4], downtimes
         )
 
 
@@ -77,72 +91,76 @@ def find_downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str],
         groups.setdefault(SERVING, set(serving))
     for role in sorted(set(roles.values())):
         groups[f"{ROLE}{role}"] = {node for node, node_role in roles.items() if node_role == role}
-    found: list[Downtime] = []
+    downtimes: list[Downtime] = []
     # The whole cluster ("") comes first, so that its downtimes hide those of smaller groups. Skip a group that equals an
     # earlier one, and a role with a single node.
-    for of, group in groups.items():
-        if not group or (of and group == groups[""]) or (of.startswith(ROLE) and (len(group) == 1 or group == set(serving))):
+    for group_name, group in groups.items():
+        if (
+            not group
+            or (group_name and group == groups[""])
+            or (group_name.startswith(ROLE) and (len(group) == 1 or group == set(serving)))
+        ):
             continue
-        for down in _iter_group_downtimes(intervals, of, sorted(group)):
-            if not any(_is_within(down, other) for other in found):
-                found.append(down)
-    return sorted(found, key=lambda down: down.from_s)
+        for down in _iter_group_downtimes(intervals, group_name, sorted(group)):
+            if not any(_is_within(down, other) for other in downtimes):
+                downtimes.append(down)
+    return sorted(downtimes, key=lambda down: down.from_s)
 
 
 def _is_within(down: Downtime, other: Downtime) -> bool:
     return other.from_s <= down.from_s and (other.to_s is None or (down.to_s is not None and down.to_s <= other.to_s))
 
 
-def _iter_group_downtimes(intervals: Sequence[FaultInterval], of: str, group: Collection[str]) -> Iterable[Downtime]:
+def _iter_group_downtimes(intervals: Sequence[FaultInterval], group_name: str, group: Collection[str]) -> Iterable[Downtime]:
     """Yield a group's downtimes: intervals in which faults kept all its nodes down, and restarts of all that were still up."""
-    held: dict[str, set[int]] = {node: set() for node in group}  # node -> ids of the faults that keep it down
-    since: tuple[int, set[int]] | None = None  # the open downtime: (its start, its fault ids)
-    before: dict[int, dict[str, set[int]]] = {}  # restart in progress -> the nodes' faults when it began
-    for time, begins, fault in _list_down_events(intervals):
-        touched = get_affected_nodes(fault.value) & held.keys()
+    down_by: dict[str, set[int]] = {node: set() for node in group}  # node -> ids of the faults that keep it down
+    open_downtime: tuple[int, set[int]] | None = None  # the open downtime: (its start, its fault ids)
+    down_by_at_start: dict[int, dict[str, set[int]]] = {}  # restart in progress -> the nodes' faults when it began
+    for time, is_beginning, fault in _list_down_events(intervals):
+        affected = get_affected_nodes(fault.value) & down_by.keys()
         # A restart (`over`) kills and starts its nodes within one op. The whole group was down at some moment of it if it
         # took down together all nodes that other faults did not keep down throughout.
-        if fault.over and begins:
-            before[fault.invoked] = {node: set(by) for node, by in held.items()}
+        if fault.over and is_beginning:
+            down_by_at_start[fault.invoked] = {node: set(fault_ids) for node, fault_ids in down_by.items()}
         elif fault.over:
             # A fault kept a node down throughout if it was active both when the restart began and now.
-            down_throughout = {node: by & held[node] for node, by in before.pop(fault.invoked).items()}
-            up = {node for node, by in down_throughout.items() if not by}
-            if up and any(up <= down_together for down_together in _list_simultaneous_groups(fault, touched)):
-                by = {fault.invoked}.union(*down_throughout.values())
-                yield Downtime(sorted(group), fault.certain[0] / 1e9, time / 1e9, of, moment=True, faults=sorted(by))
+            down_throughout = {node: fault_ids & down_by[node] for node, fault_ids in down_by_at_start.pop(fault.invoked).items()}
+            up = {node for node, fault_ids in down_throughout.items() if not fault_ids}
+            if up and any(up <= down_together for down_together in _list_simultaneous_groups(fault, affected)):
+                fault_ids = {fault.invoked}.union(*down_throughout.values())
+                yield Downtime(sorted(group), fault.certain[0] / 1e9, time / 1e9, group_name, moment=True, faults=sorted(fault_ids))
         else:
             # A lasting fault begins or ends. A downtime is open for as long as every node is kept down by some fault.
-            for node in touched:
-                (held[node].add if begins else held[node].discard)(fault.invoked)
-            if all(held.values()):
-                since = (time if since is None else since[0], set() if since is None else since[1])
-                since[1].update(*held.values())
-            elif since is not None:
-                yield Downtime(sorted(group), since[0] / 1e9, time / 1e9, of, faults=sorted(since[1]))
-                since = None
-    if since is not None:
-        yield Downtime(sorted(group), since[0] / 1e9, None, of, faults=sorted(since[1]))
+            for node in affected:
+                (down_by[node].add if is_beginning else down_by[node].discard)(fault.invoked)
+            if all(down_by.values()):
+                open_downtime = (time if open_downtime is None else open_downtime[0], set() if open_downtime is None else open_downtime[1])
+                open_downtime[1].update(*down_by.values())
+            elif open_downtime is not None:
+                yield Downtime(sorted(group), open_downtime[0] / 1e9, time / 1e9, group_name, faults=sorted(open_downtime[1]))
+                open_downtime = None
+    if open_downtime is not None:
+        yield Downtime(sorted(group), open_downtime[0] / 1e9, None, group_name, faults=sorted(open_downtime[1]))
 
 
 def _list_down_events(intervals: Sequence[FaultInterval]) -> list[tuple[int, bool, FaultInterval]]:
     """Return (time, whether it is a beginning, fault) for the verified faults that kill processes, in order of time."""
-    edges = []
+    events = []
     for fault in intervals:
         begin, end = fault.certain
         if fault.in_place and _get_effect(fault) in KILLING_EFFECTS and (fault.over or end is None or end > begin):
             # The second field breaks ties: 0 for the end of a lasting fault, 1 for a beginning, 2 for the end of a restart,
             # which must follow its own beginning.
-            edges.append((begin, 1, True, fault))
-            edges += [(end, 2 if fault.over else 0, False, fault)] if end is not None else []
-    return [(time, begins, fault) for time, _, begins, fault in sorted(edges, key=lambda edge: edge[:2])]
+            events.append((begin, 1, True, fault))
+            events += [(end, 2 if fault.over else 0, False, fault)] if end is not None else []
+    return [(time, is_beginning, fault) for time, _, is_beginning, fault in sorted(events, key=lambda edge: edge[:2])]
 
 
-def _list_simultaneous_groups(fault: FaultInterval, touched: Collection[str]) -> list[frozenset[str]]:
+def _list_simultaneous_groups(fault: FaultInterval, affected: Collection[str]) -> list[frozenset[str]]:
     """Return the sets of nodes that a restart had down together: one set of all, or single nodes if it was rolling."""
-    asked = fault.value.get("params") if isinstance(fault.value, dict) else None
-    in_turn = getattr(_find_fault_class(fault.kind), "in_turn", None)
-    return [frozenset({node}) for node in touched] if in_turn is not None and in_turn(asked or {}) else [frozenset(touched)]
+    params = fault.value.get("params") if isinstance(fault.value, dict) else None
+    is_rolling = getattr(_find_fault_class(fault.kind), "in_turn", None)
+    return [frozenset({node}) for node in affected] if is_rolling is not None and is_rolling(params or {}) else [frozenset(affected)]
 
 
 def _get_effect(fault: FaultInterval) -> str:

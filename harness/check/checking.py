@@ -37,54 +37,54 @@ INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the ve
 _last_history: list[History | None] = [None]  # keeping a reference saves the time to free it before exit
 
 
-def check_path(path: Path, question: CheckRequest) -> Results:
+def check_path(path: Path, request: CheckRequest) -> Results:
     """Check a run's folder or a history file. If the path cannot be checked, the results have an `error`."""
     _last_history[0] = None  # two large histories may not fit into memory
     try:
-        case = read_case(path, question)
+        case = read_case(path, request)
         _last_history[0] = case.history
-        return check_case(case, question)
+        return check_case(case, request)
     except SplitbrainError as error:
         return make_error_results(str(path), str(error))
     except OSError as error:  # no permission for the folder, file name too long
         return make_error_results(str(path), f"{path} cannot be read: {error.strerror}.\nWay out: give a run's folder or a history file.")
 
 
-def check_case(case: Case, question: CheckRequest) -> Results:
+def check_case(case: Case, request: CheckRequest) -> Results:
     """Run the checkers and combine their verdicts. For a run, add to each anomaly the faults that were active."""
     history, context = case.history, case.context
     if context.is_run or len(history) > MAX_SMALL_HISTORY_LINES:
         _warm(history, case.specs)
-    check_options_are_known([spec for spec in case.specs if not spec.informs], question)
+    check_options_are_known([spec for spec in case.specs if not spec.informs], request)
     checkers: dict[str, Checker] = {}
     # A checker either decides the verdict, or only *informs*: it adds statistics.
     jobs: dict[bool, list[Job]] = {False: [], True: []}  # keyed by `spec.informs`
     for spec in case.specs:
-        checker = checkers[spec.name] = make_checker(spec, question)
+        checker = checkers[spec.name] = make_checker(spec, request)
         jobs[spec.informs].append(
-            Job(spec.name, partial(check_and_verify, checker, history, context), is_builtin_check(checker, spec, question))
+            Job(spec.name, partial(check_and_verify, checker, history, context), is_builtin_check(checker, spec, request))
         )
     # counting a few ops needs no budget, and takes less time than starting a process
-    counted = {
+    inline_verdicts = {
         job.name: job.judge()
         for job in jobs[False]
         if job.name == STATS.name and len(history) <= MAX_SMALL_HISTORY_LINES and not context.is_run
     }
-    verdicts = run_jobs([job for job in jobs[False] if job.name not in counted], *question.budget) | counted
-    _downgrade_if_nothing_observed(case, question, verdicts)
+    verdicts = run_jobs([job for job in jobs[False] if job.name not in inline_verdicts], *request.budget) | inline_verdicts
+    _downgrade_if_nothing_observed(case, request, verdicts)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.
     notes = list(history.notes)
     with _note_if_fails("the search for assumptions", notes):
-        annotate_assumptions(case, question, verdicts, make_checker)
-    informing = run_jobs(jobs[True], min(question.budget.timeout_s, INFORM_LIMIT_S), question.budget.memory_mb)
+        annotate_assumptions(case, request, verdicts, make_checker)
+    informing_verdicts = run_jobs(jobs[True], min(request.budget.timeout_s, INFORM_LIMIT_S), request.budget.memory_mb)
     # Keep only the facts of informing checkers, so that even their failure cannot change the verdict.
-    verdicts |= {name: Verdict(True, facts=verdict.facts, at_end=verdict.at_end) for name, verdict in informing.items()}
+    verdicts |= {name: Verdict(True, facts=verdict.facts, at_end=verdict.at_end) for name, verdict in informing_verdicts.items()}
     results = combine_verdicts(case.path, verdicts, context.expected, notes)
     results.seed = case.seed
-    deciding = {job.name: checkers[job.name] for job in jobs[False]}
+    deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
     with _note_if_fails("the description of the rules", results.notes):
-        add_user_rules(results, deciding, verdicts, asked=bool(question.consistency))
-        add_user_reports(results, deciding)
+        add_user_rules(results, deciding_checkers, verdicts, asked=bool(request.consistency))
+        add_user_reports(results, deciding_checkers)
     with _note_if_fails("the search for failed writes", results.notes):
         annotate_failed_writes(history, [anomaly for anomaly in results.anomalies if anomaly.type not in results.meanings])
     if context.is_run:
@@ -123,25 +123,27 @@ def _describe_run(case: Case, results: Results) -> None:
 
 
 @contextmanager
-def _note_if_fails(what: str, notes: list[str]) -> Iterator[None]:
+def _note_if_fails(step_name: str, notes: list[str]) -> Iterator[None]:
     """Guard a step that only explains the verdict: if it fails, add a note instead of raising."""
     try:
         yield
     except Exception as error:
-        notes.append(f"{INCOMPLETE_PREFIX}{what} failed: {summarize_error(error)}")
+        notes.append(f"{INCOMPLETE_PREFIX}{step_name} failed: {summarize_error(error)}")
 
 
-def _downgrade_if_nothing_observed(case: Case, question: CheckRequest, verdicts: dict[str, Verdict]) -> None:
+def _downgrade_if_nothing_observed(case: Case, request: CheckRequest, verdicts: dict[str, Verdict]) -> None:
     """Change a valid verdict to `unknown` if no write succeeded and no read found anything, since nothing was tested."""
     # The first checker is the one for the history's own model. It knows the initial value and which operations matter.
-    first = next((spec for spec in case.specs if spec.name in verdicts), None)
-    if first is None or worst_verdict(verdict.valid for verdict in verdicts.values()) is not True:
+    main_spec = next((spec for spec in case.specs if spec.name in verdicts), None)
+    if main_spec is None or worst_verdict(verdict.valid for verdict in verdicts.values()) is not True:
         return
-    checker = make_checker(first, question)
-    telling: frozenset[str] = getattr(checker, "telling", frozenset())
-    if not has_observations(case.history, getattr(checker, "starts", None), telling=telling, refusals=question.failed_cas == "observes"):
+    checker = make_checker(main_spec, request)
+    required_ops: frozenset[str] = getattr(checker, "telling", frozenset())
+    if not has_observations(
+        case.history, getattr(checker, "starts", None), telling=required_ops, refusals=request.failed_cas == "observes"
+    ):
         reason = "no operation that succeeded found anything, so nothing was observed"
-        verdicts[first.name] = Verdict("unknown", reason=reason, facts=verdicts[first.name].facts)
+        verdicts[main_spec.name] = Verdict("unknown", reason=reason, facts=verdicts[main_spec.name].facts)
 
 
 def get_checker_options(name: str) -> Mapping[str, str]:
@@ -152,24 +154,26 @@ def get_checker_options(name: str) -> Mapping[str, str]:
     return declared
 
 
-def check_options_are_known(specs: Sequence[CheckerSpec], question: CheckRequest) -> None:
+def check_options_are_known(specs: Sequence[CheckerSpec], request: CheckRequest) -> None:
     """Raise UsageError for an option that none of the checkers has."""
-    known = {option: help_text for spec in specs for option, help_text in get_checker_options(spec.name).items()}
-    unknown = sorted(question.options.keys() - known.keys())
+    known_options = {option: help_text for spec in specs for option, help_text in get_checker_options(spec.name).items()}
+    unknown = sorted(request.options.keys() - known_options.keys())
     if unknown:
-        available = "; ".join(f"{option}: {help_text}" for option, help_text in sorted(known.items())) or "none"
+        available = "; ".join(f"{option}: {help_text}" for option, help_text in sorted(known_options.items())) or "none"
         raise UsageError(f"no checker of this history has an option {unknown[0]!r}", way_out=f"there are: {available}")
 
 
-def make_checker(spec: CheckerSpec, question: CheckRequest) -> Checker:
+def make_checker(spec: CheckerSpec, request: CheckRequest) -> Checker:
     """Construct the checker with the spec's options, overridden by those that the user set."""
     from splitbrain.harness.core.registry import find
 
     accepted = get_checker_options(spec.name)
-    given = dict(question.options)
-    if question.failed_cas != "nothing":
-        given["failed_cas"] = question.failed_cas
-    checker: Checker = find("checkers", spec.name)(**{**spec.options, **{name: value for name, value in given.items() if name in accepted}})
+    user_options = dict(request.options)
+    if request.failed_cas != "nothing":
+        user_options["failed_cas"] = request.failed_cas
+    checker: Checker = find("checkers", spec.name)(
+        **{**spec.options, **{name: value for name, value in user_options.items() if name in accepted}}
+    )
     return checker
 
 
@@ -184,5 +188,5 @@ def _warm(history: History, specs: Sequence[CheckerSpec]) -> None:
 
 def _get_event_fields(context: CheckContext, name: str) -> dict[str, Any]:
     """Return the fields of the run's first event with this name."""
-    found = next((event for event in context.events if event["event"] == name), {})
-    return {field: value for field, value in found.items() if field not in ("event", "time")}
+    first_event = next((event for event in context.events if event["event"] == name), {})
+    return {field: value for field, value in first_event.items() if field not in ("event", "time")}

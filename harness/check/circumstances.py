@@ -60,9 +60,9 @@ def annotate_causes(
     history: History, events: Sequence[Mapping[str, Any]], nodes: Sequence[str], results: Results, logs: Path | None = None
 ) -> None:
     """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
-    cluster = next((event for event in events if event["event"] == "nodes"), {})
-    roles = cluster.get("roles") or dict.fromkeys(cluster.get("nodes", nodes), "")
-    faults = RunFaults(history, roles, cluster.get("serving", ()))
+    nodes_event = next((event for event in events if event["event"] == "nodes"), {})
+    roles = nodes_event.get("roles") or dict.fromkeys(nodes_event.get("nodes", nodes), "")
+    faults = RunFaults(history, roles, nodes_event.get("serving", ()))
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     run = RunRecord(faults, events, lines, results.convergence.get("held") or {})
     # Losses come first, because the span of a lost-write anomaly is derived from its loss's shrinks.
@@ -76,14 +76,14 @@ def annotate_causes(
         results.example = _find_earliest_violation(history, run, results)
     for anomaly in results.anomalies:
         if anomaly.ops:
-            touched = _get_involved_nodes(anomaly, history)
+            involved_nodes = _get_involved_nodes(anomaly, history)
             span = _find_span(anomaly, history, results, faults)
             # List the faults over all of the anomaly's ops, but quote log lines only for the narrower span in which it arose.
-            around = faults.around(min(anomaly.ops), _find_proving_op(anomaly, history), touched)
-            anomaly.faults = [fault.text() for fault in (*around.matter, *around.others)]
-            anomaly.all_down = around.all_down
-            active_faults = faults.around(span.first, span.wrong.index, touched).matter
-            anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, touched, active_faults, run)
+            ranked = faults.around(min(anomaly.ops), _find_proving_op(anomaly, history), involved_nodes)
+            anomaly.faults = [fault.text() for fault in (*ranked.matter, *ranked.others)]
+            anomaly.all_down = ranked.all_down
+            active_faults = faults.around(span.first, span.wrong.index, involved_nodes).matter
+            anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, involved_nodes, active_faults, run)
 
 
 def _get_involved_nodes(anomaly: Anomaly, history: History) -> set[str]:
@@ -93,32 +93,40 @@ def _get_involved_nodes(anomaly: Anomaly, history: History) -> set[str]:
 def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRecord) -> Happened:
     """Summarize what happened between the ops at two positions."""
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
-    around = run.faults.around(first, last, nodes)
-    primary_changes, since = [], 0.0
+    ranked = run.faults.around(first, last, nodes)
+    primary_changes, primary_since_s = [], 0.0
     for event in run.events:
         if event["event"] == "primary-changed":
             # The change happened at some moment of the `unseen_s` seconds before it was observed, so test that interval for
             # overlap. The first observation has no `before`, and is not a change.
             if event.get("before") and event["time"] >= begin and event["time"] - event.get("unseen_s", 0) * 1e9 <= end:
-                seen = round(event["time"] / 1e9, 1)
-                primary_changes.append({"at_s": seen, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": since})
-                primary_changes[-1]["held"] = _get_entry_counts(
-                    run.held, {*event["before"], *event["primaries"]}, seen - event.get("unseen_s", 0)
+                seen_s = round(event["time"] / 1e9, 1)
+                primary_changes.append(
+                    {"at_s": seen_s, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": primary_since_s}
                 )
-            since = round(event["time"] / 1e9, 1)
-    kinds = sorted({fault.kind for fault in (*around.matter, *around.others)})
-    faults = around.matter or around.others
-    shown, others = [_format_fault(fault, run.events) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
-    earlier = "" if faults else _describe_last_fault(last, run)
+                primary_changes[-1]["held"] = _get_entry_counts(
+                    run.held, {*event["before"], *event["primaries"]}, seen_s - event.get("unseen_s", 0)
+                )
+            primary_since_s = round(event["time"] / 1e9, 1)
+    kinds = sorted({fault.kind for fault in (*ranked.matter, *ranked.others)})
+    faults = ranked.matter or ranked.others
+    fault_texts, omitted_count = [_format_fault(fault, run.events) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
+    last_fault_text = "" if faults else _describe_last_fault(last, run)
     return Happened(
-        around.all_down, shown, others, kinds, primary_changes, _select_log_lines(begin, end, nodes, around.matter, run), earlier
+        ranked.all_down,
+        fault_texts,
+        omitted_count,
+        kinds,
+        primary_changes,
+        _select_log_lines(begin, end, nodes, ranked.matter, run),
+        last_fault_text,
     )
 
 
 def _describe_last_fault(position: int, run: RunRecord) -> str:
     """Describe the fault that ended last among those begun before a position. An unverified one may have had an effect too."""
     begun = [fault for fault in run.faults.intervals if fault.first <= position and not fault.skipped]
-    fault = max(begun, key=lambda each: (each.in_place, each.last or each.first), default=None)
+    fault = max(begun, key=lambda interval: (interval.in_place, interval.last or interval.first), default=None)
     return "" if fault is None else _format_fault(fault, run.events) if fault.in_place else f"unverified {format_fault_phrase(fault)}"
 
 
@@ -129,17 +137,17 @@ def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequ
 
 def _format_fault(fault: FaultInterval, events: Sequence[Mapping[str, Any]]) -> str:
     """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
-    seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= fault.start]
-    affected_primaries = sorted(get_affected_nodes(fault.value).intersection(seen[-1])) if seen else []
+    primaries_seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= fault.start]
+    affected_primaries = sorted(get_affected_nodes(fault.value).intersection(primaries_seen[-1])) if primaries_seen else []
     text = format_fault_phrase(fault)
     return f"{text.removesuffix(')')}; {affected_primaries[0]} was the primary)" if len(affected_primaries) == 1 else text
 
 
-def _get_entry_counts(held: Mapping[str, Sequence[tuple[float, int]]], nodes: Collection[str], at_s: float) -> dict[str, int]:
+def _get_entry_counts(entry_counts: Mapping[str, Sequence[tuple[float, int]]], nodes: Collection[str], at_s: float) -> dict[str, int]:
     """Return how many entries these nodes held at their last joint sample before this time."""
-    seen = {node: [point for point in held.get(node, ()) if point[0] <= at_s][-1:] for node in sorted(nodes)}
-    latest = max((points[0][0] for points in seen.values() if points), default=0.0)
-    return {node: points[0][1] for node, points in seen.items() if points and points[0][0] == latest}
+    last_samples = {node: [point for point in entry_counts.get(node, ()) if point[0] <= at_s][-1:] for node in sorted(nodes)}
+    latest = max((points[0][0] for points in last_samples.values() if points), default=0.0)
+    return {node: points[0][1] for node, points in last_samples.items() if points and points[0][0] == latest}
 
 
 def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
@@ -149,19 +157,19 @@ def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
     Overlapping times are merged, and the largest drop comes first.
     """
     since, until = loss.acknowledged_s[0], loss.between_s[1]
-    found: list[Shrank] = []
-    for one in sorted(convergence.get("shrank") or (), key=lambda one: one["between_s"][0]):
-        begin, end = one["between_s"]
+    shrinks: list[Shrank] = []
+    for shrink in sorted(convergence.get("shrank") or (), key=lambda shrink: shrink["between_s"][0]):
+        begin, end = shrink["between_s"]
         if end < since or begin > until:
             continue
         # Merge with the previous shrink. A node that is in both keeps its first count and its lowest one.
-        if found and begin < found[-1].between_s[1]:
-            found[-1].between_s = (found[-1].between_s[0], max(end, found[-1].between_s[1]))
-            before, after = found[-1].nodes.get(one["node"], (one["before"], one["after"]))
-            found[-1].nodes[one["node"]] = (before, min(after, one["after"]))
+        if shrinks and begin < shrinks[-1].between_s[1]:
+            shrinks[-1].between_s = (shrinks[-1].between_s[0], max(end, shrinks[-1].between_s[1]))
+            before, after = shrinks[-1].nodes.get(shrink["node"], (shrink["before"], shrink["after"]))
+            shrinks[-1].nodes[shrink["node"]] = (before, min(after, shrink["after"]))
         else:
-            found.append(Shrank((begin, end), {one["node"]: (one["before"], one["after"])}))
-    return sorted(found, key=lambda one: min(after - before for before, after in one.nodes.values()))
+            shrinks.append(Shrank((begin, end), {shrink["node"]: (shrink["before"], shrink["after"])}))
+    return sorted(shrinks, key=lambda shrink: min(after - before for before, after in shrink.nodes.values()))
 
 
 def _locate_loss(loss: Loss, history: History) -> tuple[int, int]:
@@ -170,7 +178,7 @@ def _locate_loss(loss: Loss, history: History) -> tuple[int, int]:
     # Samples of the replicas show when the data disappeared. Span all shrinks if there are few, else take only the
     # largest.
     if loss.shrank:
-        times = [each.between_s for each in loss.shrank[: 1 if len(loss.shrank) > MAX_MERGED_SHRINKS else MAX_MERGED_SHRINKS]]
+        times = [shrink.between_s for shrink in loss.shrank[: 1 if len(loss.shrank) > MAX_MERGED_SHRINKS else MAX_MERGED_SHRINKS]]
         span = min(begin for begin, _ in times), max(end for _, end in times)
         begin, end = (bisect_left(history.ops, second * 1e9, key=lambda op: op.time) for second in span)
         return min(max(begin - 1, 0), missing), min(end, missing)  # the ops around it: there may be none in between
@@ -194,34 +202,34 @@ def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -
 
 def _list_faults_at_onset(first: int, loss: Loss, run: RunRecord) -> list[str]:
     """Describe the faults that began just before the first lost write. For only a few items that may be chance."""
-    at = run.faults.history.ops[first].time
+    onset_ns = run.faults.history.ops[first].time
     begun = [
         fault
         for fault in run.faults.intervals
-        if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= at - fault.start <= ONSET_WINDOW_NS
+        if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= onset_ns - fault.start <= ONSET_WINDOW_NS
     ]
     return [_format_fault(fault, run.events) for fault in begun]
 
 
 def _find_earliest_violation(history: History, run: RunRecord, results: Results) -> Example | None:
     """Return the reported violation that showed first, with its circumstances."""
-    broken = [anomaly for anomaly in results.anomalies if anomaly.ops and (not results.broken or anomaly.type in results.broken)]
-    spans = [(_find_span(anomaly, history, results, run.faults), anomaly) for anomaly in broken if not anomaly.allowed]
+    violations = [anomaly for anomaly in results.anomalies if anomaly.ops and (not results.broken or anomaly.type in results.broken)]
+    spans = [(_find_span(anomaly, history, results, run.faults), anomaly) for anomaly in violations if not anomaly.allowed]
     if not spans:
         return None
     # Count, for each kind of fault, the violations that arose during one. "" counts those without any fault.
-    during: Counter[str] = Counter()
+    count_by_kind: Counter[str] = Counter()
     for span, _ in spans:
-        during.update({fault.kind for fault in select_active(run.faults.intervals, span.first, span.wrong.index)} or {""})
+        count_by_kind.update({fault.kind for fault in select_active(run.faults.intervals, span.first, span.wrong.index)} or {""})
     first_fault = min((fault.first for fault in run.faults.intervals if not fault.skipped), default=len(history.ops))
-    (right, wrong, first), anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
+    (last_good, first_bad, first), anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
     return Example(
         anomaly.type,
-        (round(right.time / 1e9, 3) if right is not None else None, round(wrong.time / 1e9, 3)),
+        (round(last_good.time / 1e9, 3) if last_good is not None else None, round(first_bad.time / 1e9, 3)),
         anomaly.kind,
         anomaly.key,
-        _summarize_between(first, wrong.index, _get_involved_nodes(anomaly, history), run),
-        dict(during.most_common()),
+        _summarize_between(first, first_bad.index, _get_involved_nodes(anomaly, history), run),
+        dict(count_by_kind.most_common()),
         len(spans),
         sum(span.wrong.index < first_fault for span, _ in spans),
     )
@@ -245,30 +253,33 @@ def _span_of_loss(anomaly: Anomaly, history: History, results: Results) -> Span 
     matching = [loss for loss in lost if any(loss.ops[0] <= index <= loss.ops[1] for index in acknowledged)]
     if len(matching) != 1:
         return None
-    right, missing = _locate_loss(matching[0], history)
-    return Span(history.ops[right], history.ops[missing], right)
+    last_good, missing = _locate_loss(matching[0], history)
+    return Span(history.ops[last_good], history.ops[missing], last_good)
 
 
 def _span_of_ops(anomaly: Anomaly, history: History) -> Span:
     """Return the span from the last completion of another operation to the op that shows the anomaly."""
     last = _find_proving_op(anomaly, history)
     ops = [history.ops[index] for index in sorted(anomaly.ops) if index <= last]
-    wrong = ops[-1]
+    first_bad = ops[-1]
     # Prefer a completion of another process; fall back to one of the same process.
-    before = [op for op in ops[:-1] if op.type != INVOKE and op.process != wrong.process]
-    before = before or [op for op in ops[:-1] if op.type != INVOKE]
-    began = _find_invocation(wrong, ops)
-    if not before:
-        return Span(None, wrong, began)
-    if before[-1].index < began:
-        return Span(before[-1], wrong, before[-1].index)
+    completions = [op for op in ops[:-1] if op.type != INVOKE and op.process != first_bad.process]
+    completions = completions or [op for op in ops[:-1] if op.type != INVOKE]
+    invoke_index = _find_invocation(first_bad, ops)
+    if not completions:
+        return Span(None, first_bad, invoke_index)
+    if completions[-1].index < invoke_index:
+        return Span(completions[-1], first_bad, completions[-1].index)
     # Operations that overlap may have taken effect in either order, at any time since they began: neither shows a correct state.
-    return Span(None, wrong, min(began, _find_invocation(before[-1], ops)))
+    return Span(None, first_bad, min(invoke_index, _find_invocation(completions[-1], ops)))
 
 
-def _find_invocation(done: Op, ops: Sequence[Op]) -> int:
+def _find_invocation(completion: Op, ops: Sequence[Op]) -> int:
     """Return the position of a completion's invocation if it is among these ops, else the completion's own."""
-    return max((op.index for op in ops if (op.type, op.process) == (INVOKE, done.process) and op.index <= done.index), default=done.index)
+    return max(
+        (op.index for op in ops if (op.type, op.process) == (INVOKE, completion.process) and op.index <= completion.index),
+        default=completion.index,
+    )
 
 
 def _find_proving_op(anomaly: Anomaly, history: History) -> int:

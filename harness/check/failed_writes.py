@@ -32,7 +32,11 @@ Written = tuple[str, str]  # key and value as JSON
 
 def annotate_failed_writes(history: History, anomalies: Sequence[Anomaly]) -> None:
     """Set `failed` on anomalies whose value only a failed operation wrote, and name that operation in their message."""
-    unwritten = [one for one in anomalies if one.ops and ({one.type, one.kind} & UNWRITTEN_TYPES or UNWRITTEN_MESSAGE.search(one.message))]
+    unwritten = [
+        candidate
+        for candidate in anomalies
+        if candidate.ops and ({candidate.type, candidate.kind} & UNWRITTEN_TYPES or UNWRITTEN_MESSAGE.search(candidate.message))
+    ]
     if unwritten:
         _annotate_sole_writers(history, unwritten)
     for anomaly in anomalies:
@@ -43,8 +47,8 @@ def annotate_failed_writes(history: History, anomalies: Sequence[Anomaly]) -> No
 def _annotate_possible_writer(history: History, anomaly: Anomaly) -> None:
     """For a value with several writers, or a sum: name a failed write that would explain it and may have taken effect."""
     last, is_sum = max(anomaly.ops), anomaly.kind == "too-high"
-    seen = {found for index in anomaly.ops for found in _iter_read(history.ops[index : index + 1][0])}
-    words, keys = set(WORDS.findall(anomaly.message)), {key for key, _ in seen}
+    read_pairs = {pair for index in anomaly.ops for pair in _iter_read(history.ops[index : index + 1][0])}
+    message_words, keys = set(WORDS.findall(anomaly.message)), {key for key, _ in read_pairs}
     pending: dict[int | str, Op] = {}
     # Pair invocations with completions in the ops before the anomaly. For a sum, any earlier add may be the cause.
     for op in history.ops[max(0 if is_sum else min(anomaly.ops), last - LINES_BEFORE_OTHERS) : last]:
@@ -55,7 +59,7 @@ def _annotate_possible_writer(history: History, anomaly: Anomaly) -> None:
                 same_key = key in keys and (key or anomaly.key is None)
                 # A sum does not show single values, so its key must do. Otherwise the value must have been read, and be quoted
                 # in the anomaly's message.
-                if same_key if is_sum else (key, value) in seen and words.issuperset(WORDS.findall(value)):
+                if same_key if is_sum else (key, value) in read_pairs and message_words.issuperset(WORDS.findall(value)):
                     anomaly.message = f"{anomaly.message.rstrip('.')}. {_describe(invoke, op, value)}"
                     return
 
@@ -67,25 +71,25 @@ def _may_have_taken_effect(failed: Op) -> bool:
 
 def _annotate_sole_writers(history: History, unwritten: Sequence[Anomaly]) -> None:
     """For each anomaly about a value that nobody wrote, name the failed operation that was its only possible writer."""
-    at = min(max(one.ops) for one in unwritten)
-    window = slice(max(0, at - LINES_BEFORE), at + LINES_AFTER)
+    first_position = min(max(candidate.ops) for candidate in unwritten)
+    window = slice(max(0, first_position - LINES_BEFORE), first_position + LINES_AFTER)
     if not _may_have_failed_writer(history, window, unwritten):
         return
-    failed, others = _index_writes(history.ops[window])
+    failed_writers, first_other_write = _index_writes(history.ops[window])
     for anomaly in unwritten:
-        last, words = max(anomaly.ops), set(WORDS.findall(anomaly.message))
+        last, message_words = max(anomaly.ops), set(WORDS.findall(anomaly.message))
         for index in anomaly.ops:
             for key, value in _iter_read(history.ops[index : index + 1][0]):
                 # A read may return many values. Consider only one that the anomaly's message quotes.
-                if anomaly.failed or (key, value) not in failed or not words.issuperset(WORDS.findall(value)):
+                if anomaly.failed or (key, value) not in failed_writers or not message_words.issuperset(WORDS.findall(value)):
                     continue
-                invoke, done = failed[key, value]
+                invoke, completion = failed_writers[key, value]
                 # Blame the failed write only if it began before the anomaly showed, and no other write of the value did.
                 # Positions say nothing about time in a history that is ordered only by session.
                 begun_in_time = history.by_sessions or invoke.index < last
-                if begun_in_time and others.get((key, value), last) >= last:
-                    anomaly.failed = [invoke.index, done.index]
-                    anomaly.message = f"{anomaly.message.rstrip('.')}. {_describe(invoke, done, value)}"
+                if begun_in_time and first_other_write.get((key, value), last) >= last:
+                    anomaly.failed = [invoke.index, completion.index]
+                    anomaly.message = f"{anomaly.message.rstrip('.')}. {_describe(invoke, completion, value)}"
 
 
 def _may_have_failed_writer(history: History, window: slice, unwritten: Sequence[Anomaly]) -> bool:
@@ -106,8 +110,8 @@ def _may_have_failed_writer(history: History, window: slice, unwritten: Sequence
 def _index_writes(ops: Sequence[Op]) -> tuple[dict[Written, tuple[Op, Op]], dict[Written, int]]:
     """Return the first failed writer of each value, and the position of its first writer that did not fail."""
     pending: dict[int | str, Op] = {}
-    failed: dict[Written, tuple[Op, Op]] = {}
-    others: list[Op] = []
+    failed_writers: dict[Written, tuple[Op, Op]] = {}
+    other_invocations: list[Op] = []
     for op in ops:
         if op.type == INVOKE:
             pending[op.process] = op
@@ -115,21 +119,23 @@ def _index_writes(ops: Sequence[Op]) -> tuple[dict[Written, tuple[Op, Op]], dict
             continue
         elif op.type == FAIL:
             for written in _iter_written(invoke):
-                failed.setdefault(written, (invoke, op))
+                failed_writers.setdefault(written, (invoke, op))
         else:
-            others.append(invoke)
+            other_invocations.append(invoke)
     first_invoked: dict[Written, int] = {}
-    for invoke in [*others, *pending.values()] if failed else ():
+    for invoke in [*other_invocations, *pending.values()] if failed_writers else ():
         for written in _iter_written(invoke):
             first_invoked[written] = min(invoke.index, first_invoked.get(written, invoke.index))
-    return failed, first_invoked
+    return failed_writers, first_invoked
 
 
-def _describe(invoke: Op, done: Op, value: str) -> str:
-    error = "" if done.error is None else (done.error if isinstance(done.error, str) else _to_json(done.error))[:100]
-    what = f"The {invoke.f} that wrote" if invoke.f not in WRITES else f"The {invoke.f} of"
-    sentence = f"{what} {value[:60]} by process {invoke.process} (#{invoke.index}-#{done.index}) is recorded as fail"
-    if not _may_have_taken_effect(done):
+def _describe(invoke: Op, completion: Op, value: str) -> str:
+    error = (
+        "" if completion.error is None else (completion.error if isinstance(completion.error, str) else _to_json(completion.error))[:100]
+    )
+    subject = f"The {invoke.f} that wrote" if invoke.f not in WRITES else f"The {invoke.f} of"
+    sentence = f"{subject} {value[:60]} by process {invoke.process} (#{invoke.index}-#{completion.index}) is recorded as fail"
+    if not _may_have_taken_effect(completion):
         return sentence + (f", with error {error}." if error else ".")
     return f"{sentence}, with error {error}. If it may have taken effect, the client must record it as info."
 
@@ -149,14 +155,14 @@ def _iter_read(op: Op) -> Iterator[Written]:
     """Yield the (key, value) pairs that a completion observed, including the elements of lists."""
     if op.type != OK or op.f in WRITES:
         return
-    found = (
+    results = (
         [(_to_json(key), value) for f, key, value in op.value if f not in WRITES] if _is_txn(op.value) else _list_interpretations(op.value)
     )
-    for key, value in found:
+    for key, value in results:
         if op.f == "cas" and is_pair(value):
             yield key, _to_json(value[0])
         elif value is not None:
-            yield from ((key, _to_json(each)) for each in [value, *(value if isinstance(value, list) else ())])
+            yield from ((key, _to_json(item)) for item in [value, *(value if isinstance(value, list) else ())])
 
 
 def _list_interpretations(value: Any) -> list[tuple[str, Any]]:

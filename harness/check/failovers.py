@@ -19,23 +19,23 @@ def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[Faul
         return []
     # A sharded system has several primaries: as many as were last seen before the first fault.
     first_fault = min((interval.start for interval in intervals), default=observations[-1][0] + 1)
-    usual = len(next((seen for time, seen in reversed(observations) if time < first_fault), observations[0][1]))
+    usual_count = len(next((primaries for time, primaries in reversed(observations) if time < first_fault), observations[0][1]))
     # `settled` is the accepted set of primaries. `contested_since` is when an additional node began to claim the role.
-    settled, contested_since, found = observations[0][1], None, []
-    for time, seen in observations[1:]:
+    settled, contested_since, failover_times = observations[0][1], None, []
+    for time, primaries in observations[1:]:
         # No new claimant. A primary that is missing stays accepted, since it may only be down for a while.
-        if seen <= settled:
+        if primaries <= settled:
             contested_since = None
-        elif not seen >= settled:  # a new primary, and an old one is gone
-            found.append(time if contested_since is None else contested_since)
-            settled, contested_since = seen, None
-        elif len(seen) <= usual:  # one more shard has its primary
-            settled, contested_since = seen, None
+        elif not primaries >= settled:  # a new primary, and an old one is gone
+            failover_times.append(time if contested_since is None else contested_since)
+            settled, contested_since = primaries, None
+        elif len(primaries) <= usual_count:  # one more shard has its primary
+            settled, contested_since = primaries, None
         elif contested_since is None:  # one primary too many: it is not yet clear which stays
             contested_since = time
     # The old and the new primary both still claim the role at the end. That is a failover if a fault had hit the old one.
     if contested_since is not None and any(
-        each.in_place and each.start <= contested_since and get_affected_nodes(each.value) & settled for each in intervals
+        fault.in_place and fault.start <= contested_since and get_affected_nodes(fault.value) & settled for fault in intervals
     ):
-        found.append(contested_since)
-    return found
+        failover_times.append(contested_since)
+    return failover_times

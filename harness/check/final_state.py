@@ -26,30 +26,30 @@ THINGS: dict[str, tuple[str, ...]] = {
 COUNTER_AMOUNT, ENQUEUES = "amount", "enqueues"  # values of `AtEnd.of`: a counter's sum; the elements put into a queue
 
 
-def _get_nouns(of: str) -> tuple[str, ...]:
+def _get_nouns(thing: str) -> tuple[str, ...]:
     """Return (singular, plural) for a counted thing, followed by the phrase for its latest version if it has one."""
-    more = (things[of] for things in collect_declarations("checkers", "THINGS").values() if of in things)
-    return THINGS.get(of) or next(more, (of, of))
+    declared = (things[thing] for things in collect_declarations("checkers", "THINGS").values() if thing in things)
+    return THINGS.get(thing) or next(declared, (thing, thing))
 
 
-def describe_losses(found: Sequence[AtEnd], limit_s: float | None = None, *, late: bool = True) -> list[str]:
+def describe_losses(all_counts: Sequence[AtEnd], limit_s: float | None = None, *, late: bool = True) -> list[str]:
     """Describe the problems in short sentences, worst first: lost data, data missing on some nodes, data that appeared late.
 
     `limit_s` is how long the final reads waited in vain for lagging nodes, if they did. `late` is False if stale reads are allowed.
     """
-    gone = [_describe_lost(counts) for counts in found if counts.on_no_node]
-    partly = [_describe_partly_missing(counts, limit_s) for counts in found if counts.on_some_nodes]
-    return [*gone, *partly, *(_describe_late(counts) for counts in found if late and counts.late_reads)]
+    lost = [_describe_lost(counts) for counts in all_counts if counts.on_no_node]
+    partly_missing = [_describe_partly_missing(counts, limit_s) for counts in all_counts if counts.on_some_nodes]
+    return [*lost, *partly_missing, *(_describe_late(counts) for counts in all_counts if late and counts.late_reads)]
 
 
-def describe_complete_data(found: Sequence[AtEnd]) -> list[str]:
+def describe_complete_data(all_counts: Sequence[AtEnd]) -> list[str]:
     """Describe, in short sentences, the data that was complete at the end."""
     sentences = []
-    for counts in found:
+    for counts in all_counts:
         if counts.acknowledged and counts.nodes and not counts.on_no_node + counts.on_some_nodes:
-            who = f"all nodes that could be read ({', '.join(counts.nodes)}) show" if counts.unread else "every node shows"
-            who = "every final read shows" if all(node.startswith("process ") for node in counts.nodes) else who
-            sentences.append(f"{who} {_format_all(counts)} at the end")
+            subject = f"all nodes that could be read ({', '.join(counts.nodes)}) show" if counts.unread else "every node shows"
+            subject = "every final read shows" if all(node.startswith("process ") for node in counts.nodes) else subject
+            sentences.append(f"{subject} {_format_all(counts)} at the end")
     return sentences
 
 
@@ -57,8 +57,8 @@ def _format_all(counts: AtEnd) -> str:
     if counts.of == COUNTER_AMOUNT:
         return f"at least the {counts.acknowledged:,} that were acknowledged"
     thing, things, *latest = _get_nouns(counts.of)
-    what = f"all {counts.acknowledged:,} {things}" if counts.acknowledged > 1 else f"the one {thing}"
-    return f"{latest[0]} of {what}" if latest else what
+    amount = f"all {counts.acknowledged:,} {things}" if counts.acknowledged > 1 else f"the one {thing}"
+    return f"{latest[0]} of {amount}" if latest else amount
 
 
 def _format_subject(counts: AtEnd, number: int, *, more: bool) -> str:
@@ -67,12 +67,12 @@ def _format_subject(counts: AtEnd, number: int, *, more: bool) -> str:
     For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `that of 3 more is`.
     """
     thing, things, *latest = _get_nouns(counts.of)
-    what = f"{number:,} more" if more else f"{number:,} of {counts.acknowledged:,} {thing if counts.acknowledged == 1 else things}"
+    amount = f"{number:,} more" if more else f"{number:,} of {counts.acknowledged:,} {thing if counts.acknowledged == 1 else things}"
     if latest:
-        return f"{'that' if more else latest[0]} of {what} is"
+        return f"{'that' if more else latest[0]} of {amount} is"
     if not more and 100 <= counts.acknowledged != number:
-        what += f" ({format_percent(number, counts.acknowledged)})"
-    return f"{what} {'is' if number == 1 else 'are'}"
+        amount += f" ({format_percent(number, counts.acknowledged)})"
+    return f"{amount} {'is' if number == 1 else 'are'}"
 
 
 def _describe_lost(counts: AtEnd) -> str:
@@ -94,16 +94,16 @@ def _describe_partly_missing(counts: AtEnd, limit_s: float | None) -> str:
     if counts.of == COUNTER_AMOUNT:
         shortfalls = ", ".join(f"{node} at least {number + counts.on_no_node:,}" for node, number in counts.not_on.items())
         return f"nodes count differently: {shortfalls} too few{after}"
-    alike = all(number == counts.on_some_nodes for number in counts.not_on.values())  # each of these nodes lacks all of them
-    where = f"not on {' and '.join(counts.not_on)}" if alike else f"not on all nodes ({by_node})"
-    return f"{_format_subject(counts, counts.on_some_nodes, more=bool(counts.on_no_node))} {where}{after}"
+    same_items = all(number == counts.on_some_nodes for number in counts.not_on.values())  # each of these nodes lacks all of them
+    location = f"not on {' and '.join(counts.not_on)}" if same_items else f"not on all nodes ({by_node})"
+    return f"{_format_subject(counts, counts.on_some_nodes, more=bool(counts.on_no_node))} {location}{after}"
 
 
 def _describe_late(counts: AtEnd) -> str:
-    of = f" of {counts.reads:,}" if counts.reads else ""
-    part = f" ({format_percent(counts.late_reads, counts.reads)})" if counts.reads >= 100 else ""
+    total_text = f" of {counts.reads:,}" if counts.reads else ""
+    percentage = f" ({format_percent(counts.late_reads, counts.reads)})" if counts.reads >= 100 else ""
     reads = (
-        f"{counts.late_reads:,}{of} read{'s' if counts.late_reads > 1 or of else ''}{part} "
+        f"{counts.late_reads:,}{total_text} read{'s' if counts.late_reads > 1 or total_text else ''}{percentage} "
         f"{'was' if counts.late_reads == 1 else 'were'} out of date"
     )
     return reads if counts.late_s is None else f"{reads}, by {'' if counts.late_reads == 1 else 'up to '}{format_age(counts.late_s)}"

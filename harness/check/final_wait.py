@@ -29,22 +29,25 @@ class FinalWaitResult(msgspec.Struct):
     behind: dict[str, str] = {}
 
 
-def get_expired_limit_s(told: Mapping[str, Any]) -> float | None:
+def get_expired_limit_s(wait: Mapping[str, Any]) -> float | None:
     """Given a FinalWaitResult as a dict, return the time limit if the wait ran into it, else None."""
-    return float(told["limit_s"]) if told and told["ended"] == LIMIT else None
+    return float(wait["limit_s"]) if wait and wait["ended"] == LIMIT else None
 
 
-def describe_final_wait(told: Mapping[str, Any]) -> list[str]:
+def describe_final_wait(wait: Mapping[str, Any]) -> list[str]:
     """Describe the wait, a FinalWaitResult as a dict, for the report. Return [] if there was none, or only a short one."""
-    if not told or (told["ended"] != LIMIT and told["waited_s"] < MIN_REPORTED_WAIT_S):
+    if not wait or (wait["ended"] != LIMIT and wait["waited_s"] < MIN_REPORTED_WAIT_S):
         return []
-    waited, behind = f"{told['waited_s']:.1f} s", "; ".join(f"{node}: {why}" for node, why in told["behind"].items())
-    limit = f"{told['limit_s']:g} s, the limit (--final-wait)"
-    if told["how"] == "reads":
-        until = {IN_SYNC: f"{waited}, until all nodes agreed", STANDSTILL: f"{waited}; nodes still differed, and nothing changed any more"}
-        return [f"final reads were repeated for {until.get(told['ended'], f'{limit}; nodes still differed')}"]
-    if told["ended"] == IN_SYNC:
+    waited, behind = f"{wait['waited_s']:.1f} s", "; ".join(f"{node}: {why}" for node, why in wait["behind"].items())
+    limit = f"{wait['limit_s']:g} s, the limit (--final-wait)"
+    if wait["how"] == "reads":
+        text_by_ending = {
+            IN_SYNC: f"{waited}, until all nodes agreed",
+            STANDSTILL: f"{waited}; nodes still differed, and nothing changed any more",
+        }
+        return [f"final reads were repeated for {text_by_ending.get(wait['ended'], f'{limit}; nodes still differed')}"]
+    if wait["ended"] == IN_SYNC:
         return [f"final reads waited {waited} for replicas that were behind" + (f" ({behind})" if behind else "")]
-    if told["ended"] == STANDSTILL:
+    if wait["ended"] == STANDSTILL:
         return [f"final reads after {waited}: replicas still differed, and nothing moved any more"]
     return [f"final reads after {limit}; still behind: {behind or 'replicas differed, and were coming closer'}"]

@@ -65,9 +65,9 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
 
     def schedule_mark(self, side: str) -> str:
         """Return a hash of the faults in this side's schedule, or "" if it has no readable schedule."""
-        named = [value for option, value in pairwise(self._line(side)) if option == "--schedule"]
+        schedule_names = [value for option, value in pairwise(self._line(side)) if option == "--schedule"]
         try:
-            faults = tomllib.loads(Path(find("schedules", "named")(named[-1])).read_text()) if named else {}
+            faults = tomllib.loads(Path(find("schedules", "named")(schedule_names[-1])).read_text()) if schedule_names else {}
         except (SplitbrainError, OSError, ValueError):  # the run reports the error
             return ""
         faults.pop("says", None)
@@ -76,7 +76,7 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
 
 def read_findings(folder: Path, wanted: Sequence[str] = ()) -> list[Finding]:
     """Read all findings, or those of the given systems and names. Raise UsageError if one is unknown or malformed."""
-    found = []
+    findings = []
     for path in sorted(folder.glob("*.toml")):
         try:
             tables = msgspec.convert(tomllib.loads(path.read_text()), dict[str, Finding])
@@ -85,11 +85,11 @@ def read_findings(folder: Path, wanted: Sequence[str] = ()) -> list[Finding]:
         for name, finding in tables.items():
             finding.name = f"{path.stem}/{name}"
             _check_lines(finding, path)
-            found.append(finding)
-    names = {each for finding in found for each in (finding.name, finding.name.partition("/")[0])}
+            findings.append(finding)
+    names = {alias for finding in findings for alias in (finding.name, finding.name.partition("/")[0])}
     if unknown := [name for name in wanted if name not in names]:
-        raise UsageError(f"there is no finding {unknown[0]!r}", way_out=f"there are: {', '.join(finding.name for finding in found)}")
-    return [finding for finding in found if not wanted or {finding.name, finding.name.partition("/")[0]} & {*wanted}]
+        raise UsageError(f"there is no finding {unknown[0]!r}", way_out=f"there are: {', '.join(finding.name for finding in findings)}")
+    return [finding for finding in findings if not wanted or {finding.name, finding.name.partition("/")[0]} & {*wanted}]
 
 
 def _check_lines(finding: Finding, path: Path) -> None:

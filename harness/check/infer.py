@@ -28,9 +28,9 @@ def normalize_op_names(history: History) -> None:
             history.ops, history.columns = list(history.ops), None
             translate_ops(history)
         return  # names in columns are already lower-case
-    known = COMMON_NAMES.union(*(model.own | model.words for model in known_models().values()))
-    fs = {op.f for op in history.ops if op.f not in known}
-    normalized = {f: word for f in fs if (word := f.strip().lstrip(":").lower()) in known}
+    known_names = COMMON_NAMES.union(*(model.own | model.words for model in known_models().values()))
+    fs = {op.f for op in history.ops if op.f not in known_names}
+    normalized = {f: word for f in fs if (word := f.strip().lstrip(":").lower()) in known_names}
     for op in history.ops if normalized else ():
         op.f = normalized.get(op.f, op.f) if op.is_client else op.f
     if any(op.f in ("broadcast", "echo") for op in history.ops[:SAMPLE_OPS]):
@@ -45,32 +45,32 @@ def infer_model(history: History) -> str:
     if history.txns is not None and (name := _match_model(Seen(history, 100))):  # decoding more transactions would be slow
         return name
     if get_session_columns(history) is not None:  # its first transaction may write a million initial values
-        seen = Seen(History(history.ops[2:102], history.header))
-        if seen.micro_op and (name := _match_model(seen)):
+        sample = Seen(History(history.ops[2:102], history.header))
+        if sample.micro_op and (name := _match_model(sample)):
             return name
     return _match_model(Seen(history, SAMPLE_OPS))
 
 
-def _match_model(seen: Seen) -> str:
+def _match_model(sample: Seen) -> str:
     """Return the name of the model that fits the sampled operations, or "".
 
     A model's `own` are operation names that only it has, and its `words` are all the names that it allows.
     """
     models = known_models()
-    by_own_name = [name for name, model in models.items() if seen.fs & model.own]
+    by_own_name = [name for name, model in models.items() if sample.fs & model.own]
     # 1. A unique name of a model that allows any other name.
-    if sure := next((name for name in by_own_name if not models[name].words), ""):
-        return sure
+    if certain := next((name for name in by_own_name if not models[name].words), ""):
+        return certain
     # 2. A model that recognises the values.
-    if fitting := next((name for name, model in models.items() if model.fits is not None and model.fits(seen)), ""):
+    if fitting := next((name for name, model in models.items() if model.fits is not None and model.fits(sample)), ""):
         return fitting
     # 3. Among the models that allow all the names: one with a unique name, or else the only one.
-    possible = list_possible_models(seen.fs)
-    if sure := next((name for name in by_own_name if name in possible), ""):
-        return sure
+    possible = list_possible_models(sample.fs)
+    if certain := next((name for name in by_own_name if name in possible), ""):
+        return certain
     if len(possible) == 1:
         return "" if models[possible[0]].never_guessed else possible[0]
-    if possible or "txn" in seen.fs:  # transactions are recognised only by their micro-ops
+    if possible or "txn" in sample.fs:  # transactions are recognised only by their micro-ops
         return ""
     return next(iter(by_own_name), "")  # its checker will report the operation that it does not know
 
@@ -85,8 +85,8 @@ def explain_read_only_history(history: History, model: str) -> str:
 
     Without a write, nothing says what an object held at first, unless reads are compared with each other (as a bank's are).
     """
-    compared = model in (models := known_models()) and models[model].reads_alone
-    if compared or history.by_sessions or "model" in history.header or not all(map(_is_read_only, history.ops[:100])):
+    reads_suffice = model in (models := known_models()) and models[model].reads_alone
+    if reads_suffice or history.by_sessions or "model" in history.header or not all(map(_is_read_only, history.ops[:100])):
         return ""
     if not (
         _columns_have_only_reads(history)
@@ -94,12 +94,12 @@ def explain_read_only_history(history: History, model: str) -> str:
         else all(map(_is_read_only, history.ops))
     ):
         return ""
-    found = next((op for op in history.ops if op.is_client and op.type == "ok" and _has_data(op.value)), None)
-    if found is None:
+    first_read = next((op for op in history.ops if op.is_client and op.type == "ok" and _has_data(op.value)), None)
+    if first_read is None:
         return "" if model else "there are only reads, and none found anything"
     model_name = f"--as {model}" if model else "--as MODEL"
-    what = f"there are only reads, so the value that #{found.index} found may have been there before"
-    return f"{what}; to assume an empty initial state: {model_name}"
+    reason = f"there are only reads, so the value that #{first_read.index} found may have been there before"
+    return f"{reason}; to assume an empty initial state: {model_name}"
 
 
 def _columns_have_only_reads(history: History) -> bool:

@@ -58,8 +58,8 @@ def format_fault_phrase(fault: FaultInterval) -> str:
     """Format a fault as a phrase: `partition between n1 and n2, n3 (4.1 to 6.8 s)`, `kill of n2 (from 3.0 s on)`."""
     start, until = f"{fault.start / 1e9:.1f}", f"{fault.end / 1e9:.1f} s" if fault.end is not None else ""
     when = f"{start} to {until}" if until else f"from {start} s on"
-    where = _format_partition(fault.value) or describe_value(fault.value)
-    return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {where} ({when})".replace("  ", " ")
+    location = _format_partition(fault.value) or describe_value(fault.value)
+    return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {location} ({when})".replace("  ", " ")
 
 
 def _format_partition(value: Any) -> str:
@@ -71,14 +71,14 @@ def _format_partition(value: Any) -> str:
     # Guess the two sides from any one source: the nodes that it cannot reach, and the nodes that cannot reach those. The
     # guess holds if the blocked links are exactly those between the sides, in one direction or both.
     first = min(blocked)[0]
-    far = {to for source, to in blocked if source == first}
-    near = {source for source, to in blocked if to in far}
-    one_way = {(source, to) for source in near for to in far}
-    if near & far or blocked not in (one_way, one_way | {(to, source) for source, to in one_way}):
+    destinations = {to for source, to in blocked if source == first}
+    sources = {source for source, to in blocked if to in destinations}
+    one_way = {(source, to) for source in sources for to in destinations}
+    if sources & destinations or blocked not in (one_way, one_way | {(to, source) for source, to in one_way}):
         return ""
     if len(blocked) == len(one_way):
-        return f"from {', '.join(sorted(near))} to {', '.join(sorted(far))}"
-    smaller, larger = sorted((sorted(near), sorted(far)), key=len)
+        return f"from {', '.join(sorted(sources))} to {', '.join(sorted(destinations))}"
+    smaller, larger = sorted((sorted(sources), sorted(destinations)), key=len)
     return f"between {', '.join(smaller)} and {', '.join(larger)}"
 
 
@@ -91,8 +91,8 @@ def describe_value(value: Any) -> str:
     if shape := params.get("shape"):
         parts.append(f"({shape})")
     if pairs := value.get("pairs"):
-        shown = [f"{pair[0]}→{pair[1]}" if not isinstance(pair, dict) else f"{pair['src']}→{pair['dst']}" for pair in pairs]
-        parts.append(", ".join(shown[:6]) + (f" and {len(shown) - 6} more" if len(shown) > 6 else ""))
+        links = [f"{pair[0]}→{pair[1]}" if not isinstance(pair, dict) else f"{pair['src']}→{pair['dst']}" for pair in pairs]
+        parts.append(", ".join(links[:6]) + (f" and {len(links) - 6} more" if len(links) > 6 else ""))
     elif nodes := value.get("nodes"):
         parts.append("of " + ", ".join(nodes))
     return " ".join(parts)
@@ -114,18 +114,18 @@ def fault_intervals(history: History) -> list[FaultInterval]:
     for call in history.calls(nemesis=True):
         if call.invoke.f != "heal":
             injections.append(call)
-        elif isinstance(call.invoke.value, dict) and isinstance(of := call.invoke.value.get("of"), int | str):
-            heals.setdefault(of, []).append(call)
+        elif isinstance(call.invoke.value, dict) and isinstance(healed_index := call.invoke.value.get("of"), int | str):
+            heals.setdefault(healed_index, []).append(call)
     return [_make_interval(injection, _find_heal(injection, heals)) for injection in injections]
 
 
 def _find_heal(injection: Call, heals: Mapping[Any, Sequence[Call]]) -> Call | None:
     """Return the injection's first heal with a known outcome, or else its first heal, or None."""
-    at = injection.invoke.index
+    injection_index = injection.invoke.index
     # Either a later heal of everything or a heal of this very injection may have ended it.
-    later = heals["all"][bisect_right(heals["all"], at, key=_get_invoke_index) :]
-    own = [heal for heal in heals.get(at, ()) if heal.invoke.index > at]
-    candidates = sorted([*own, *later], key=_get_invoke_index)
+    later_full_heals = heals["all"][bisect_right(heals["all"], injection_index, key=_get_invoke_index) :]
+    own_heals = [heal for heal in heals.get(injection_index, ()) if heal.invoke.index > injection_index]
+    candidates = sorted([*own_heals, *later_full_heals], key=_get_invoke_index)
     return next((heal for heal in candidates if heal.outcome != INFO), candidates[0] if candidates else None)
 
 
@@ -134,31 +134,35 @@ def _get_invoke_index(call: Call) -> int:
 
 
 def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
-    done = injection.completion
-    value = done.value if done is not None and done.value is not None else injection.invoke.value
-    healed = heal.completion if heal is not None else None
-    evidence = _get_evidence(healed.value) if healed is not None else {}
+    completion = injection.completion
+    value = completion.value if completion is not None and completion.value is not None else injection.invoke.value
+    heal_completion = heal.completion if heal is not None else None
+    evidence = _get_evidence(heal_completion.value) if heal_completion is not None else {}
     exercised = bool(evidence.get("exercised"))
     by_fault_id = evidence.get("tokens")  # a heal of everything has evidence for each fault id
     if isinstance(by_fault_id, dict):
         exercised = bool((by_fault_id.get(str(injection.invoke.index)) or {}).get("exercised"))
-    in_place = done is not None and done.type == OK
-    certain = (done.time if done is not None else injection.invoke.time, heal.invoke.time if heal is not None else None)
+    in_place = completion is not None and completion.type == OK
+    certain = (completion.time if completion is not None else injection.invoke.time, heal.invoke.time if heal is not None else None)
     over = in_place and (injection.invoke.f == "restart" or (isinstance(value, dict) and bool(value.get("over"))))
-    if over and done is not None:  # within its own op
-        exercised, healed, certain = bool(_get_evidence(value).get("exercised", True)), done, (injection.invoke.time, done.time)
+    if over and completion is not None:  # within its own op
+        exercised, heal_completion, certain = (
+            bool(_get_evidence(value).get("exercised", True)),
+            completion,
+            (injection.invoke.time, completion.time),
+        )
     return FaultInterval(
         kind=injection.invoke.f,
         invoked=injection.invoke.index,
         start=injection.invoke.time,
-        end=healed.time if healed is not None else None,
+        end=heal_completion.time if heal_completion is not None else None,
         first=injection.invoke.index,
-        last=healed.index if healed is not None else None,
+        last=heal_completion.index if heal_completion is not None else None,
         in_place=in_place,
         exercised=exercised,
         skipped=bool(isinstance(value, dict) and value.get("result") == "skipped"),
         value=value,
-        why=str(done.error or "") if done is not None else "the run ended before it completed",
+        why=str(completion.error or "") if completion is not None else "the run ended before it completed",
         certain=certain,
         over=over,
     )

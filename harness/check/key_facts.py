@@ -43,14 +43,14 @@ class Facts(msgspec.Struct, forbid_unknown_fields=True):
         if self.lost is not None and self.lost[0] > self.lost[1]:
             raise ValueError("lost is [least, most]")
 
-    def describe_mismatch(self, lost: int, of: int, where: Sequence[str]) -> str:
+    def describe_mismatch(self, lost: int, acknowledged: int, locations: Sequence[str]) -> str:
         """Describe the fact that a run does not match, or return "".
 
         The arguments are the run's numbers of lost and of acknowledged items, and the keys of LOCATION_DESCRIPTIONS that apply to it.
         """
-        if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
-            return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
-        return f"it did not show on {LOCATION_DESCRIPTIONS[self.node]}" if self.node and self.node not in where else ""
+        if self.lost is not None and not (acknowledged and self.lost[0] <= lost / acknowledged <= self.lost[1]):
+            return f"{lost:,} of {acknowledged:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
+        return f"it did not show on {LOCATION_DESCRIPTIONS[self.node]}" if self.node and self.node not in locations else ""
 
 
 class AnomalyLocation(NamedTuple):
@@ -60,34 +60,35 @@ class AnomalyLocation(NamedTuple):
     where: list[str]
 
 
-def locate_anomaly(folder: Path, results: Results, finds: Sequence[str]) -> AnomalyLocation:
+def locate_anomaly(folder: Path, results: Results, anomaly_types: Sequence[str]) -> AnomalyLocation:
     """Locate the first anomaly that has one of the given types."""
-    anomaly = next((each for each in results.anomalies if each.type in finds), None)
+    anomaly = next((candidate for candidate in results.anomalies if candidate.type in anomaly_types), None)
     if anomaly is None:
         return AnomalyLocation("", [])
     # If data is missing at the end, locate the loss. Otherwise locate the reads of the witness.
-    if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
-        node = _find_node_with_most_loss(ends[0])
-        applies = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _read_faulted_nodes(folder)}
-        return AnomalyLocation(node, [word for word in applies if applies[word]])
-    named = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
+    if incomplete := [counts for counts in results.at_end if counts.on_no_node or counts.on_some_nodes]:
+        node = _find_node_with_most_loss(incomplete[0])
+        applies = {"all": incomplete[0].on_no_node, "some": incomplete[0].on_some_nodes, "struck": node in _read_faulted_nodes(folder)}
+        return AnomalyLocation(node, [location for location in applies if applies[location]])
+    witness_ops = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
     ops = read_history(folder / "history.jsonl").ops
-    reads = [(op.node, op.time) for op in ops if op.index in named and (op.type, op.f) == (OK, "read") and op.node]
+    reads = [(op.node, op.time) for op in ops if op.index in witness_ops and (op.type, op.f) == (OK, "read") and op.node]
     events, faulted = read_events(folder / "events.jsonl"), _read_faulted_nodes(folder)
-    nodes = {
+    nodes_by_location = {
         "replica": [node for node, time in reads if _find_primaries_at(events, time) not in ([], [node])],
         "struck": [node for node, _ in reads if node in faulted],
     }
     return AnomalyLocation(
-        next((node for candidates in nodes.values() for node in candidates), ""), [word for word, candidates in nodes.items() if candidates]
+        next((node for candidates in nodes_by_location.values() for node in candidates), ""),
+        [location for location, candidates in nodes_by_location.items() if candidates],
     )
 
 
-def _find_node_with_most_loss(end: AtEnd) -> str:
-    if not end.on_no_node:
-        return max(end.not_on, key=end.not_on.__getitem__, default="")
-    shrank = next((each.nodes for loss in end.lost for each in loss.shrank), {})
-    return max(shrank, key=lambda node: shrank[node][0] - shrank[node][1], default="")
+def _find_node_with_most_loss(counts: AtEnd) -> str:
+    if not counts.on_no_node:
+        return max(counts.not_on, key=counts.not_on.__getitem__, default="")
+    counts_by_node = next((shrink.nodes for loss in counts.lost for shrink in loss.shrank), {})
+    return max(counts_by_node, key=lambda node: counts_by_node[node][0] - counts_by_node[node][1], default="")
 
 
 def _read_faulted_nodes(folder: Path) -> set[str]:

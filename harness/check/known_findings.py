@@ -43,15 +43,15 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
         kinds = risky.list_fault_kinds()
         # If the finding's faults did not cause this run's anomalies, it applies only if it has a description
         # `without_faults`.
-        by_faults = not kinds or (kinds <= exercised and _coincides_with_faults(results, finding.finds, kinds))
-        about = finding.about if by_faults else finding.without_faults
+        caused_by_faults = not kinds or (kinds <= exercised and _coincides_with_faults(results, finding.finds, kinds))
+        about = finding.about if caused_by_faults else finding.without_faults
         # The advice is the target options in which the control differs, with the control's values.
         changed = {name for name, _ in {*risky.options.items()} ^ {*safe.options.items()}}
-        change = {name: safe.options.get(name) or _get_option_default(plan.target, name) for name in sorted(changed)}
+        safer_options = {name: safe.options.get(name) or _get_option_default(plan.target, name) for name in sorted(changed)}
         # Prefer the most specific finding: the one that sets the most options.
-        if about and change and (best is None or len(risky.options) > best[0]):
-            replay = _build_replay_args(finding, change) if _is_same_test(plan, results, finding) else []
-            best = len(risky.options), Known(finding.name, about, change, finding.source, replay, _build_control_args(plan, finding))
+        if about and safer_options and (best is None or len(risky.options) > best[0]):
+            replay = _build_replay_args(finding, safer_options) if _is_same_test(plan, results, finding) else []
+            best = len(risky.options), Known(finding.name, about, safer_options, finding.source, replay, _build_control_args(plan, finding))
     return best[1] if best is not None else None
 
 
@@ -72,12 +72,12 @@ def _has_settings(plan: Plan, finding: Finding) -> bool:
 def _coincides_with_faults(results: Results, types: Collection[str], kinds: Collection[str]) -> bool:
     """Return whether at least half of the violations arose during faults of these kinds, so that those can be blamed."""
     staleness = (results.checkers.get("staleness") or {}).get("facts") or {}
-    if "nonlinearizable" in types and (behind := staleness.get("behind")):  # it counts all stale reads, not only the reported ones
-        during = [each["behind"] for name, each in (staleness.get("faults") or {}).items() if name in kinds]
-        return bool(2 * sum(during) >= behind)
-    found = [anomaly for anomaly in results.anomalies if anomaly.type in types and anomaly.type in TYPES_SPANNING_CAUSE]
-    if found:
-        return 2 * sum(any(fault.partition(" ")[0] in kinds for fault in anomaly.faults) for anomaly in found) >= len(found)
+    if "nonlinearizable" in types and (stale_reads := staleness.get("behind")):  # it counts all stale reads, not only the reported ones
+        counts_during_faults = [counts["behind"] for name, counts in (staleness.get("faults") or {}).items() if name in kinds]
+        return bool(2 * sum(counts_during_faults) >= stale_reads)
+    anomalies = [anomaly for anomaly in results.anomalies if anomaly.type in types and anomaly.type in TYPES_SPANNING_CAUSE]
+    if anomalies:
+        return 2 * sum(any(fault.partition(" ")[0] in kinds for fault in anomaly.faults) for anomaly in anomalies) >= len(anomalies)
     return results.example is None or 2 * results.example.before <= results.example.of  # other anomalies may show long after their fault
 
 
@@ -88,9 +88,9 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
     five, under another schedule, or for a stronger model.
     """
     risky, steady = RunArguments(finding.risky), RunArguments(f"run {finding.system} {finding.steady}")
-    others = summarize_settings(plan)["options"].keys() - {*risky.options, *steady.options, "T"}
+    extra_options = summarize_settings(plan)["options"].keys() - {*risky.options, *steady.options, "T"}
     return (
-        not others
+        not extra_options
         and not results.coverage.get("commands")  # a replay does not run them without a further option
         and plan.nodes == int(risky.get_value("--nodes") or Plan("").nodes)
         and (plan.schedule, ",".join(plan.nemesis)) == (risky.get_value("--schedule"), risky.get_value("--nemesis"))
@@ -99,10 +99,10 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
     )
 
 
-def _build_replay_args(finding: Finding, change: Mapping[str, str]) -> list[str]:
+def _build_replay_args(finding: Finding, safer_options: Mapping[str, str]) -> list[str]:
     """Return the arguments in which the control differs from the finding's test."""
     risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
-    words = [word for name, value in change.items() for word in ("-o", f"{name}={value}")] + shlex.split(finding.steady)
+    words = [word for name, value in safer_options.items() for word in ("-o", f"{name}={value}")] + shlex.split(finding.steady)
     for option, value in (("--nodes", safe.get_value("--nodes")), ("--consistency", safe.get_value("--consistency") or finding.held_to)):
         words += [option, value] if value and value != risky.get_value(option) else []
     return words
@@ -112,8 +112,8 @@ def _build_control_args(plan: Plan, finding: Finding) -> list[str]:
     """Return the control's command line. It uses the local cluster if the run did, since its user may have no Docker."""
     words = ["run", *finding.words("safe")]
     if plan.cluster == "local" and "--cluster" in words:
-        at = words.index("--cluster")
-        del words[at : at + 2]
+        position = words.index("--cluster")
+        del words[position : position + 2]
     return words
 
 
@@ -136,12 +136,12 @@ def _get_option_default(target: str, option: str) -> str:
 
 def summarize_settings(plan: Plan) -> dict[str, Any]:
     """Summarize what a run tested, for its verdict. Options that have their default or come from `env:` are left out."""
-    given = {
+    options_set = {
         name: value
         for name, value in plan.target_options.items()
         if value not in ("", None) and not str(value).startswith("env:") and str(value) != _get_option_default(plan.target, name)
     }
-    target, options = Path(plan.target).name, mask_option(given)
+    target, options = Path(plan.target).name, mask_option(options_set)
     return {"target": target, "workload": plan.workload, "nodes": plan.nodes, "options": options, "seconds": plan.time_limit}
 
 
@@ -176,8 +176,8 @@ def _split_assignment(text: str) -> tuple[str, str]:
 
 def _read_schedule_lines(schedule: str) -> Sequence[Mapping[str, Any]]:
     try:
-        read = tomllib.loads(Path(find("schedules", "named")(schedule)).read_text())
+        document = tomllib.loads(Path(find("schedules", "named")(schedule)).read_text())
     except (SplitbrainError, OSError, tomllib.TOMLDecodeError):
         return [{"fault": schedule}]  # a kind that no run has exercised, so nothing matches
-    lines: Sequence[Mapping[str, Any]] = read.get("line") or ()
+    lines: Sequence[Mapping[str, Any]] = document.get("line") or ()
     return lines

@@ -65,7 +65,7 @@ class PatternMatch(NamedTuple):
     at: int
 
 
-def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], most: int) -> list[Wrote]:
+def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], max_lines: int) -> list[Wrote]:
     """Return the best line for each kind of event, most relevant first, up to the given number. Lines of `nodes` win ties."""
     # kind -> (pattern index, whether it is from another node, time, node, quote). The smallest tuple is the best line.
     best: dict[int, tuple[int, bool, int, str, str]] = {}
@@ -74,27 +74,27 @@ def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], most
         if not any(word in lower for word in PREFILTER_WORDS):
             continue
         text = _LINE_PREFIX.sub("", _extract_message(line.text)).strip()
-        if (found := _match_patterns(text)) is not None:
-            ranked = (found.words, line.node not in nodes, line.time, line.node, _shorten_around(text, found.at))
-            best[found.kind] = min(ranked, best.get(found.kind, ranked))
-    return [Wrote(node, round(time / 1e9, 1), text) for _, _, time, node, text in (best[kind] for kind in sorted(best)[:most])]
+        if (match := _match_patterns(text)) is not None:
+            ranked = (match.words, line.node not in nodes, line.time, line.node, _shorten_around(text, match.at))
+            best[match.kind] = min(ranked, best.get(match.kind, ranked))
+    return [Wrote(node, round(time / 1e9, 1), text) for _, _, time, node, text in (best[kind] for kind in sorted(best)[:max_lines])]
 
 
 def _match_patterns(text: str) -> PatternMatch | None:
     matches = (
-        PatternMatch(kind, at, match.start())
-        for kind, each in enumerate(EVENT_PATTERNS)
-        for at, words in enumerate(each)
-        if (match := words.search(text))
+        PatternMatch(kind, pattern_index, match.start())
+        for kind, patterns in enumerate(EVENT_PATTERNS)
+        for pattern_index, pattern in enumerate(patterns)
+        if (match := pattern.search(text))
     )
     return next(matches, None)
 
 
-def _shorten_around(text: str, at: int) -> str:
+def _shorten_around(text: str, offset: int) -> str:
     """Shorten a line to the part around the given offset."""
     if len(text) <= MAX_QUOTE_LENGTH:
         return text
-    begin = max(0, min(at, len(text) - MAX_QUOTE_LENGTH))
+    begin = max(0, min(offset, len(text) - MAX_QUOTE_LENGTH))
     return ("…" if begin else "") + text[begin : begin + MAX_QUOTE_LENGTH].strip() + ("…" if begin + MAX_QUOTE_LENGTH < len(text) else "")
 
 

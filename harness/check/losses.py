@@ -39,31 +39,31 @@ def find_gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[ReadResu
 
     `lost` maps each item to the positions of its write's invocation and acknowledgement.
     """
-    ordered = sorted(reads, key=lambda read: read.call)
-    last: dict[Hashable, ReadResult] = {}
-    wanted = frozenset(lost)
+    reads_by_call = sorted(reads, key=lambda read: read.call)
+    last_read_of: dict[Hashable, ReadResult] = {}
+    lost_items = frozenset(lost)
     # Find, for each lost item, the last read to complete that shows it.
-    for read in sorted(ordered, key=lambda read: read.ret):
-        last.update(dict.fromkeys(wanted.intersection(read.items), read))
-    calls, found = [read.call for read in ordered], []
+    for read in sorted(reads_by_call, key=lambda read: read.ret):
+        last_read_of.update(dict.fromkeys(lost_items.intersection(read.items), read))
+    calls, gaps = [read.call for read in reads_by_call], []
     for item, (call, acknowledged) in lost.items():
         # Take the last operation that shows the item: its write, or a later read. It took effect at an unknown moment, so
         # the gap must begin at its invocation.
-        last_present, until = call, acknowledged
-        if item in last and last[item].ret > until:
-            last_present, until = last[item].call, last[item].ret
+        last_present, last_present_end = call, acknowledged
+        if item in last_read_of and last_read_of[item].ret > last_present_end:
+            last_present, last_present_end = last_read_of[item].call, last_read_of[item].ret
         # The first read that begins after that operation completed cannot have the item. The gap ends at that read's
         # completion.
-        if (after := bisect_right(calls, until)) < len(ordered):
-            found.append(Gap(acknowledged, last_present, ordered[after].ret))
-    return found
+        if (next_read := bisect_right(calls, last_present_end)) < len(reads_by_call):
+            gaps.append(Gap(acknowledged, last_present, reads_by_call[next_read].ret))
+    return gaps
 
 
-def group_into_losses(found: Iterable[Gap], history: History) -> list[Loss]:
+def group_into_losses(gaps: Iterable[Gap], history: History) -> list[Loss]:
     """Group gaps that share a moment into losses, using as few groups as possible. The largest loss comes first."""
     groups: list[list[Gap]] = []
     # Greedy interval stabbing: the earliest end is the best moment for all gaps that begin before it.
-    for gap in sorted(found, key=lambda gap: gap.missing):
+    for gap in sorted(gaps, key=lambda gap: gap.missing):
         if groups and gap.there < groups[-1][0].missing:
             groups[-1].append(gap)
         else:
@@ -75,13 +75,13 @@ def _make_loss(group: list[Gap], history: History) -> Loss:
     acknowledged = sorted(gap.acknowledged for gap in group)
     # The loss happened in the intersection of the gaps. The group is sorted by their ends.
     last_present, missing = max(gap.there for gap in group), group[0].missing
-    seconds = [round(history.ops[at].time / 1e9, 3) for at in (acknowledged[0], acknowledged[-1], last_present, missing)]
-    by = Counter(node for at in acknowledged if (node := history.ops[at].node))
+    seconds = [round(history.ops[position].time / 1e9, 3) for position in (acknowledged[0], acknowledged[-1], last_present, missing)]
+    count_by_node = Counter(node for position in acknowledged if (node := history.ops[position].node))
     return Loss(
         len(group),
         (seconds[0], seconds[1]),
         (seconds[2], seconds[3]),
-        dict(by.most_common()),
+        dict(count_by_node.most_common()),
         [acknowledged[0], acknowledged[-1], last_present, missing],
         min(gap.there for gap in group) > acknowledged[-1],  # `seen`: reads showed every item after the last acknowledgement
     )

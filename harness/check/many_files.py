@@ -30,36 +30,36 @@ MIN_PATHS, MAX_FILE_BYTES = 8, 4_000_000  # a large file uses several cores by i
 MAX_WORKERS = 8
 
 
-def check_paths(paths: Sequence[Path], question: CheckRequest) -> Iterator[tuple[Results, float]]:
+def check_paths(paths: Sequence[Path], request: CheckRequest) -> Iterator[tuple[Results, float]]:
     """Yield the results of each path in order, with the seconds that it took."""
     if len(paths) < MIN_PATHS or not all(path.is_file() and path.stat().st_size < MAX_FILE_BYTES for path in paths):
-        yield from (_check_timed(path, question) for path in paths)
+        yield from (_check_timed(path, request) for path in paths)
         return
-    first = _check_timed(paths[0], question)  # the workers inherit the modules that this loads
-    rest, count = paths[1:], min(count_cores(), MAX_WORKERS)
+    first = _check_timed(paths[0], request)  # the workers inherit the modules that this loads
+    rest, worker_count = paths[1:], min(count_cores(), MAX_WORKERS)
     with ExitStack() as stack:
-        workers = [stack.enter_context(closing(_Worker(rest[number::count], question))) for number in range(count)]
+        workers = [stack.enter_context(closing(_Worker(rest[number::worker_count], request))) for number in range(worker_count)]
         yield first
         # The paths were dealt out in turn, so asking the workers in turn restores their order.
-        yield from (workers[at % count].answer() for at in range(len(rest)))
+        yield from (workers[i % worker_count].answer() for i in range(len(rest)))
 
 
 class _Worker:
     """A child process that checks its paths in turn, and is replaced once if it dies."""
 
-    def __init__(self, paths: Sequence[Path], question: CheckRequest) -> None:
-        self.paths, self.question = deque(paths), question
+    def __init__(self, paths: Sequence[Path], request: CheckRequest) -> None:
+        self.paths, self.question = deque(paths), request
         self.process: tuple[int, IO[bytes]] | None = None
         self._start(expendable=True)
 
     def _start(self, *, expendable: bool) -> None:
-        reading, writing = os.pipe()
+        read_fd, write_fd = os.pipe()
         parent, pid = os.getpid(), os.fork()
         if pid == 0:
-            os.close(reading)
-            _run_worker(list(self.paths), self.question, writing, expendable, parent)
-        os.close(writing)
-        self.process, self.expendable = (pid, os.fdopen(reading, "rb")), expendable
+            os.close(read_fd)
+            _run_worker(list(self.paths), self.question, write_fd, expendable, parent)
+        os.close(write_fd)
+        self.process, self.expendable = (pid, os.fdopen(read_fd, "rb")), expendable
 
     def answer(self) -> tuple[Results, float]:
         """Return the results of the next path, and the seconds that it took."""
@@ -84,19 +84,19 @@ class _Worker:
             pipe.close()
 
 
-def _check_timed(path: Path, question: CheckRequest) -> tuple[Results, float]:
+def _check_timed(path: Path, request: CheckRequest) -> tuple[Results, float]:
     start = time.monotonic()
-    return check_path(path, question), time.monotonic() - start
+    return check_path(path, request), time.monotonic() - start
 
 
-def _run_worker(paths: Sequence[Path], question: CheckRequest, writing: int, expendable: bool, parent: int) -> NoReturn:
+def _run_worker(paths: Sequence[Path], request: CheckRequest, write_fd: int, expendable: bool, parent: int) -> NoReturn:
     """In the child: check the paths, and write one line of results for each."""
     try:
         exit_with_parent(parent)
         budget.expendable = expendable
-        with os.fdopen(writing, "wb") as pipe:
+        with os.fdopen(write_fd, "wb") as pipe:
             for path in paths:
-                results, seconds = _check_timed(path, question)
+                results, seconds = _check_timed(path, request)
                 pipe.write(b"%f %s\n" % (seconds, results.to_json()))
                 pipe.flush()
     finally:

@@ -33,17 +33,17 @@ def has_observations(history: History, start: Any = None, *, telling: Set[str] =
     if has_required_op and sessions is not None and sessions.write[sessions.start[sessions.ok & (sessions.size > 0)]].any():
         return True
     observed = False
-    at, size = 0, FIRST_BATCH_OPS
-    while at < len(history):
-        ops = [op for op in history.ops[at : at + size] if op.is_client]
-        refused = any(op.type == FAIL and op.f == "cas" for op in ops)
-        if refusals and refused:
+    offset, batch_size = 0, FIRST_BATCH_OPS
+    while offset < len(history):
+        ops = [op for op in history.ops[offset : offset + batch_size] if op.is_client]
+        has_failed_cas = any(op.type == FAIL and op.f == "cas" for op in ops)
+        if refusals and has_failed_cas:
             return True
-        has_required_op = has_required_op or refused or any(op.type == OK and op.f in telling for op in ops)
+        has_required_op = has_required_op or has_failed_cas or any(op.type == OK and op.f in telling for op in ops)
         observed = observed or any(op.type == OK and _is_observation(op, start) for op in ops)
         if has_required_op and observed:
             return True
-        at, size = at + size, 2 * size
+        offset, batch_size = offset + batch_size, 2 * batch_size
     return False
 
 
@@ -52,20 +52,20 @@ def _get_read_names() -> frozenset[str]:
     return READS.union(*(model.reads for model in known_models().values()))
 
 
-def _is_observation(op: Op, start: Any) -> bool:
+def _is_observation(op: Op, initial_value: Any) -> bool:
     value = op.value.get("value") if has_named_key(op.value) else op.value
     # A transaction observes something if one of its micro-operations does.
     if isinstance(value, list) and value and all(isinstance(mop, list) and mop and isinstance(mop[0], str) for mop in value):
-        return any(mop[0] not in _get_read_names() or (len(mop) > 1 and _has_data(mop[-1], start)) for mop in value)
+        return any(mop[0] not in _get_read_names() or (len(mop) > 1 and _has_data(mop[-1], initial_value)) for mop in value)
     if op.f == "txn":
-        return _has_data(value, start)
+        return _has_data(value, initial_value)
     if op.f not in _get_read_names():
         return True
-    return _has_data(value, start) and not (is_pair(value) and value[1] is None)  # [key, null]: Jepsen's independent keys
+    return _has_data(value, initial_value) and not (is_pair(value) and value[1] is None)  # [key, null]: Jepsen's independent keys
 
 
-def _has_data(value: Any, start: Any) -> bool:
+def _has_data(value: Any, initial_value: Any) -> bool:
     """Return whether a read's result is neither empty nor the initial value."""
     if isinstance(value, dict):
-        return any(_has_data(item, start) for item in value.values())
-    return value not in (None, False, "", []) and not (type(value) is type(start) and value == start)
+        return any(_has_data(item, initial_value) for item in value.values())
+    return value not in (None, False, "", []) and not (type(value) is type(initial_value) and value == initial_value)

@@ -19,11 +19,11 @@ def list_commands(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
 
     Its keys are line (of the schedule, from 1), name, at_s, run, where, leaves, ok, why, and nodes (node -> exit code and output).
     """
-    found = []
+    commands = []
     for interval in intervals:
         if interval.kind == COMMAND and isinstance(interval.value, Mapping):
             params, nodes = interval.value.get("params") or {}, interval.evidence.get("nodes") or {}
-            found.append(
+            commands.append(
                 {
                     "line": int(interval.value.get("line", 0)) + 1,
                     "name": str(interval.value.get("name", "")),
@@ -31,21 +31,21 @@ def list_commands(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
                     **{key: str(params.get(key, "")) for key in ("run", "where", "leaves")},
                     "ok": interval.in_place,
                     "why": interval.why,
-                    "nodes": {node: {key: end.get(key) for key in ("code", "out", "err")} for node, end in nodes.items()},
+                    "nodes": {node: {key: outcome.get(key) for key in ("code", "out", "err")} for node, outcome in nodes.items()},
                 }
             )
-    return found
+    return commands
 
 
-def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle_events: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a reason for each command that was not tested, because it never succeeded or never began.
 
     `commands` comes from `list_commands`. The second argument has the `idle-line` events, one for each schedule line that never began.
     """
-    done = {command["line"] for command in commands if command["ok"]}
-    for command in {command["line"]: command for command in commands if command["line"] not in done}.values():
+    succeeded_lines = {command["line"] for command in commands if command["ok"]}
+    for command in {command["line"]: command for command in commands if command["line"] not in succeeded_lines}.values():
         yield f"{format_command_name(command)} did not succeed ({command['why'] or 'for an unknown reason'}): the run did not test it"
-    yield from (f"{event.get('says')}: the run did not test it" for event in idle if event.get("fault") == COMMAND)
+    yield from (f"{event.get('says')}: the run did not test it" for event in idle_events if event.get("fault") == COMMAND)
 
 
 def format_command_name(command: Mapping[str, Any]) -> str:

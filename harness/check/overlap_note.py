@@ -16,7 +16,7 @@ def note_missing_overlap(history: History) -> list[str]:
     if history.by_sessions:
         return []
     pending = 0
-    for op in (history.ops[at] for at in range(min(len(history), SAMPLE_LINES))):
+    for op in (history.ops[position] for position in range(min(len(history), SAMPLE_LINES))):
         if op.is_client:
             pending += 1 if op.type == INVOKE else -1
             if pending > 1:

@@ -18,32 +18,32 @@ ParseCache = list[tuple[object, tuple[Any, ...], Any]]  # (parser, its arguments
 _current: ContextVar[tuple[ParseCache, bool] | None] = ContextVar("readings, and whether they are reused", default=None)
 
 
-def cached_parser(reader: Callable[P, T]) -> Callable[P, T]:
+def cached_parser(parser: Callable[P, T]) -> Callable[P, T]:
     """Cache a pure function of a history and options. Histories are compared by identity, and options by value."""
 
-    @functools.wraps(reader)
+    @functools.wraps(parser)
     def read(*arguments: P.args, **named: P.kwargs) -> T:
         current = _current.get()
         if current is None or named:
-            return reader(*arguments, **named)
-        readings, reuse = current
-        for at, (other, given, result) in enumerate(readings):
-            if other is reader and given == arguments:
+            return parser(*arguments, **named)
+        cache, reuse = current
+        for position, (cached_function, cached_arguments, result) in enumerate(cache):
+            if cached_function is parser and cached_arguments == arguments:
                 if reuse:
                     return result  # type: ignore[no-any-return]
-                del readings[at]
+                del cache[position]
                 break
-        result = reader(*arguments, **named)
-        readings.append((reader, arguments, result))
+        result = parser(*arguments, **named)
+        cache.append((parser, arguments, result))
         return result
 
     return read
 
 
 @contextmanager
-def use_parse_cache(readings: ParseCache, *, reuse: bool = False) -> Iterator[None]:
+def use_parse_cache(cache: ParseCache, *, reuse: bool = False) -> Iterator[None]:
     """Store the results of cached parsers in the given list. They are returned again only with `reuse`, so a checker always parses."""
-    token = _current.set((readings, reuse))
+    token = _current.set((cache, reuse))
     try:
         yield
     finally:

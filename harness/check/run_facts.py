@@ -40,15 +40,15 @@ def _describe_early_end(events: Events, folder: Path) -> str:
     phases = [event["phase"] for event in events if event["event"] == "phase"]
     reasons = []
     for event in events:
-        at = f"at {event['time'] / 1e9:.1f} s"
+        when = f"at {event['time'] / 1e9:.1f} s"
         if event["event"] == "interrupted":
-            reasons.append(f"interrupted {at}")
+            reasons.append(f"interrupted {when}")
         elif event["event"] == "lost" or (event["event"] == CRASHED and event.get("cut_short")):
-            reasons.append(f"{at}: {event.get('says')}")
+            reasons.append(f"{when}: {event.get('says')}")
     if phases and "final" not in phases:
-        last = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
+        last_phase = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
         why = "" if reasons else _read_error(folder)
-        reasons.append(f"the record stops in phase `{last}`, before the final reads" + (f": {why}" if why else ""))
+        reasons.append(f"the record stops in phase `{last_phase}`, before the final reads" + (f": {why}" if why else ""))
     elif phases and "end" not in phases and not reasons:
         reasons.append(f"the record stops in phase `{phases[-1]}`")
     elif not reasons and (why := _read_error(folder)):
@@ -76,21 +76,21 @@ def find_several_primaries(events: Events) -> list[Primaries]:
     changes = [event for event in events if event["event"] == "primary-changed"]
     if not changes:
         return []
-    faults_at = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "fault"), 0)
-    healthy = [event for event in changes if event["time"] <= faults_at] or changes[:1]
-    usual = len(healthy[0]["primaries"])
-    if usual > 1:  # the first poll may have missed a shard
-        usual = max(len(event["primaries"]) for event in healthy)
-    found = []
-    for event, following in zip(changes, [*changes[1:], None], strict=True):
-        if len(event["primaries"]) > max(usual, 1):
-            found.append(Primaries(list(event["primaries"]), round(event["time"] / 1e9, 1), _get_end_s(following), usual))
-    return found
+    fault_phase_ns = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "fault"), 0)
+    healthy = [event for event in changes if event["time"] <= fault_phase_ns] or changes[:1]
+    usual_count = len(healthy[0]["primaries"])
+    if usual_count > 1:  # the first poll may have missed a shard
+        usual_count = max(len(event["primaries"]) for event in healthy)
+    periods = []
+    for event, next_change in zip(changes, [*changes[1:], None], strict=True):
+        if len(event["primaries"]) > max(usual_count, 1):
+            periods.append(Primaries(list(event["primaries"]), round(event["time"] / 1e9, 1), _get_end_s(next_change), usual_count))
+    return periods
 
 
-def _get_end_s(following: Mapping[str, Any] | None) -> float | None:
+def _get_end_s(next_change: Mapping[str, Any] | None) -> float | None:
     """Return when the next state was first seen or, after a time without any primary, when the previous one was last seen."""
-    if following is None:
+    if next_change is None:
         return None
-    unseen_s = following.get("unseen_s", 0)
-    return float(round(following["time"] / 1e9 - (unseen_s if unseen_s > MAX_POLL_GAP_S else 0), 1))
+    unseen_s = next_change.get("unseen_s", 0)
+    return float(round(next_change["time"] / 1e9 - (unseen_s if unseen_s > MAX_POLL_GAP_S else 0), 1))

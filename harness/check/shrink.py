@@ -70,8 +70,8 @@ class Shrunk(NamedTuple):
 def shrink(
     case: Case,
     anomaly: Anomaly,
-    question: CheckRequest,
-    tell: Callable[[str], None] = lambda line: None,
+    request: CheckRequest,
+    report_progress: Callable[[str], None] = lambda line: None,
     patience_s: float = SHRINK_TIMEOUT_S,
 ) -> Shrunk:
     """Return a minimal history with an anomaly of this type, or the smallest one found within `patience_s`.
@@ -82,26 +82,26 @@ def shrink(
     deadline = time.monotonic() + patience_s
     # Use the first checker that has a divider and finds the anomaly.
     for spec in case.specs:
-        test = _AnomalyTest(case, spec, question, anomaly.type)
+        test = _AnomalyTest(case, spec, request, anomaly.type)
         if case.context.expected.lower().startswith("eventual") and "read" in anomaly.witness:
             test.read = _identify_read(case.history, anomaly)
         divide = _find_divider(spec)
         if divide is None or not test(case.history):
             continue
         history = _truncate(case.history, anomaly, test)
-        tell(f"cut after what shows it: {history.operations} of {case.history.operations} operations")
-        at = _get_quoted_ops(test, anomaly)
+        report_progress(f"cut after what shows it: {history.operations} of {case.history.operations} operations")
+        witness_ops = _get_quoted_ops(test, anomaly)
         for fine in (False, True):  # coarse parts first, then fine ones
             parts = divide(history, fine)
-            kept = _minimize(parts, history, at if not fine else None, test, deadline)
+            kept = _minimize(parts, history, witness_ops if not fine else None, test, deadline)
             history = parts.of(kept)
-            tell(
+            report_progress(
                 f"{format_count(history.operations, 'operation remains', 'operations remain')}, the checker was asked "
                 f"{format_times(test.checks)}"
             )
             # This also refreshes `test.verdict`, whose ops must refer to the renumbered history.
             assert test(history), "the same history gets the same verdict"
-            at = _get_quoted_ops(test, anomaly)
+            witness_ops = _get_quoted_ops(test, anomaly)
         assert test.verdict is not None
         return Shrunk(history, test.verdict, test.checks, time.monotonic() < deadline)
     raise UsageError(
@@ -116,8 +116,8 @@ class _AnomalyTest:
     `checks` counts the tests, and `verdict` is that of the latest history that showed the anomaly.
     """
 
-    def __init__(self, case: Case, spec: CheckerSpec, question: CheckRequest, type_: str) -> None:
-        self.case, self.spec, self.question, self.type = case, spec, question, type_
+    def __init__(self, case: Case, spec: CheckerSpec, request: CheckRequest, type_: str) -> None:
+        self.case, self.spec, self.question, self.type = case, spec, request, type_
         self.checks = 0
         self.verdict: Verdict | None = None
         # Under eventual consistency only a final read can be wrong. If it were removed, an earlier read that is allowed to
@@ -130,12 +130,15 @@ class _AnomalyTest:
         job = Job(self.spec.name, partial(check_and_verify, checker, history, self.case.context))
         budget = self.question.budget
         verdict = run_jobs([job], budget.timeout_s, budget.memory_mb)[self.spec.name]
-        shown = verdict.valid is False and self.type in {*verdict.counts, *(anomaly.type for anomaly in verdict.anomalies)}
-        if shown and self.read is not None:
-            shown = any(one.ops and not one.allowed and _identify_read(history, one) == self.read for one in verdict.anomalies)
-        if shown:
+        shows_anomaly = verdict.valid is False and self.type in {*verdict.counts, *(anomaly.type for anomaly in verdict.anomalies)}
+        if shows_anomaly and self.read is not None:
+            shows_anomaly = any(
+                reported_anomaly.ops and not reported_anomaly.allowed and _identify_read(history, reported_anomaly) == self.read
+                for reported_anomaly in verdict.anomalies
+            )
+        if shows_anomaly:
             self.verdict = verdict
-        return shown
+        return shows_anomaly
 
 
 def _identify_read(history: History, anomaly: Anomaly) -> object:
@@ -154,7 +157,7 @@ def _find_divider(spec: CheckerSpec) -> Divide | None:
 def _get_quoted_ops(test: _AnomalyTest, anomaly: Anomaly) -> list[int]:
     """Return the ops that the latest verdict quotes for an anomaly of this type."""
     assert test.verdict is not None
-    return next((found.ops for found in test.verdict.anomalies if found.type == anomaly.type), [])
+    return next((reported.ops for reported in test.verdict.anomalies if reported.type == anomaly.type), [])
 
 
 def _truncate(history: History, anomaly: Anomaly, shows_anomaly: ShowsAnomaly) -> History:
@@ -162,9 +165,9 @@ def _truncate(history: History, anomaly: Anomaly, shows_anomaly: ShowsAnomaly) -
     ops = history.ops
     low, high = 0, len(ops)  # the first `low` ops do not show it, the first `high` ops do
     # Try the likeliest cut first: just after the last op of the witness.
-    first = max(anomaly.ops, default=high - 1) + 1
-    if first < high and shows_anomaly(_take_prefix(history, first)):
-        high = first
+    witness_end = max(anomaly.ops, default=high - 1) + 1
+    if witness_end < high and shows_anomaly(_take_prefix(history, witness_end)):
+        high = witness_end
     # Stop at a precision of 1/4096 of the history, which takes about 12 checks. Removing parts does the rest.
     while high - low > max(1, len(ops) >> 12):
         middle = (low + high) // 2
@@ -179,38 +182,40 @@ def _take_prefix(history: History, count: int) -> History:
     return History(history.ops[:count], dict(history.header))
 
 
-def _minimize(parts: Divided, history: History, quoted: Collection[int] | None, shows_anomaly: ShowsAnomaly, deadline: float) -> set[int]:
+def _minimize(
+    parts: Divided, history: History, witness_ops: Collection[int] | None, shows_anomaly: ShowsAnomaly, deadline: float
+) -> set[int]:
     """Return a set of parts that shows the anomaly and has none to spare, or what remained when time ran out."""
     kept = set(range(len(parts)))
-    if quoted:  # shortcut: the witness's own parts are often enough
-        around_witness = parts.with_needed(parts.holding(quoted))
+    if witness_ops:  # shortcut: the witness's own parts are often enough
+        around_witness = parts.with_needed(parts.holding(witness_ops))
         if len(around_witness) < len(kept) and shows_anomaly(parts.of(around_witness)):
             kept = around_witness
     # ddmin: try to remove one of several chunks. If none can go, halve the chunks, down to single parts.
-    chunks = 2
+    chunk_count = 2
     while len(kept) > 1 and time.monotonic() < deadline:
-        chunks = min(chunks, len(kept))
-        smaller = _remove_one_chunk(chunks, parts, kept, shows_anomaly, deadline)
+        chunk_count = min(chunk_count, len(kept))
+        smaller = _remove_one_chunk(chunk_count, parts, kept, shows_anomaly, deadline)
         if smaller is not None:
             # One chunk fewer keeps the chunks about the same size.
-            kept, chunks = smaller, max(2, chunks - 1)
+            kept, chunk_count = smaller, max(2, chunk_count - 1)
         # Every chunk was a single part, and none can go.
-        elif chunks == len(kept):
+        elif chunk_count == len(kept):
             break
         else:
-            chunks *= 2
+            chunk_count *= 2
     return kept
 
 
-def _remove_one_chunk(chunks: int, parts: Divided, kept: set[int], shows_anomaly: ShowsAnomaly, deadline: float) -> set[int] | None:
+def _remove_one_chunk(chunk_count: int, parts: Divided, kept: set[int], shows_anomaly: ShowsAnomaly, deadline: float) -> set[int] | None:
     """Split `kept` into chunks and return it without one, trying the last first. Return None if all are needed."""
     ordered = sorted(kept)
-    for chunk in reversed(range(chunks)):
+    for chunk in reversed(range(chunk_count)):
         if time.monotonic() >= deadline:
             return None
-        removed = ordered[chunk * len(ordered) // chunks : (chunk + 1) * len(ordered) // chunks]
+        removed = ordered[chunk * len(ordered) // chunk_count : (chunk + 1) * len(ordered) // chunk_count]
         # Parts that depend on a removed one must go with it.
-        remains = kept - parts.with_needing(removed)
-        if remains and len(remains) < len(kept) and shows_anomaly(parts.of(remains)):
-            return remains
+        remaining = kept - parts.with_needing(removed)
+        if remaining and len(remaining) < len(kept) and shows_anomaly(parts.of(remaining)):
+            return remaining
     return None

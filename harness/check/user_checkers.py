@@ -27,8 +27,8 @@ def add_user_rules(results: Results, checkers: Mapping[str, Checker], verdicts: 
             results.meanings[type_] = str(meanings.get(type_, "")) if isinstance(meanings, Mapping) else ""
     if not user_checkers or checkers.keys() - user_checkers.keys() - {"stats", *collect_declarations("checkers", "RUNS")}:
         return  # one of our checkers tested the model
-    default = results.expected == Workload.model and not asked
-    if not any(_tests_model(checker, verdicts[name], default) for name, checker in user_checkers.items()):
+    is_default_model = results.expected == Workload.model and not asked
+    if not any(_tests_model(checker, verdicts[name], is_default_model) for name, checker in user_checkers.items()):
         results.expected = ""
 
 
@@ -40,7 +40,7 @@ def add_user_reports(results: Results, checkers: Mapping[str, Checker]) -> None:
             results.checkers[name]["report"] = [str(line) for line in report(facts, True)]
 
 
-def _tests_model(checker: Checker, verdict: Verdict, default: bool) -> bool:
+def _tests_model(checker: Checker, verdict: Verdict, is_default_model: bool) -> bool:
     """Return whether a user's checker tests a consistency model.
 
     It does if its verdict or its table `anomalies` names models. Without that table, it is assumed to if somebody chose the expected model.
@@ -48,4 +48,4 @@ def _tests_model(checker: Checker, verdict: Verdict, default: bool) -> bool:
     if verdict.holds or verdict.not_models:
         return True
     anomalies = getattr(checker, "anomalies", None)
-    return any(anomalies.values()) if isinstance(anomalies, Mapping) else not default
+    return any(anomalies.values()) if isinstance(anomalies, Mapping) else not is_default_model

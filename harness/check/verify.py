@@ -37,27 +37,27 @@ class OutOfTime(BaseException):
 
 def check_and_verify(checker: Checker, history: History, context: CheckContext) -> Verdict:
     """Return the checker's verdict, or `unknown` without anomalies if a verifier rejects one of its witnesses."""
-    readings: ParseCache = []
-    with use_parse_cache(readings):
+    parse_cache: ParseCache = []
+    with use_parse_cache(parse_cache):
         verdict = checker.check(history, context)
     if not verdict.anomalies:
         return verdict
-    with use_parse_cache(readings, reuse=True):
+    with use_parse_cache(parse_cache, reuse=True):
         return verify_verdict(checker, history, verdict)
 
 
 def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verdict:
     """Return the verdict if no witness is rejected, else `unknown`. Witnesses that take too long are marked as unverified."""
     # A user's subclass that inherits `check` from a built-in checker gets the built-in verifier, unless it has its own.
-    owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
-    own = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
-    if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own is None and owner.__module__.startswith(BUILTIN_PREFIX)):
+    check_owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
+    own_verifier = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
+    if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own_verifier is None and check_owner.__module__.startswith(BUILTIN_PREFIX)):
         from splitbrain.harness.core.registry import find
 
         attempts_for = find("verifiers", "shipped")(checker, history, verdict.anomalies).attempts
         blame = "a bug in Splitbrain, not in the tested system; please report it with this history"
-    elif own is not None:
-        attempts_for, blame = lambda anomaly: [partial(own, history, anomaly)], "a bug in that checker or in its verify_witness"
+    elif own_verifier is not None:
+        attempts_for, blame = lambda anomaly: [partial(own_verifier, history, anomaly)], "a bug in that checker or in its verify_witness"
     else:
         return verdict
     out_of_time = False
@@ -66,8 +66,8 @@ def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verd
         # Once one witness has used up its time, the others get a tenth, so that many hard witnesses do not add up.
         confirmed, objection = _verify(attempts_for(anomaly), LIMIT_S / 10 if out_of_time else LIMIT_S)
         if objection:
-            found = f"{checker.name} reported {anomaly.type}{_format_ops(anomaly)}, but the independent verifier {objection}"
-            return Verdict("unknown", reason=f"{found}: this is {blame}", facts=verdict.facts)
+            description = f"{checker.name} reported {anomaly.type}{_format_ops(anomaly)}, but the independent verifier {objection}"
+            return Verdict("unknown", reason=f"{description}: this is {blame}", facts=verdict.facts)
         if not confirmed:
             anomaly.message += UNVERIFIED
             out_of_time = out_of_time or time.process_time() - begun > LIMIT_S / 2
@@ -108,13 +108,13 @@ def _limit_cpu_time(limit_s: float) -> Iterator[None]:
     def expire(_number: int, _frame: object) -> None:
         raise OutOfTime
 
-    before = signal.signal(signal.SIGVTALRM, expire)
+    old_handler = signal.signal(signal.SIGVTALRM, expire)
     signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, before)
+        signal.signal(signal.SIGVTALRM, old_handler)
 
 
 def _format_ops(anomaly: Anomaly) -> str:

@@ -192,10 +192,10 @@ def check(
     from splitbrain.harness.cli.commands.check_command import check_command
     from splitbrain.harness.cli.options import parse_json_options
 
-    question = CheckRequest(
+    request = CheckRequest(
         as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, parse_json_options(option), allow_code
     )
-    return check_command(paths, question, json, details, junit)
+    return check_command(paths, request, json, details, junit)
 
 
 @app.command(cls=RepeatWarningCommand)
@@ -221,8 +221,8 @@ def explain(
     from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
     from splitbrain.harness.cli.options import parse_json_options
 
-    question = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
-    return explain_command(path, question, OutputOptions(minimize, out, anomaly, most, patience, dot))
+    request = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
+    return explain_command(path, request, OutputOptions(minimize, out, anomaly, most, patience, dot))
 
 
 @app.command()
@@ -478,11 +478,15 @@ def main(arguments: list[str]) -> int:
 def _select_app(arguments: list[str]) -> typer.Typer:
     """Return a copy of the app with only the invoked command: building all commands takes typer longer than a small check takes."""
     commands = [*app.registered_commands, *series_app.registered_commands, *store_app.registered_commands]
-    called = [one for one in commands if one.callback and arguments[:1] == [one.name or one.callback.__name__.replace("_", "-")]]
-    if not called:
+    invoked = [
+        command
+        for command in commands
+        if command.callback and arguments[:1] == [command.name or command.callback.__name__.replace("_", "-")]
+    ]
+    if not invoked:
         return app
     reduced = copy(app)
-    reduced.registered_commands, reduced.registered_groups = called, []
+    reduced.registered_commands, reduced.registered_groups = invoked, []
     return reduced
 
 

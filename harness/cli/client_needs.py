@@ -22,12 +22,12 @@ def format_client_needs(cls: Any) -> list[str]:
         return ["it does not say what a client needs: its `needs` is missing"]
     lines = [f"a client needs {needs.__name__}: {_describe_capability(needs)}", *_format_signatures(needs, ())]
     for name, value in _list_alternative_values(cls.options):
-        other = cls.needs({**defaults, name: value})
-        if other is not needs:
-            shown = str(value).lower() if isinstance(value, bool | str) else "…"
+        other_needs = cls.needs({**defaults, name: value})
+        if other_needs is not needs:
+            value_text = str(value).lower() if isinstance(value, bool | str) else "…"
             lines += [
-                f"with -w {name}={shown} it needs {other.__name__}: {_describe_capability(other)}",
-                *_format_signatures(other, methods(needs)),
+                f"with -w {name}={value_text} it needs {other_needs.__name__}: {_describe_capability(other_needs)}",
+                *_format_signatures(other_needs, methods(needs)),
             ]
     return lines
 
@@ -37,13 +37,15 @@ def _describe_capability(capability: type) -> str:
     return " ".join((inspect.getdoc(capability) or "").split())
 
 
-def _format_signatures(capability: type, known: Any) -> Iterator[str]:
+def _format_signatures(capability: type, already_listed: Any) -> Iterator[str]:
     """Yield a line such as `  add(name, element, ext=None)` for each method that is not listed yet, with its return type if it has one."""
     for name in methods(capability):
-        if name not in known:
+        if name not in already_listed:
             signature = inspect.signature(getattr(capability, name))
             parameters = ", ".join(
-                str(each.replace(annotation=each.empty)) for each in signature.parameters.values() if each.name != "self"
+                str(parameter.replace(annotation=parameter.empty))
+                for parameter in signature.parameters.values()
+                if parameter.name != "self"
             )
             return_type = str(signature.return_annotation).removeprefix("Answer[").removesuffix("]")
             yield f"  {name}({parameters})" + (f" -> {return_type}" if return_type not in ("None", "Any") else "")

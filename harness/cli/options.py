@@ -33,12 +33,12 @@ def resolve_history_path(path: Path) -> Path:
     return find_stored_run(Path("store"), str(path))
 
 
-def check_question(question: CheckRequest) -> None:
+def validate_request(request: CheckRequest) -> None:
     """Raise UsageError if the options of `check` or `explain` are invalid regardless of the history."""
-    check_consistency(question.consistency)
-    check_budget(question.budget)
-    if question.failed_cas not in ("nothing", "observes"):
-        raise UsageError(f"--failed-cas is {question.failed_cas!r}", way_out="say nothing or observes")
+    check_consistency(request.consistency)
+    check_budget(request.budget)
+    if request.failed_cas not in ("nothing", "observes"):
+        raise UsageError(f"--failed-cas is {request.failed_cas!r}", way_out="say nothing or observes")
 
 
 def check_budget(budget: Budget) -> None:
@@ -56,10 +56,10 @@ def check_seed(seed: int, option: str = "--seed") -> None:
         raise UsageError(f"{option} is {seed}", way_out=f"give a whole number from 0 up, such as {option} 7")
 
 
-def parse_key_values(given: Iterable[str], flag: str) -> dict[str, str]:
+def parse_key_values(values: Iterable[str], flag: str) -> dict[str, str]:
     """Parse `key=value` strings into a dict. A repeated key prints a warning and its last value wins. Raise UsageError without "="."""
     pairs: dict[str, str] = {}
-    for text in given:
+    for text in values:
         key, equals, value = text.partition("=")
         if not equals or not key:
             raise UsageError(f"{flag} {text!r} is not key=value", way_out=f"write it as {flag} name=value")
@@ -70,41 +70,41 @@ def parse_key_values(given: Iterable[str], flag: str) -> dict[str, str]:
 
 
 def _mask_value(key: str, value: str) -> str:
-    hidden = re.search("pass|secret|token", key) and not value.startswith("env:")
-    return MASK if hidden else str(mask_option(value))
+    is_secret = re.search("pass|secret|token", key) and not value.startswith("env:")
+    return MASK if is_secret else str(mask_option(value))
 
 
-def parse_json_options(given: Iterable[str], flag: str = "-o") -> dict[str, Any]:
+def parse_json_options(values: Iterable[str], flag: str = "-o") -> dict[str, Any]:
     """Parse ["total=100"] into {"total": 100}. Values are JSON if they parse, otherwise text. Hyphens in names become underscores."""
-    found: dict[str, Any] = {}
-    for name, value in parse_key_values(given, flag).items():
+    options: dict[str, Any] = {}
+    for name, value in parse_key_values(values, flag).items():
         try:
-            found[name.replace("-", "_")] = msgspec.json.decode(value)
+            options[name.replace("-", "_")] = msgspec.json.decode(value)
         except msgspec.DecodeError:
-            found[name.replace("-", "_")] = value
+            options[name.replace("-", "_")] = value
         except RecursionError as error:
             raise UsageError(f"{flag} {name}=… is nested too deeply", way_out="give a simpler value") from error
-    return found
+    return options
 
 
-def split_list_option(given: str | Iterable[str]) -> list[str]:
+def split_list_option(values: str | Iterable[str]) -> list[str]:
     """Return the items of a list option, given as a,b or by repeating the option."""
-    texts = [given] if isinstance(given, str) else given
+    texts = [values] if isinstance(values, str) else values
     return [part.strip() for text in texts for part in text.split(",") if part.strip()]
 
 
-def normalize_labels(given: str | Sequence[str]) -> str | list[str]:
+def normalize_labels(values: str | Sequence[str]) -> str | list[str]:
     """Convert the values of `--label` to the plan's format: a string for one label, a list for several."""
-    return given if isinstance(given, str) else given[0] if len(given) == 1 else list(given) or ""
+    return values if isinstance(values, str) else values[0] if len(values) == 1 else list(values) or ""
 
 
-def parse_duration_option(text: str, what: str) -> float:
+def parse_duration_option(text: str, purpose: str) -> float:
     """Parse the value of `--for` into seconds. Raise UsageError if it is invalid or more than a day.
 
     The second argument completes the error message "... is not a time".
     """
-    found = _TIME.fullmatch(text.strip())
-    lasts_s = float(found[1]) * _UNITS[found[2]] if found else 0.0
-    if not 0 < lasts_s <= DAY_S:
-        raise UsageError(f"--for {text} is not a time {what}", way_out="--for 30s (500ms, 2m; at most 24h)")
-    return lasts_s
+    match = _TIME.fullmatch(text.strip())
+    seconds = float(match[1]) * _UNITS[match[2]] if match else 0.0
+    if not 0 < seconds <= DAY_S:
+        raise UsageError(f"--for {text} is not a time {purpose}", way_out="--for 30s (500ms, 2m; at most 24h)")
+    return seconds

@@ -88,15 +88,15 @@ class Replay:
 
     def _list_machines(self) -> Iterator[str]:
         """Yield a line for the hosts and containers that the plan names: faults there need root or can damage data."""
-        plan, written = self.plan, self._raw_plan
+        plan, stored = self.plan, self._raw_plan
         if self._run is None or self._recorded:
             return
-        same_jump = plan.ssh_jump and plan.ssh_jump == written.ssh_jump
-        if plan.ssh_hosts and (same_jump or {*plan.ssh_hosts} & {*written.ssh_hosts}) and not self._names_own_file(self._run):
+        same_jump = plan.ssh_jump and plan.ssh_jump == stored.ssh_jump
+        if plan.ssh_hosts and (same_jump or {*plan.ssh_hosts} & {*stored.ssh_hosts}) and not self._names_own_file(self._run):
             through = f" through {plan.ssh_jump}" if plan.ssh_jump else ""
             password = f", with the password in {plan.ssh_password}" if plan.ssh_password else ""
             yield f"log in to {', '.join(plan.ssh_hosts)}{through}{password}, and run commands there as root"
-        if plan.attach and plan.attach == written.attach and not self._names_own_file(self._run) and not self._is_in_own_store(self._run):
+        if plan.attach and plan.attach == stored.attach and not self._names_own_file(self._run) and not self._is_in_own_store(self._run):
             labels = [plan.label] if isinstance(plan.label, str) else plan.label
             yield f"write to and inject faults into the containers of {', '.join(filter(None, (plan.compose, *labels, *plan.containers)))}"
 

@@ -32,8 +32,8 @@ def matrix(
     from splitbrain.harness.compiled.parallel import count_cores
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    with use_scheduler(scheduler, jobs or count_cores()) as machines:
-        return matrix_command(target, pattern, seeds, first_seed, cluster, ",".join(sides), store, again, jobs or machines)
+    with use_scheduler(scheduler, jobs or count_cores()) as remote_slots:
+        return matrix_command(target, pattern, seeds, first_seed, cluster, ",".join(sides), store, again, jobs or remote_slots)
 
 
 @app.command()
@@ -57,9 +57,11 @@ def track(
     from splitbrain.harness.experiments.machines import use_scheduler
 
     folder = findings or find("findings", "shipped")
-    with use_scheduler(scheduler, jobs) as machines:
+    with use_scheduler(scheduler, jobs) as remote_slots:
         return track_command(
-            names or [], folder, TrackOptions(repeat, cluster, max(jobs, machines), store, figures or Path(store) / "track.jsonl", controls)
+            names or [],
+            folder,
+            TrackOptions(repeat, cluster, max(jobs, remote_slots), store, figures or Path(store) / "track.jsonl", controls),
         )
 
 
@@ -80,8 +82,8 @@ def shrink(
     from splitbrain.harness.cli.commands.shrink_command import ShrinkOptions, shrink_command
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    with use_scheduler(scheduler, jobs) as machines:
-        return shrink_command(run, ShrinkOptions(anomaly, for_, max(jobs, machines), store, allow_code=allow_code))
+    with use_scheduler(scheduler, jobs) as remote_slots:
+        return shrink_command(run, ShrinkOptions(anomaly, for_, max(jobs, remote_slots), store, allow_code=allow_code))
 
 
 @app.command()
@@ -120,5 +122,7 @@ def search(
     from splitbrain.harness.cli.commands.search_command import SearchOptions, search_command
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    with use_scheduler(scheduler, jobs) as machines:
-        return search_command(given, SearchOptions(for_, max(jobs, machines), name, random, shrink, stop_on_anomaly, allow_code=allow_code))
+    with use_scheduler(scheduler, jobs) as remote_slots:
+        return search_command(
+            given, SearchOptions(for_, max(jobs, remote_slots), name, random, shrink, stop_on_anomaly, allow_code=allow_code)
+        )

@@ -35,13 +35,13 @@ def format_results(results: Results) -> bytes:
     return mask_urls(results.to_json().decode()).encode()
 
 
-def use_stored_verdict(folder: Path, question: CheckRequest, refusal: str) -> Results | None:
+def use_stored_verdict(folder: Path, request: CheckRequest, refusal: str) -> Results | None:
     """Return the stored verdict instead of a check that was refused for needing untrusted code, and say so on stderr.
 
     Return None if there is no stored verdict, or the user asked for a check with other options.
     """
     # The stored verdict answers only a request with default options. Its budget does not matter.
-    if ALLOW_CODE not in refusal or question._replace(budget=CheckRequest().budget, options=dict(question.options)) != CheckRequest(
+    if ALLOW_CODE not in refusal or request._replace(budget=CheckRequest().budget, options=dict(request.options)) != CheckRequest(
         options={}
     ):
         return None

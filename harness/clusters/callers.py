@@ -20,7 +20,7 @@ ANY_STATE, NO_COOKIE = 0xFFFFFFFF, b"\xff" * 8
 SocketAddress = tuple[str, int]
 
 
-class Callers:
+class CallerResolver:
     """Maps incoming connections to the nodes of one run."""
 
     def __init__(self, run: str) -> None:
@@ -42,16 +42,16 @@ class Callers:
                     return self.known[pid]
         return "" if inode and self._inode(peer, us) else None  # closed during the search
 
-    def _inode(self, peer: SocketAddress, us: SocketAddress) -> int:
-        inode = inode_from_inet_diag(peer, us)
+    def _inode(self, peer: SocketAddress, local: SocketAddress) -> int:
+        inode = inode_from_inet_diag(peer, local)
         self.has_inet_diag = self.has_inet_diag or bool(inode)
-        return inode if self.has_inet_diag else inode_from_proc(peer, us)
+        return inode if self.has_inet_diag else inode_from_proc(peer, local)
 
 
-def inode_from_inet_diag(peer: SocketAddress, us: SocketAddress) -> int:
+def inode_from_inet_diag(peer: SocketAddress, local: SocketAddress) -> int:
     """Return a socket's inode from inet_diag, or 0 if there is no such socket or inet_diag is unsupported."""
     # struct inet_diag_sockid: the two ports, the two addresses (padded to 16 bytes), the interface, and the cookie.
-    ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], us[1], socket.inet_aton(peer[0]), socket.inet_aton(us[0]), NO_COOKIE)
+    ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], local[1], socket.inet_aton(peer[0]), socket.inet_aton(local[0]), NO_COOKIE)
     request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
     with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as netlink:
         netlink.send(struct.pack("=IHHII", HEADER_SIZE + len(request), BY_FAMILY, REQUEST, 0, 0) + request)
@@ -62,16 +62,16 @@ def inode_from_inet_diag(peer: SocketAddress, us: SocketAddress) -> int:
     return 0
 
 
-def inode_from_proc(peer: SocketAddress, us: SocketAddress) -> int:
+def inode_from_proc(peer: SocketAddress, local: SocketAddress) -> int:
     """Return a socket's inode from /proc/self/net/tcp, or 0 if it is not listed."""
     with open("/proc/self/net/tcp") as file:
-        _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(us)} ")
+        _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(local)} ")
     # The inode is the seventh column after the two addresses.
     return int(rest.split(maxsplit=7)[6]) if found else 0
 
 
-def _hex(end: SocketAddress) -> str:
-    return f"{int.from_bytes(socket.inet_aton(end[0]), 'little'):08X}:{end[1]:04X}"
+def _hex(address: SocketAddress) -> str:
+    return f"{int.from_bytes(socket.inet_aton(address[0]), 'little'):08X}:{address[1]:04X}"
 
 
 def _environ(pid: str) -> dict[str, str]:

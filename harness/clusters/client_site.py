@@ -20,8 +20,8 @@ _ADDRESS = re.compile(r"(?:\[(?P<six>[0-9a-fA-F:.]+)\]|(?P<host>[^:\[\]\s]+))(?:
 class ClientSite:
     """A `Site` that supports only clients."""
 
-    def __init__(self, nodes: Sequence[Node], options: Mapping[str, Any], ways: EndpointLookup, run_id: str = "") -> None:
-        self.nodes, self.options, self.run_id, self._lookup = nodes, options, run_id, ways
+    def __init__(self, nodes: Sequence[Node], options: Mapping[str, Any], lookup: EndpointLookup, run_id: str = "") -> None:
+        self.nodes, self.options, self.run_id, self._lookup = nodes, options, run_id, lookup
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
         """Return the address at which clients reach this port."""
@@ -43,14 +43,14 @@ class ClientSite:
 
 def site_at_addresses(addresses: Sequence[str], options: Mapping[str, Any]) -> ClientSite:
     """Return a site for nodes at `host`, `host:port` or `[v6]:port`; the target's port is the default. Raise UsageError otherwise."""
-    nodes, given = [], {}
+    nodes, endpoints = [], {}
     for index, text in enumerate(addresses):
-        found = _ADDRESS.fullmatch(text)
-        if found is None or int(found["port"] or 1) not in range(1, 65536):
+        match = _ADDRESS.fullmatch(text)
+        if match is None or int(match["port"] or 1) not in range(1, 65536):
             raise UsageError(f"{text!r} is not an address", way_out="host, host:port or [v6 address]:port, one per node, joined by commas")
         name = f"n{index + 1}"
         nodes.append(Node(name, index, label=text))
-        given[name] = (found["six"] or found["host"] or found["bare"], int(found["port"] or 0))
-    if len(set(given.values())) < len(nodes):
+        endpoints[name] = (match["six"] or match["host"] or match["bare"], int(match["port"] or 0))
+    if len(set(endpoints.values())) < len(nodes):
         raise UsageError("an address is given twice", way_out="name each node once")
-    return ClientSite(nodes, options, lambda node, port: (given[node.name][0], given[node.name][1] or port))
+    return ClientSite(nodes, options, lambda node, port: (endpoints[node.name][0], endpoints[node.name][1] or port))

@@ -21,12 +21,12 @@ from splitbrain.harness.core.target_loading import load_target_class, register_o
 PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "maxscale", "mysqlrouter", "nutcracker", "envoy")
 
 
-class System(NamedTuple):
+class DetectedSystem(NamedTuple):
     """A system in a project: its target's registered name, node -> instance, and the other systems that it needs for failover."""
 
     target: str
     instances: Mapping[str, Instance]
-    helpers: tuple[System, ...] = ()
+    helpers: tuple[DetectedSystem, ...] = ()
 
     @property
     def title(self) -> str:
@@ -40,46 +40,49 @@ def can_detect(target: type[Target] | Target) -> bool:
     return cls.recognise.__func__ is not Target.recognise.__func__  # type: ignore[attr-defined]
 
 
-def detect_instances(target: type[Target] | Target, seen: Mapping[str, Container]) -> dict[str, Instance]:
+def detect_instances(target: type[Target] | Target, containers: Mapping[str, Container]) -> dict[str, Instance]:
     """Return node -> the target's instance there, or {} if none serves clients, since helpers alone are not a system."""
-    detected = {node: target.recognise(container) for node, container in seen.items()}
-    found = {node: instance for node, instance in detected.items() if instance is not None}
-    return found if any(instance.serves for instance in found.values()) else {}
+    detected = {node: target.recognise(container) for node, container in containers.items()}
+    instances = {node: instance for node, instance in detected.items() if instance is not None}
+    return instances if any(instance.serves for instance in instances.values()) else {}
 
 
-def detect_systems(seen: Mapping[str, Container], own: str = "") -> list[System]:
+def detect_systems(containers: Mapping[str, Container], own: str = "") -> list[DetectedSystem]:
     """Return all systems among these containers. A system that another one uses as a helper becomes part of that one.
 
     `own` is a target to try in addition to the registered ones, such as a user's file.
     """
-    found: dict[str, Mapping[str, Instance]] = {}
+    instances_by_target: dict[str, Mapping[str, Instance]] = {}
     for name in dict.fromkeys([own] * bool(own) + list(list_registered("targets"))):
         target = load_target_class(name)
-        if can_detect(target) and (instances := detect_instances(target, seen)):
-            found[name] = instances
+        if can_detect(target) and (instances := detect_instances(target, containers)):
+            instances_by_target[name] = instances
     # Fold each helper system into the system that needs it. Its containers become nodes that serve no clients.
-    needs: dict[str, list[System]] = {name: [] for name in found}
-    for name, parts in list(found.items()):
-        helpers = {helper for instance in parts.values() for helper in instance.helpers}
-        for helper in sorted(helpers & found.keys() - {name}):
-            needs[name].append(System(helper, found[helper]))
-            found[name] = {**found[name], **{node: _as_helper(each) for node, each in found.pop(helper).items()}}
-    return [System(name, instances, tuple(needs[name])) for name, instances in found.items()]
+    helper_systems: dict[str, list[DetectedSystem]] = {name: [] for name in instances_by_target}
+    for name, own_instances in list(instances_by_target.items()):
+        helpers = {helper for instance in own_instances.values() for helper in instance.helpers}
+        for helper in sorted(helpers & instances_by_target.keys() - {name}):
+            helper_systems[name].append(DetectedSystem(helper, instances_by_target[helper]))
+            instances_by_target[name] = {
+                **instances_by_target[name],
+                **{node: _as_helper(each) for node, each in instances_by_target.pop(helper).items()},
+            }
+    return [DetectedSystem(name, instances, tuple(helper_systems[name])) for name, instances in instances_by_target.items()]
 
 
-def find_system(target: str, seen: Mapping[str, Container]) -> System | None:
+def find_system(target: str, containers: Mapping[str, Container]) -> DetectedSystem | None:
     """Return one target's system: the containers that it detects, or else those that listen on its ports, as in a run."""
     cls = load_target_class(target)
-    if found := next((each for each in detect_systems(seen, target) if each.target == target), None):
-        return found
-    instances = detect_instances(cls, seen) or find_listening(cls, seen)
-    return System(target, instances) if instances else None
+    if system := next((each for each in detect_systems(containers, target) if each.target == target), None):
+        return system
+    instances = detect_instances(cls, containers) or find_listening(cls, containers)
+    return DetectedSystem(target, instances) if instances else None
 
 
-def find_listening(target: type[Target], seen: Mapping[str, Container]) -> dict[str, Instance]:
+def find_listening(target: type[Target], containers: Mapping[str, Container]) -> dict[str, Instance]:
     """Return instances for the containers that listen on one of the target's ports; this is for targets that detect none."""
     ports = {*target.ports.values()}
-    return {name: Instance(target.name) for name, each in seen.items() if not ports or ports & {*each.ports}}
+    return {name: Instance(target.name) for name, each in containers.items() if not ports or ports & {*each.ports}}
 
 
 def _as_helper(instance: Instance) -> Instance:
@@ -92,16 +95,16 @@ def adopt_instance_options(target: Target, instances: Mapping[str, Instance]) ->
 
     Raise UsageError for an option that the target does not declare.
     """
-    declared, found = get_declared_options(type(target)), dict(target.opt)
+    declared, options = get_declared_options(type(target)), dict(target.opt)
     for instance in instances.values():
         for name, value in instance.options.items():
             if name not in declared:
                 problem = f"{target.name} recognises a value for the option {name!r}, which it does not have"
                 raise UsageError(problem, way_out=f'declare it: options = {{"{name}": sb.Option("", "...", secret=True)}}')
-            if found.get(name) == declared[name].default:
-                found[name] = value
-    target.opt = found
-    register_option_secrets(type(target), found)
+            if options.get(name) == declared[name].default:
+                options[name] = value
+    target.opt = options
+    register_option_secrets(type(target), options)
 
 
 def instance_for_node(instance: Instance, container: Container) -> Instance:

@@ -18,15 +18,15 @@ class NodeVersions:
 
     def __init__(self, target: Target) -> None:
         self.first = target  # the run's own target, with which all nodes start
-        self._now: dict[str, Target] = {}
+        self._changed_targets: dict[str, Target] = {}
 
     def of(self, node: str) -> Target:
         """Return the target that the node runs now, or will run after its next start."""
-        return self._now.get(node, self.first)
+        return self._changed_targets.get(node, self.first)
 
     def set(self, node: str, target: Target) -> None:
         """Make the node run this target from its next start on."""
-        self._now[node] = target
+        self._changed_targets[node] = target
 
 
 class VersionSite:

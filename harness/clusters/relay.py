@@ -23,7 +23,7 @@ import sys
 from collections import Counter
 from typing import Any
 
-from splitbrain.harness.clusters.callers import Callers
+from splitbrain.harness.clusters.callers import CallerResolver
 from splitbrain.harness.clusters.relay_shaping import TrafficShaper
 
 CHUNK = 1 << 16
@@ -40,7 +40,7 @@ class Relay:
     """
 
     def __init__(self, run: str) -> None:
-        self.callers = Callers(run)
+        self.callers = CallerResolver(run)
         self.blocked: set[Pair] = set()
         self.streams = TrafficShaper()
         self.connections: dict[int, tuple[set[str], tuple[asyncio.StreamWriter, ...]]] = {}  # connections between nodes
@@ -60,8 +60,8 @@ class Relay:
                 self.servers.append(await asyncio.start_server(self._accept(name, node["listen"], port), node["relay"], port))
             # A probe takes the same path as real traffic: through a relay port to a receiver on the node's address.
             echo = await asyncio.start_server(self._receive_probe, node["listen"], 0)
-            at = echo.sockets[0].getsockname()[1]
-            probe_server = await asyncio.start_server(self._accept_probe(name, node["listen"], at), node["relay"], 0)
+            echo_port = echo.sockets[0].getsockname()[1]
+            probe_server = await asyncio.start_server(self._accept_probe(name, node["listen"], echo_port), node["relay"], 0)
             self.probes[name] = (node["relay"], probe_server.sockets[0].getsockname()[1])
             self.servers += [echo, probe_server]
 
@@ -75,73 +75,74 @@ class Relay:
 
         return accept
 
-    def _accept_probe(self, to: str, listen: str, port: int) -> Any:
+    def _accept_probe(self, destination: str, listen: str, port: int) -> Any:
         async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             # A probe comes from this process, so its first line names the node that it stands for.
             caller = (await reader.readline()).decode().strip()
-            await self._forward(caller, to, reader, writer, (listen, port), counted=False)
+            await self._forward(caller, destination, reader, writer, (listen, port), counted=False)
 
         return accept
 
     async def _forward(
         self,
         caller: str,
-        to: str,
+        destination: str,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         address: tuple[str, int],
         counted: bool = True,
     ) -> None:
         """Copy bytes both ways between a caller and a node. Each direction is blocked or delayed independently."""
-        if (caller, to) in self.blocked and not await self._wait_for_heal((caller, to), reader, int(counted)):
+        if (caller, destination) in self.blocked and not await self._wait_for_heal((caller, destination), reader, int(counted)):
             writer.transport.abort()
             return
         try:
-            far_reader, far_writer = await asyncio.open_connection(*address)
+            node_reader, node_writer = await asyncio.open_connection(*address)
         except OSError:
             writer.transport.abort()  # the node is down: its caller sees a reset
             return
         self.serial += 1
-        number = self.serial
-        self.tasks[number] = asyncio.current_task()
+        connection_id = self.serial
+        self.tasks[connection_id] = asyncio.current_task()
         if counted and caller:
-            self.connections[number] = ({caller, to}, (writer, far_writer))
+            self.connections[connection_id] = ({caller, destination}, (writer, node_writer))
         try:
             await asyncio.gather(
-                self._pump(reader, far_writer, (caller, to), counted), self._pump(far_reader, writer, (to, caller), counted)
+                self._pump(reader, node_writer, (caller, destination), counted),
+                self._pump(node_reader, writer, (destination, caller), counted),
             )
         finally:
-            self.connections.pop(number, None)
-            del self.tasks[number]
+            self.connections.pop(connection_id, None)
+            del self.tasks[connection_id]
             writer.close()  # asyncio keeps a connection until it is closed, even if both directions have ended
-            far_writer.close()
+            node_writer.close()
 
-    async def _wait_for_heal(self, pair: Pair, reader: asyncio.StreamReader, held: int) -> bool:
+    async def _wait_for_heal(self, pair: Pair, reader: asyncio.StreamReader, held_count: int) -> bool:
         """Wait for the heal, and return False if the caller disconnects first.
 
         Isolated nodes reconnect often, and otherwise each of their connections would stay open until the heal.
         """
-        unblocked = asyncio.ensure_future(self._wait_unblocked(pair, held))
-        ended = asyncio.ensure_future(reader.readexactly(sys.maxsize))  # finishes only at EOF; cancelling keeps the buffered data
-        await asyncio.wait({unblocked, ended}, return_when=asyncio.FIRST_COMPLETED)
-        stayed = not ended.done()
+        unblocked = asyncio.ensure_future(self._wait_unblocked(pair, held_count))
+        disconnected = asyncio.ensure_future(reader.readexactly(sys.maxsize))  # finishes only at EOF; cancelling keeps the buffered data
+        await asyncio.wait({unblocked, disconnected}, return_when=asyncio.FIRST_COMPLETED)
+        still_connected = not disconnected.done()
         unblocked.cancel()
-        ended.cancel()
-        await asyncio.gather(unblocked, ended, return_exceptions=True)
-        return stayed
+        disconnected.cancel()
+        await asyncio.gather(unblocked, disconnected, return_exceptions=True)
+        return still_connected
 
     async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
         """Copy one direction of a connection, queueing the bytes until they are due."""
         queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(MAX_QUEUED_CHUNKS)
         sender = asyncio.ensure_future(self._send(queue, writer, pair, counted))
         try:
-            last = 0.0
+            last_due = 0.0
             while not sender.done():
                 data = await reader.read(CHUNK)
                 # Jitter must not reorder a stream, so due times never decrease.
-                last = max(last, self.streams.due_time(pair, len(data), counted))
+                last_due = max(last_due, self.streams.due_time(pair, len(data), counted))
                 # A full queue stops the reading (backpressure). Also watch the sender: if it fails, the queue never drains.
-                put = asyncio.ensure_future(queue.put((last, data)))
+                put = asyncio.ensure_future(queue.put((last_due, data)))
                 await asyncio.wait({put, sender}, return_when=asyncio.FIRST_COMPLETED)
                 put.cancel()
                 if not data:
@@ -170,18 +171,18 @@ class Relay:
     def reset(self, pairs: list[list[str]]) -> int:
         """Send an RST to both ends of every connection between these nodes, and return how many connections there were."""
         wanted = [set(pair) for pair in pairs]
-        found = [ends for nodes, ends in self.connections.values() if nodes in wanted]
-        for ends in found:
-            for writer in ends:
+        matching = [writers for nodes, writers in self.connections.values() if nodes in wanted]
+        for writers in matching:
+            for writer in writers:
                 with contextlib.suppress(OSError, AttributeError):  # closed meanwhile
                     writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 writer.transport.abort()
-        return len(found)
+        return len(matching)
 
-    async def _wait_unblocked(self, pair: Pair, held: int) -> None:
+    async def _wait_unblocked(self, pair: Pair, held_count: int) -> None:
         """Wait until the pair is not blocked. If it is blocked now, add the given number to its count in `dropped`."""
         if pair in self.blocked:
-            self.dropped[pair] += held
+            self.dropped[pair] += held_count
         while pair in self.blocked:
             changed = self.changed
             await changed.wait()
@@ -190,8 +191,8 @@ class Relay:
         """Replace the set of blocked (source, destination) pairs."""
         self.blocked = {(source, destination) for source, destination in pairs}
         # Wake all waiters so that they check their pair again. Those that are still blocked wait on the new event.
-        before, self.changed = self.changed, asyncio.Event()
-        before.set()
+        previous_event, self.changed = self.changed, asyncio.Event()
+        previous_event.set()
 
     async def probe(self, source: str, destination: str, size: int = 0, limit_s: float = PROBE_TIMEOUT_S) -> float | None:
         """Return the seconds that a message of this size takes from `source` through the destination's relay, or None on a timeout."""

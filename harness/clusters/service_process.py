@@ -155,15 +155,15 @@ def node_processes(pid: int, netns: str) -> list[int]:
     all_pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
     if netns:
         inode = os.stat(netns).st_ino
-        return [number for number in all_pids if _namespace(number) == inode and _parent(number) is not None]
-    parents = {number: _parent(number) for number in all_pids}
-    found, pending = [], [pid]
+        return [process_id for process_id in all_pids if _namespace(process_id) == inode and _parent(process_id) is not None]
+    parents = {process_id: _parent(process_id) for process_id in all_pids}
+    descendants, pending = [], [pid]
     while pending:
-        one = pending.pop()
-        children = [number for number, parent in parents.items() if parent == one]
-        found += children
+        ancestor = pending.pop()
+        children = [process_id for process_id, parent in parents.items() if parent == ancestor]
+        descendants += children
         pending += children
-    return found
+    return descendants
 
 
 def _namespace(pid: int) -> int:

@@ -38,8 +38,12 @@ def image_name(run_id: str, node: str) -> str:
 def parse_volume_report(code: int, out: str, err: str) -> dict[str, Any]:
     """Parse the agent's output into {"works": True, "fs", "devices": {node: path}} or {"works": False, "why", "mend"}."""
     try:
-        found: dict[str, Any] = json.loads(out)
+        report: dict[str, Any] = json.loads(out)
     except ValueError:
-        last = (err or out).strip().rpartition("\n")[2][-200:]
-        return {"works": False, "why": f"separate file systems for nodes could not be created: {last or f'exit code {code}'}", "mend": HINT}
-    return found
+        last_line = (err or out).strip().rpartition("\n")[2][-200:]
+        return {
+            "works": False,
+            "why": f"separate file systems for nodes could not be created: {last_line or f'exit code {code}'}",
+            "mend": HINT,
+        }
+    return report

@@ -40,32 +40,34 @@ _dispatchers: dict[Callable[..., Any], Any] = {}
 
 def compile_kernel(kernel: KernelSource, signature: str) -> MachineCode:
     """Compile a kernel for one signature (see kernels.py). Raise numba's errors for code that it cannot compile."""
-    call = _get_dispatcher(kernel)
+    dispatcher = _get_dispatcher(kernel)
     tokens, slot_numbers = iter(signature.split()), count()
     # Each call takes the tokens of one whole argument from the shared iterator, and the next slot numbers from the
     # counter.
     arguments = [_parse_argument(token, tokens, slot_numbers) for token in tokens]
     # Compile the kernel itself first: its inferred return type determines how the result is stored.
-    call.compile(tuple(type_ for type_, _ in arguments))
-    (result,) = {
-        overload.signature.return_type for overload in call.overloads.values() if overload.signature.args == tuple(t for t, _ in arguments)
+    dispatcher.compile(tuple(type_ for type_, _ in arguments))
+    (return_type,) = {
+        overload.signature.return_type
+        for overload in dispatcher.overloads.values()
+        if overload.signature.args == tuple(t for t, _ in arguments)
     }
-    stores: list[str] = []
-    gives = _emit_result_stores("r", result, count(), stores)
+    store_statements: list[str] = []
+    result_type = _emit_result_stores("r", return_type, count(), store_statements)
     # Arguments and result share the block, so it must hold the longer of the two.
-    slot_count = max(next(slot_numbers), len(stores), 1)
+    slot_count = max(next(slot_numbers), len(store_statements), 1)
     # Generate the source of the entry function (see the example at the top), and compile it too.
     body = [
         f"slots = carray(pointer(block, int64), {slot_count})",
-        f"r = call({', '.join(text for _, text in arguments)})",
-        *stores,
+        f"r = call({', '.join(source for _, source in arguments)})",
+        *store_statements,
         "return 0",
     ]
-    names = {"call": call, "carray": carray, "pointer": _pointer, "owner": _owner, "address": _address, **_DTYPES}
-    exec("def entry(block):\n    " + "\n    ".join(body), names)
-    (overload,) = numba.njit("int64(int64)", **_NO_WRAPPERS)(names["entry"]).overloads.values()
+    namespace = {"call": dispatcher, "carray": carray, "pointer": _pointer, "owner": _owner, "address": _address, **_DTYPES}
+    exec("def entry(block):\n    " + "\n    ".join(body), namespace)
+    (overload,) = numba.njit("int64(int64)", **_NO_WRAPPERS)(namespace["entry"]).overloads.values()
     # The object file holds the entry function and everything that it calls. `_get_compiled_object` is private to numba.
-    return MachineCode(overload.fndesc.llvm_func_name, gives, overload.library._get_compiled_object())
+    return MachineCode(overload.fndesc.llvm_func_name, result_type, overload.library._get_compiled_object())
 
 
 def _get_dispatcher(kernel: KernelSource | FunctionType) -> Any:
@@ -98,15 +100,15 @@ def _parse_argument(token: str, tokens: Iterator[str], slot_numbers: Iterator[in
         parts = []
         while (part := next(tokens)) != ")":
             parts.append(_parse_argument(part, tokens, slot_numbers))
-        return types.BaseTuple.from_types([type_ for type_, _ in parts]), f"({', '.join(text for _, text in parts)},)"
-    at = next(slot_numbers)
+        return types.BaseTuple.from_types([type_ for type_, _ in parts]), f"({', '.join(source for _, source in parts)},)"
+    slot = next(slot_numbers)
     if token in ("i", "b"):
-        return (types.int64, f"slots[{at}]") if token == "i" else (types.boolean, f"(slots[{at}] != 0)")
+        return (types.int64, f"slots[{slot}]") if token == "i" else (types.boolean, f"(slots[{slot}] != 0)")
     # An array: the slot taken above holds its address, and one more slot per dimension holds its shape.
     dtype, _, dimensions = token.partition(":")
     element = from_dtype(np.dtype(dtype))
     shape = ", ".join(f"slots[{next(slot_numbers)}]" for _ in range(int(dimensions)))
-    return types.Array(element, int(dimensions), "C"), f"carray(pointer(slots[{at}], {element}), ({shape},))"
+    return types.Array(element, int(dimensions), "C"), f"carray(pointer(slots[{slot}], {element}), ({shape},))"
 
 
 _DTYPES = {
@@ -115,54 +117,57 @@ _DTYPES = {
 }
 
 
-def _emit_result_stores(name: str, result: Any, slot_numbers: Iterator[int], lines: list[str]) -> ResultType:
+def _emit_result_stores(expression: str, value_type: Any, slot_numbers: Iterator[int], statements: list[str]) -> ResultType:
     """Append to `statements` the source that writes `expression` to the slots. Return its type as in `MachineCode.gives`."""
-    if isinstance(result, types.BaseTuple):
-        return [_emit_result_stores(f"{name}[{at}]", one, slot_numbers, lines) for at, one in enumerate(result.types)]
-    if isinstance(result, types.Array):
-        assert result.layout == "C", "a result must be a contiguous array"
+    if isinstance(value_type, types.BaseTuple):
+        return [
+            _emit_result_stores(f"{expression}[{i}]", element_type, slot_numbers, statements)
+            for i, element_type in enumerate(value_type.types)
+        ]
+    if isinstance(value_type, types.Array):
+        assert value_type.layout == "C", "a result must be a contiguous array"
         # An array is returned as its allocation header, its address and its shape.
-        values = [f"owner({name})", f"address({name})", *(f"{name}.shape[{at}]" for at in range(result.ndim))]
-        lines += [f"slots[{next(slot_numbers)}] = {value}" for value in values]
-        return f"{as_dtype(result.dtype).str}:{result.ndim}"
-    if result == types.none:
-        lines.append(f"slots[{next(slot_numbers)}] = 0")
+        values = [f"owner({expression})", f"address({expression})", *(f"{expression}.shape[{i}]" for i in range(value_type.ndim))]
+        statements += [f"slots[{next(slot_numbers)}] = {value}" for value in values]
+        return f"{as_dtype(value_type.dtype).str}:{value_type.ndim}"
+    if value_type == types.none:
+        statements.append(f"slots[{next(slot_numbers)}] = 0")
         return "n"
-    assert isinstance(result, types.Integer | types.Boolean), f"a kernel cannot return {result}"
-    lines.append(f"slots[{next(slot_numbers)}] = {name}")
-    return "b" if isinstance(result, types.Boolean) else "i"
+    assert isinstance(value_type, types.Integer | types.Boolean), f"a kernel cannot return {value_type}"
+    statements.append(f"slots[{next(slot_numbers)}] = {expression}")
+    return "b" if isinstance(value_type, types.Boolean) else "i"
 
 
 # An intrinsic runs at compile time. It gets the types of its arguments, and returns its signature and a function that emits its LLVM IR.
 @_intrinsic
-def _pointer(context: Any, address: Any, of: Any) -> Any:
+def _pointer(context: Any, address: Any, element_type: Any) -> Any:
     """Cast an integer address to a pointer to elements of `element_type`."""
 
-    def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+    def generate_ir(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         return builder.inttoptr(arguments[0], context.get_value_type(signature.return_type))
 
-    return types.CPointer(of.dtype)(address, of), code
+    return types.CPointer(element_type.dtype)(address, element_type), generate_ir
 
 
 @_intrinsic
 def _owner(context: Any, array: Any) -> Any:
     """Return the address of an array's allocation header (numba's meminfo), or 0 if the array is an argument of the kernel."""
 
-    def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+    def generate_ir(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         # The extra reference keeps the memory alive after the kernel returns. machine_code.py releases it.
         context.nrt.incref(builder, signature.args[0], arguments[0])
         struct = context.make_array(signature.args[0])(context, builder, arguments[0])
         return builder.ptrtoint(struct.meminfo, context.get_value_type(types.int64))
 
-    return types.int64(array), code
+    return types.int64(array), generate_ir
 
 
 @_intrinsic
 def _address(context: Any, array: Any) -> Any:
     """Return the address of an array's first element."""
 
-    def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+    def generate_ir(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         struct = context.make_array(signature.args[0])(context, builder, arguments[0])
         return builder.ptrtoint(struct.data, context.get_value_type(types.int64))
 
-    return types.int64(array), code
+    return types.int64(array), generate_ir

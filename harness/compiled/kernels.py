@@ -45,11 +45,11 @@ __all__ = ["Kernel", "announce_compilation", "is_cold", "iter_used_globals", "nj
 
 def _list_cache_folders() -> list[Path]:
     """Return the cache folders: one beside this file, and one in the user's cache."""
-    own, base = Path(__file__).parent / "__pycache__" / "kernels", os.environ.get("XDG_CACHE_HOME")
+    package_folder, user_cache = Path(__file__).parent / "__pycache__" / "kernels", os.environ.get("XDG_CACHE_HOME")
     try:
-        return [own, Path(base or "~/.cache").expanduser() / "splitbrain" / "kernels"]
+        return [package_folder, Path(user_cache or "~/.cache").expanduser() / "splitbrain" / "kernels"]
     except RuntimeError:  # a user without a home
-        return [own]
+        return [package_folder]
 
 
 def _ensure_writable(folder: Path) -> bool:
@@ -140,16 +140,16 @@ class Kernel(KernelSource):
     def _write_cache(self, cached: dict[str, MachineCode]) -> None:
         """Write the kernel's cache file, and delete those of older versions of its source."""
         assert WRITABLE_CACHE is not None
-        path, new = WRITABLE_CACHE / self._file_name(), WRITABLE_CACHE / f"{self._file_name()}.{os.getpid()}"
+        path, temporary = WRITABLE_CACHE / self._file_name(), WRITABLE_CACHE / f"{self._file_name()}.{os.getpid()}"
         try:
             # Write and rename, so that other processes never read a partial file.
-            new.write_bytes(msgspec.msgpack.encode(cached))
-            os.replace(new, path)
-            for old in WRITABLE_CACHE.glob(f"{self._file_prefix()}.*.kernel"):  # from older source
-                if old != path:
-                    old.unlink(missing_ok=True)
+            temporary.write_bytes(msgspec.msgpack.encode(cached))
+            os.replace(temporary, path)
+            for stale in WRITABLE_CACHE.glob(f"{self._file_prefix()}.*.kernel"):  # from older source
+                if stale != path:
+                    stale.unlink(missing_ok=True)
         except OSError:  # a full disk: it is compiled again next time
-            new.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
 
     def _file_prefix(self) -> str:
         return f"{self.__module__}.{self.__name__}.{sys.implementation.cache_tag}"
@@ -165,47 +165,49 @@ def _hash_kernel(kernel: Kernel) -> str:
     from llvmlite import binding
 
     seen: set[int] = set()
-    hashed = blake2b(digest_size=12)
+    hasher = blake2b(digest_size=12)
     # The leading number is a version: changing it invalidates every cache.
-    hashed.update(f"2 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
+    hasher.update(f"2 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
     # Walk the call graph from the kernel, and hash each function once.
     stack: list[Any] = [kernel]
     while stack:
-        one = stack.pop()
-        if id(one) in seen:
+        callee = stack.pop()
+        if id(callee) in seen:
             continue
-        seen.add(id(one))
-        function = one.function if isinstance(one, Kernel) else one
+        seen.add(id(callee))
+        function = callee.function if isinstance(callee, Kernel) else callee
         code = function.__code__
-        options = one.options if isinstance(one, Kernel) else {}
-        hashed.update(repr((options, function.__defaults__, code.co_names, code.co_varnames)).encode())
+        options = callee.options if isinstance(callee, Kernel) else {}
+        hasher.update(repr((options, function.__defaults__, code.co_names, code.co_varnames)).encode())
         # Bytecode is hashed without line numbers, so comments and moved functions do not force a new compilation.
-        for part in (code, *(inner for inner in code.co_consts if isinstance(inner, CodeType))):
-            hashed.update(part.co_code + repr([const for const in part.co_consts if not isinstance(const, CodeType)]).encode())
+        for code_object in (code, *(inner for inner in code.co_consts if isinstance(inner, CodeType))):
+            hasher.update(
+                code_object.co_code + repr([const for const in code_object.co_consts if not isinstance(const, CodeType)]).encode()
+            )
         for name, value in iter_used_globals(code, function.__globals__):
             if isinstance(value, Kernel | FunctionType):
-                hashed.update(name.encode())
+                hasher.update(name.encode())
                 stack.append(value)
             else:
                 # numba freezes global constants into the code. Arrays are hashed by content, since their repr is abbreviated.
-                hashed.update(f"{name}={value.tobytes() if hasattr(value, 'tobytes') else value!r}".encode())
-    return hashed.hexdigest()
+                hasher.update(f"{name}={value.tobytes() if hasattr(value, 'tobytes') else value!r}".encode())
+    return hasher.hexdigest()
 
 
-_kinds: dict[type, str] = {}
+_kind_by_type: dict[type, str] = {}
 
 
 def _classify_type(type_: type) -> str:
     """Return "b" (boolean), "i" (integer), "(" (tuple) or "a" (array) for an argument type. Raise TypeError for any other."""
-    if type_ not in _kinds:
+    if type_ not in _kind_by_type:
         import numpy as np
 
         groups = (("b", (bool, np.bool_)), ("i", (int, np.integer)), ("(", (tuple,)), ("a", (np.ndarray,)))
         kind = next((kind for kind, types in groups if issubclass(type_, types)), "")
         if not kind:
             raise TypeError(f"a kernel cannot take {type_.__name__}")
-        _kinds[type_] = kind
-    return _kinds[type_]
+        _kind_by_type[type_] = kind
+    return _kind_by_type[type_]
 
 
 def _pack_argument(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) -> str:
@@ -221,7 +223,7 @@ def _pack_argument(argument: Any, slots: list[int], copies: list[tuple[Any, Any]
         slots += (argument.ctypes.data, *argument.shape)
         return f"{argument.dtype.str}:{argument.ndim}"
     if kind == "(":
-        return f"( {' '.join([_pack_argument(one, slots, copies) for one in argument])} )"
+        return f"( {' '.join([_pack_argument(element, slots, copies) for element in argument])} )"
     slots.append(int(argument))
     return kind
 
@@ -237,7 +239,7 @@ def _count_slots(result_type: ResultType) -> int:
 def _unpack_result(result_type: ResultType, slots: Iterator[int], arguments: tuple[Any, ...]) -> Any:
     """Read a result of this type from the slots."""
     if not isinstance(result_type, str):
-        return tuple([_unpack_result(one, slots, arguments) for one in result_type])
+        return tuple([_unpack_result(element, slots, arguments) for element in result_type])
     if ":" in result_type:
         dtype, _, dimensions = result_type.partition(":")
         owner, address = next(slots), next(slots)
@@ -252,9 +254,9 @@ def is_cold(kernel: Any) -> bool:
     return isinstance(kernel, Kernel) and not kernel.read_cache()
 
 
-def announce_compilation(kernel: Any, what: str) -> bool:
+def announce_compilation(kernel: Any, task: str) -> bool:
     """Print a notice on stderr if `kernel` must be compiled first, and return whether so. Pass the last kernel that `task` needs."""
     cold = is_cold(kernel)
     if cold:
-        print(f"compiling code for {what}, only once; `splitbrain prepare --kernels` does it beforehand", file=sys.stderr, flush=True)
+        print(f"compiling code for {task}, only once; `splitbrain prepare --kernels` does it beforehand", file=sys.stderr, flush=True)
     return cold

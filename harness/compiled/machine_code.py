@@ -44,7 +44,7 @@ class MachineCode(NamedTuple):
     image: bytes
 
 
-def wrap_array(dtype: str, owner: int, address: int, shape: tuple[int, ...], arguments: tuple[Any, ...]) -> np.ndarray[Any, Any]:
+def wrap_array(dtype: str, header_address: int, address: int, shape: tuple[int, ...], arguments: tuple[Any, ...]) -> np.ndarray[Any, Any]:
     """Return the array that a kernel returned, without copying it.
 
     `header_address` locates its allocation header, which is released together with the array. It is 0 if the array is a view of one of the
@@ -53,27 +53,27 @@ def wrap_array(dtype: str, owner: int, address: int, shape: tuple[int, ...], arg
     import numpy as np
 
     size = int(np.prod(shape))
-    if not owner:
+    if not header_address:
         # The view begins at the argument's first element, so the address identifies the argument.
-        argument = next(one for one in arguments if isinstance(one, np.ndarray) and one.ctypes.data == address)
+        argument = next(candidate for candidate in arguments if isinstance(candidate, np.ndarray) and candidate.ctypes.data == address)
         return argument.reshape(-1)[:size].reshape(shape)
     if not size:
-        _release(owner)
+        _release(header_address)
         return np.empty(shape, dtype)
     # The numpy array and all its views keep `memory` alive, so the finalizer runs only after the last of them is gone.
     memory: Any = (ctypes.c_uint8 * (size * np.dtype(dtype).itemsize)).from_address(address)
-    weakref.finalize(memory, _release, owner).atexit = False
+    weakref.finalize(memory, _release, header_address).atexit = False
     array: np.ndarray[Any, Any] = np.frombuffer(memory, np.uint8).view(dtype).reshape(shape)
     return array
 
 
-def _release(owner: int) -> None:
+def _release(header_address: int) -> None:
     """Drop one reference to an allocation, and free it if that was the last."""
     # The reference count is the first field of the header.
-    references = ctypes.c_int64.from_address(owner)
+    references = ctypes.c_int64.from_address(header_address)
     references.value -= 1
     if not references.value:
-        _free(owner)
+        _free(header_address)
 
 
 # Addresses are passed as integers, and become pointers only for a load or store. That makes the code easy to adapt to LLVM versions with
@@ -223,8 +223,8 @@ def _link_runtime() -> dict[str, int]:
     return {name: tracker[name] for name in _RUNTIME_SYMBOLS}
 
 
-def _free(owner: int) -> None:
-    ctypes.PYFUNCTYPE(None, ctypes.c_int64)(_link_runtime()["NRT_MemInfo_call_dtor"])(owner)
+def _free(header_address: int) -> None:
+    ctypes.PYFUNCTYPE(None, ctypes.c_int64)(_link_runtime()["NRT_MemInfo_call_dtor"])(header_address)
 
 
 def link_code(name: str, code: MachineCode) -> Any:

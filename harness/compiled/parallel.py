@@ -34,15 +34,15 @@ def run_in_threads(work: Callable[[int], T], count: int) -> list[T]:
         except Exception as error:
             errors[number] = error
 
-    threads, inline = [], [0][:count]  # the calling thread does number 0 itself, if there is one
+    threads, run_by_caller = [], [0][:count]  # the calling thread does number 0 itself, if there is one
     for number in range(1, count):
         thread = threading.Thread(target=run_one, args=(number,), daemon=True)
         try:
             thread.start()
             threads.append(thread)
         except RuntimeError:  # a memory or process limit allows no more threads
-            inline.append(number)
-    for number in inline:
+            run_by_caller.append(number)
+    for number in run_by_caller:
         run_one(number)
     for thread in threads:
         thread.join()
@@ -58,9 +58,9 @@ def run_in_parts(work: Callable[[int, int], T], steps: int) -> list[T]:
     return run_in_threads(lambda number: work(*bounds[number]), count)
 
 
-def run_both(one: Callable[[], T], other: Callable[[], U], steps: int) -> tuple[T, U]:
+def run_both(first: Callable[[], T], second: Callable[[], U], steps: int) -> tuple[T, U]:
     """Return the results of two calls of about `steps` loop steps each, computed in parallel if that is worthwhile."""
     if steps < MIN_STEPS_PER_THREAD or count_cores() < 2:
-        return one(), other()
-    found: list[Any] = run_in_threads(lambda number: other() if number else one(), 2)
-    return found[0], found[1]
+        return first(), second()
+    results: list[Any] = run_in_threads(lambda number: second() if number else first(), 2)
+    return results[0], results[1]

@@ -18,10 +18,10 @@ class KernelSource:
         self.function, self.options = function, options
 
 
-def iter_used_globals(code: CodeType, names: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+def iter_used_globals(code: CodeType, namespace: dict[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield (name, value) for the kernels, functions and constants in `namespace` that the code uses. Skip modules."""
     # Nested functions and comprehensions can have code objects of their own, with their own global names.
-    inner = [one for one in code.co_consts if isinstance(one, CodeType)]
-    for name in sorted({name for one in (code, *inner) for name in one.co_names}):
-        if name in names and not isinstance(names[name], ModuleType):
-            yield name, names[name]
+    nested_code = [code_object for code_object in code.co_consts if isinstance(code_object, CodeType)]
+    for name in sorted({name for code_object in (code, *nested_code) for name in code_object.co_names}):
+        if name in namespace and not isinstance(namespace[name], ModuleType):
+            yield name, namespace[name]

@@ -41,52 +41,54 @@ def list_node_aliases(nodes: Iterable[Node]) -> list[Aliases]:
     return [Aliases(node.name, node.label or node.name, node.role if node.label else "", node.also) for node in nodes]
 
 
-def resolve_name(text: str, known: Sequence[Aliases]) -> list[Aliases]:
+def resolve_name(text: str, candidates: Sequence[Aliases]) -> list[Aliases]:
     """Return the entry that `text` names, all entries of the group that it names, or []. Raise UsageError if it is ambiguous."""
-    folded = normalize_name(text)
+    normalized = normalize_name(text)
     # In order of precedence: exact matches, normalized matches, then a prefix of a container id.
     matchers: Sequence[Callable[[Aliases], bool]] = (
-        lambda each: text == each.key,
-        lambda each: text == each.name,
-        lambda each: text == each.group,
-        lambda each: folded == normalize_name(each.name),
-        lambda each: folded == normalize_name(each.group),
-        lambda each: folded in map(normalize_name, each.also),
-        lambda each: bool(_ID.fullmatch(text.lower())) and any(len(a) == _FULL_ID_LENGTH and a.startswith(text.lower()) for a in each.also),
+        lambda entry: text == entry.key,
+        lambda entry: text == entry.name,
+        lambda entry: text == entry.group,
+        lambda entry: normalized == normalize_name(entry.name),
+        lambda entry: normalized == normalize_name(entry.group),
+        lambda entry: normalized in map(normalize_name, entry.also),
+        lambda entry: (
+            bool(_ID.fullmatch(text.lower())) and any(len(a) == _FULL_ID_LENGTH and a.startswith(text.lower()) for a in entry.also)
+        ),
     )
     for number, matches in enumerate(matchers):
-        if found := [each for each in known if text and matches(each)]:
+        if matched := [entry for entry in candidates if text and matches(entry)]:
             # A normalized name (matcher 3) or an id prefix (matcher 6) must match one entry, and all matches must be in one project.
-            if (len(found) > 1 and number in (3, 6)) or len({each.home for each in found}) > 1:
-                raise UsageError(f"{text!r} may be {' or '.join(each.name for each in found)}", way_out="write the whole name")
-            return found
+            if (len(matched) > 1 and number in (3, 6)) or len({entry.home for entry in matched}) > 1:
+                raise UsageError(f"{text!r} may be {' or '.join(entry.name for entry in matched)}", way_out="write the whole name")
+            return matched
     return []
 
 
-def resolve_names(texts: Iterable[str], known: Sequence[Aliases]) -> tuple[list[Aliases], list[str]]:
+def resolve_names(texts: Iterable[str], candidates: Sequence[Aliases]) -> tuple[list[Aliases], list[str]]:
     """Resolve several texts, each a list of names separated by commas or spaces. Return the matches and the unknown names."""
-    found: list[Aliases] = []
+    matched: list[Aliases] = []
     missing: list[str] = []
     for text in texts:
         # Try the whole text as one name first, and split it only if that fails.
-        for part in [text] if resolve_name(text, known) else filter(None, _SEPARATOR.split(text)):
-            found += (resolved := resolve_name(part, known))
+        for part in [text] if resolve_name(text, candidates) else filter(None, _SEPARATOR.split(text)):
+            matched += (resolved := resolve_name(part, candidates))
             missing += [] if resolved else [part]
-    return found, missing
+    return matched, missing
 
 
 def format_exclusions(left_out: Iterable[tuple[str, str]]) -> str:
     """Format (name, reason) pairs as one line: "a, b (reason); c (another reason)"."""
-    by_why: dict[str, list[str]] = {}
+    names_by_reason: dict[str, list[str]] = {}
     for name, why in left_out:
-        by_why.setdefault(why, []).append(name)
-    return "; ".join(f"{format_name_list(names)} ({why})" for why, names in by_why.items())
+        names_by_reason.setdefault(why, []).append(name)
+    return "; ".join(f"{format_name_list(names)} ({why})" for why, names in names_by_reason.items())
 
 
 def format_name_list(names: Sequence[str]) -> str:
     """Join names for a message, abbreviating a long list to "a, b and 3 more"."""
-    more = len(names) - MAX_NAMES_SHOWN
-    return ", ".join(names[:MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    hidden_count = len(names) - MAX_NAMES_SHOWN
+    return ", ".join(names[:MAX_NAMES_SHOWN]) + (f" and {hidden_count} more" if hidden_count > 0 else "")
 
 
 def normalize_name(text: str) -> str:

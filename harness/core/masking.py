@@ -58,10 +58,10 @@ _registry = _SecretRegistry()
 
 def register_secrets(secrets: Iterable[str]) -> None:
     """Mask these values from now on, and the passwords inside them."""
-    found = {each for secret in secrets for each in _list_variants(secret) if each.strip() and each != MASK}
-    if found <= _registry.secrets:
+    variants = {variant for secret in secrets for variant in _list_variants(secret) if variant.strip() and variant != MASK}
+    if variants <= _registry.secrets:
         return
-    _registry.secrets |= found
+    _registry.secrets |= variants
     ordered = sorted(_registry.secrets, key=lambda secret: (-len(secret), secret))  # one may contain another
     distinctive = [_build_pattern(secret) for secret in ordered if not _ORDINARY.fullmatch(secret)]
     ordinary = [rf"(?<![\w-]){_build_pattern(secret)}(?![\w-])" for secret in ordered if _ORDINARY.fullmatch(secret)]
@@ -97,7 +97,7 @@ def _build_pattern(secret: str) -> str:
 
 def find_passwords(option: str) -> list[str]:
     """Return the passwords inside a URL or connection string."""
-    return [found[2].strip("'") for pattern in _IN_OPTION for found in pattern.finditer(option)]
+    return [match[2].strip("'") for pattern in _IN_OPTION for match in pattern.finditer(option)]
 
 
 def mask_option(value: Any) -> Any:
@@ -113,7 +113,7 @@ def _mask_option(text: str) -> str:
 
 def mask_urls(text: str, marker: str = MASK) -> str:
     """Mask the passwords inside URLs. JSON, TOML and HTML stay well-formed."""
-    return _IN_TEXT.sub(lambda found: (found[1] or found[2]) + marker, text) if "://" in text else text
+    return _IN_TEXT.sub(lambda match: (match[1] or match[2]) + marker, text) if "://" in text else text
 
 
 def mask(text: str, marker: str = MASK) -> str:
@@ -151,8 +151,8 @@ def mask_data(value: Any) -> Any:
 def mask_value(value: Any) -> Any:
     """Mask registered secrets in a value that checkers compare. Masks are numbered, so different values stay different."""
 
-    def numbered_mask(found: re.Match[str]) -> str:
-        return f"{MASK}{_registry.numbers.setdefault(found[0], len(_registry.numbers) + 1)}{MASK}"
+    def numbered_mask(match: re.Match[str]) -> str:
+        return f"{MASK}{_registry.numbers.setdefault(match[0], len(_registry.numbers) + 1)}{MASK}"
 
     return _map_strings(value, lambda text: pattern.sub(numbered_mask, text) if (pattern := _select_pattern(text)) else text)
 
@@ -162,11 +162,11 @@ def _select_pattern(text: str) -> re.Pattern[str] | None:
     return _registry.distinctive if _NAME.fullmatch(text) else _registry.all
 
 
-def _map_strings(value: Any, change: Callable[[str], str]) -> Any:
+def _map_strings(value: Any, transform: Callable[[str], str]) -> Any:
     if isinstance(value, str):
-        return change(value)
+        return transform(value)
     if isinstance(value, dict):
-        return {_map_strings(key, change) if isinstance(key, str) else key: _map_strings(each, change) for key, each in value.items()}
+        return {_map_strings(key, transform) if isinstance(key, str) else key: _map_strings(item, transform) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_map_strings(each, change) for each in value]
+        return [_map_strings(item, transform) for item in value]
     return value

@@ -64,10 +64,10 @@ def parse_message(line: bytes) -> RawMessage:
     try:
         return read_line(line)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        shown = escape_line(line.decode(errors="replace").strip())[:MAX_QUOTED_CHARS]
+        excerpt = escape_line(line.decode(errors="replace").strip())[:MAX_QUOTED_CHARS]
         if not line.lstrip().startswith(b"{"):
-            raise BadLine(f"wrote a line to stdout that is no JSON object: {shown!r}") from error
-        raise BadLine(f"wrote a line to stdout that is no message ({error}): {shown!r}") from error
+            raise BadLine(f"wrote a line to stdout that is no JSON object: {excerpt!r}") from error
+        raise BadLine(f"wrote a line to stdout that is no message ({error}): {excerpt!r}") from error
 
 
 def parse_head(body: bytes) -> Head:

@@ -16,8 +16,8 @@ from splitbrain.harness.core.protocols.target import Node, Target
 
 def get_non_target_nodes(cluster: Cluster) -> Mapping[str, str]:
     """Return the nodes that do not run the target, each with the reason."""
-    found: Mapping[str, str] = getattr(cluster, "apart", {})
-    return found
+    reasons: Mapping[str, str] = getattr(cluster, "apart", {})
+    return reasons
 
 
 def list_serving_nodes(target: Target, cluster: Cluster) -> list[str]:

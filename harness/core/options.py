@@ -62,8 +62,8 @@ def read_options(declared: Mapping[str, Option], given: Mapping[str, Any], of: s
     """Return the defaults overridden by the given values. Raise UsageError for an unknown option; `of` names their owner."""
     for name in given:
         if name not in declared:
-            known = ", ".join(sorted(declared)) or "none"
-            raise UsageError(f"{of} has no option {name!r}", way_out=f"its options: {known}; see `splitbrain show {of.split()[-1]}`")
+            option_names = ", ".join(sorted(declared)) or "none"
+            raise UsageError(f"{of} has no option {name!r}", way_out=f"its options: {option_names}; see `splitbrain show {of.split()[-1]}`")
     return {
         name: option.read(name, given.get(name, option.default)) if (name in given or option.default is not None) else None
         for name, option in declared.items()

@@ -33,11 +33,11 @@ class EventSink(Protocol):
 async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
     """Wait until all nodes are ready. After the target's `ready_timeout`, raise SetupError with a node's last reply."""
     deadline = _start_ready_timeout(target)
-    waiting = await _poll_all(target, cluster, access, deadline)
-    if waiting:
+    not_ready = await _poll_all(target, cluster, access, deadline)
+    if not_ready:
         limit_s = round(deadline.limit_s, 3)
-        node, (last_reply, tries) = next(iter(waiting.items()))
-        others = f" (nor were {', '.join(list(waiting)[1:])})" if len(waiting) > 1 else ""
+        node, (last_reply, tries) = next(iter(not_ready.items()))
+        others = f" (nor were {', '.join(list(not_ready)[1:])})" if len(not_ready) > 1 else ""
         raise SetupError(
             f"{node} was not ready within {limit_s:g} s{others}: {last_reply}, {tries} tries{quote_log(folder / 'logs', node)}",
             f"nothing was run, the logs are in {folder / 'logs' / node}",
@@ -56,10 +56,10 @@ async def await_recovery(
 ) -> list[dict[str, Any]]:
     """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line."""
     deadline = _start_ready_timeout(target)
-    waiting = await _poll_all(target, cluster, access, deadline)
-    down = await find_still_down(target, cluster, access, list(waiting))  # a node may have come back while its probe was stuck
+    not_ready = await _poll_all(target, cluster, access, deadline)
+    down = await find_still_down(target, cluster, access, list(not_ready))  # a node may have come back while its probe was stuck
     unrecovered = [
-        {"node": node, "waited_s": round(deadline.limit_s, 3), "says": waiting[node][0] + (quote_log(logs, node) if logs else "")}
+        {"node": node, "waited_s": round(deadline.limit_s, 3), "says": not_ready[node][0] + (quote_log(logs, node) if logs else "")}
         for node in down
     ]
     for fields in unrecovered:

@@ -80,8 +80,8 @@ def split_file(name: str) -> tuple[str, str] | None:
     """Split the name of a Python file into (`my.py`, `:Class` or ""). Return None for any other name."""
     if name.endswith(".py"):
         return name, ""
-    stem, found, class_name = name.rpartition(".py:")
-    return (f"{stem}.py", f":{class_name}") if found else None
+    stem, separator, class_name = name.rpartition(".py:")
+    return (f"{stem}.py", f":{class_name}") if separator else None
 
 
 @cache
@@ -91,7 +91,7 @@ def _read_entry_points() -> Any:
 
 @cache
 def _get_entry_points(kind: str) -> dict[str, EntryPoint]:
-    return {point.name: point for point in _read_entry_points().select(group=f"splitbrain.{kind}")}
+    return {entry_point.name: entry_point for entry_point in _read_entry_points().select(group=f"splitbrain.{kind}")}
 
 
 def list_registered(kind: str) -> list[str]:
@@ -101,7 +101,7 @@ def list_registered(kind: str) -> list[str]:
 
 def is_registered(kind: str, name: str) -> bool:
     """Return whether `find` knows the name. Hyphens and underscores are interchangeable."""
-    return any(each in _get_entry_points(kind) for each in (name, name.replace("-", "_"), name.replace("_", "-")))
+    return any(spelling in _get_entry_points(kind) for spelling in (name, name.replace("-", "_"), name.replace("_", "-")))
 
 
 def collect_declarations(kind: str, constant: str) -> dict[str, Any]:
@@ -110,9 +110,9 @@ def collect_declarations(kind: str, constant: str) -> dict[str, Any]:
     Third-party packages that cannot be imported are left out; `find` reports their error.
     """
     values = {}
-    for name, point in sorted(_get_entry_points(kind).items()):
+    for name, entry_point in sorted(_get_entry_points(kind).items()):
         with suppress(Exception):
-            module = _import_module_of(point.value)
+            module = _import_module_of(entry_point.value)
             if constant in vars(module):
                 values[name] = vars(module)[constant]
     return values
@@ -132,16 +132,16 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
         raise UntrustedCodeError([name])
     if (file := split_file(name)) is not None:
         return _find_in_file(Path(file[0]), file[1].lstrip(":"), kind, accept)
-    point = next(
+    entry_point = next(
         (
-            _get_entry_points(kind)[each]
-            for each in (name, name.replace("-", "_"), name.replace("_", "-"))
-            if each in _get_entry_points(kind)
+            _get_entry_points(kind)[spelling]
+            for spelling in (name, name.replace("-", "_"), name.replace("_", "-"))
+            if spelling in _get_entry_points(kind)
         ),
         None,
     )
-    if point is not None:
-        return _load_entry_point(point)
+    if entry_point is not None:
+        return _load_entry_point(entry_point)
     if ":" in name:
         module, _, attribute = name.partition(":")
         try:
@@ -153,19 +153,21 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
     raise UsageError(f"there is no {singular} {name!r}", way_out=f"there are: {available}; or give a file, ./my.py:Class")
 
 
-def _load_entry_point(point: EntryPoint) -> Any:
+def _load_entry_point(entry_point: EntryPoint) -> Any:
     try:
-        return point.load()
+        return entry_point.load()
     except Exception as error:  # third-party code may fail in any way
-        package = point.dist.name if point.dist else point.module
-        message = f"{point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
+        package = entry_point.dist.name if entry_point.dist else entry_point.module
+        message = f"{entry_point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
         raise UsageError(message, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
 
 
 def load_user_class(name: str) -> tuple[str, Any]:
     """Return (its kind, the class) for a class of any kind in a user's file. Raise UsageError as `find` does."""
-    found = find("extensions", name, accept=lambda value: _detect_kind(value) != "" and not getattr(value, "__abstractmethods__", None))
-    return _detect_kind(found), found
+    user_class = find(
+        "extensions", name, accept=lambda value: _detect_kind(value) != "" and not getattr(value, "__abstractmethods__", None)
+    )
+    return _detect_kind(user_class), user_class
 
 
 def _detect_kind(value: Any) -> str:
@@ -187,14 +189,14 @@ def _find_in_file(path: Path, class_name: str, kind: str, accept: Callable[[Any]
         return getattr(module, class_name)
     singular = kind.rstrip("s")
     fits = accept or KIND_TESTS.get(kind, lambda value: True)
-    found = [name for name in _list_own_classes(module) if fits(getattr(module, name))]
-    if not found:
+    matching = [name for name in _list_own_classes(module) if fits(getattr(module, name))]
+    if not matching:
         available = f"it has: {', '.join(_list_own_classes(module))}; " if _list_own_classes(module) else ""
         raise UsageError(f"{path} has no class that could be a {singular}", way_out=f"{available}`splitbrain list` shows {kind} to look at")
-    if len(found) != 1:
-        message = f"{path} has {len(found)} classes that could be a {singular}: {', '.join(found)}"
-        raise UsageError(message, way_out=f"name one: {path}:{found[-1]}")
-    return getattr(module, found[0])
+    if len(matching) != 1:
+        message = f"{path} has {len(matching)} classes that could be a {singular}: {', '.join(matching)}"
+        raise UsageError(message, way_out=f"name one: {path}:{matching[-1]}")
+    return getattr(module, matching[0])
 
 
 def _import_file(path: Path) -> Any:
@@ -211,8 +213,8 @@ def _import_file(path: Path) -> Any:
     try:
         spec.loader.exec_module(module)
     except ModuleNotFoundError as error:
-        top = str(error.name).partition(".")[0]
-        hint = install_hint(PACKAGES.get(top, top))
+        top_module = str(error.name).partition(".")[0]
+        hint = install_hint(PACKAGES.get(top_module, top_module))
         raise UsageError(f"{path} imports {error.name}, which is not installed where Splitbrain runs", way_out=hint) from error
     except (Exception, SystemExit) as error:  # a user's file may fail in any way, or call sys.exit
         line = next((f"line {e.tb_lineno}" for e in _list_frames(error) if e.tb_frame.f_code.co_filename == str(path)), "")

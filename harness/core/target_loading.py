@@ -16,11 +16,11 @@ from splitbrain.harness.core.util.user_code import reject_async_hooks
 
 def load_target_class(name: str) -> type[Target]:
     """Return the target's class, given its registered name, file or module."""
-    found = find("targets", name, accept=lambda value: isinstance(value, type) and issubclass(value, Target) and hasattr(value, "name"))
-    if not (isinstance(found, type) and issubclass(found, Target)):
+    cls = find("targets", name, accept=lambda value: isinstance(value, type) and issubclass(value, Target) and hasattr(value, "name"))
+    if not (isinstance(cls, type) and issubclass(cls, Target)):
         raise UsageError(f"{name} is not a target", way_out="a target is a class on splitbrain.Target; see examples/")
-    reject_async_hooks(found, Target)
-    return found
+    reject_async_hooks(cls, Target)
+    return cls
 
 
 def read_target_options(cls: type[Target], given: Mapping[str, Any]) -> dict[str, Any]:
@@ -42,9 +42,10 @@ def register_option_secrets(cls: type[Target], values: Mapping[str, Any], from_e
     """
     declared = get_declared_options(cls)
     texts = {name: str(value) for name, value in values.items() if name in declared and value}
-    free = {name for name, option in declared.items() if option.shape() in ("str", "NoneType")}
-    secret = {name for name in texts if declared[name].secret or (name in from_environment and name in free)}
-    public = {getattr(cls, "name", ""), *(text for name, text in texts.items() if name not in secret)}
+    free_text_options = {name for name, option in declared.items() if option.shape() in ("str", "NoneType")}
+    secret_options = {name for name in texts if declared[name].secret or (name in from_environment and name in free_text_options)}
+    public_values = {getattr(cls, "name", ""), *(text for name, text in texts.items() if name not in secret_options)}
     register_secrets(
-        {*(texts[name] for name in secret), *(password for text in texts.values() for password in find_passwords(text))} - public
+        {*(texts[name] for name in secret_options), *(password for text in texts.values() for password in find_passwords(text))}
+        - public_values
     )

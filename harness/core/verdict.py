@@ -199,13 +199,13 @@ class AtEnd(msgspec.Struct):
         self.nodes = sorted({*self.nodes, *filter(None, shown)})
         self.unread = sorted({*self.unread, *(node for node in nodes if node not in shown)})
         present = {node: frozenset(must).intersection(elements) for node, elements in shown.items()}
-        somewhere = frozenset[Hashable]().union(*present.values())
-        self.on_no_node += len(must) - len(somewhere)
-        self.on_some_nodes += len(somewhere) - len(somewhere.intersection(*present.values()))
+        on_any_node = frozenset[Hashable]().union(*present.values())
+        self.on_no_node += len(must) - len(on_any_node)
+        self.on_some_nodes += len(on_any_node) - len(on_any_node.intersection(*present.values()))
         for node, elements in sorted(present.items()):
-            if missing_count := len(somewhere) - len(elements):
+            if missing_count := len(on_any_node) - len(elements):
                 self.not_on[node] = self.not_on.get(node, 0) + missing_count
-        return frozenset(must) - somewhere
+        return frozenset(must) - on_any_node
 
 
 class Anomaly(msgspec.Struct, omit_defaults=True):

@@ -46,13 +46,15 @@ class ChildResult(NamedTuple):
         return Path(self.results["path"]) if self.results else None
 
 
-def find_first_violation_s(ended: ChildResult) -> float | None:
+def find_first_violation_s(result: ChildResult) -> float | None:
     """Return the seconds from the start of the load to the first reported violation, or None if there is none."""
-    example = ended.results.get("example")
-    if not example or ended.folder is None:
+    example = result.results.get("example")
+    if not example or result.folder is None:
         return None
-    began = next((event["time"] / 1e9 for event in read_events(ended.folder / "events.jsonl") if event.get("phase") == "healthy"), 0.0)
-    return round(float(example["between_s"][1]) - began, 1)
+    load_start_s = next(
+        (event["time"] / 1e9 for event in read_events(result.folder / "events.jsonl") if event.get("phase") == "healthy"), 0.0
+    )
+    return round(float(example["between_s"][1]) - load_start_s, 1)
 
 
 class _ChildProcesses:
@@ -111,19 +113,19 @@ def forward_signals() -> Iterator[None]:
     """Make termination signals stop all child runs and then raise KeyboardInterrupt. Use only in the main thread."""
     last_s = -math.inf
 
-    def pass_on(_number: int, _frame: object) -> None:
+    def stop_runs(_number: int, _frame: object) -> None:
         nonlocal last_s
-        before_s, last_s = last_s, time.monotonic()
-        if last_s - before_s > SIGNAL_DEBOUNCE_S:
+        previous_s, last_s = last_s, time.monotonic()
+        if last_s - previous_s > SIGNAL_DEBOUNCE_S:
             _children.stop_all()
             raise KeyboardInterrupt
 
     handled = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under nohup or `&`
-    before = {number: signal.signal(number, pass_on) for number in handled}
+    old_handlers = {number: signal.signal(number, stop_runs) for number in handled}
     try:
         yield
     finally:
-        for number, handler in before.items():
+        for number, handler in old_handlers.items():
             signal.signal(number, handler)
         _children.stopping = False
 
@@ -140,20 +142,20 @@ def run_in_subprocess(plan: Plan, html: bool = True) -> ChildResult:
         return run_arguments([str(path), *([] if html else ["--no-html"])], plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S)
 
 
-def run_arguments(words: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
+def run_arguments(arguments: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
     """Execute `splitbrain run` with these arguments in the folder `cwd`, locally or through the runner set by `use_runner`."""
     if _remote_runner is not None:
-        return _remote_runner(words, limit_s)
+        return _remote_runner(arguments, limit_s)
     if threading.current_thread() is threading.main_thread():
         # Use a helper thread. In the main thread, a signal handled between starting and registering the child would miss it.
         with forward_signals(), ThreadPoolExecutor(1) as pool:
-            return pool.submit(run_arguments, words, limit_s, cwd).result()
-    return run_child(words, limit_s, cwd)
+            return pool.submit(run_arguments, arguments, limit_s, cwd).result()
+    return run_child(arguments, limit_s, cwd)
 
 
-def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
+def run_child(arguments: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
     """Execute `splitbrain run` with these arguments on this machine. Must not be called in the main thread."""
-    child = _children.start([sys.executable, "-P", "-m", "splitbrain", "run", *words, "--quiet", "--json"], cwd)
+    child = _children.start([sys.executable, "-P", "-m", "splitbrain", "run", *arguments, "--quiet", "--json"], cwd)
     if child is None:
         return ChildResult(EXIT_INTERRUPTED, {}, "interrupted before it began")
     try:
@@ -183,6 +185,6 @@ def merge_plans(plan: Mapping[str, Any], other: Mapping[str, Any]) -> dict[str, 
     """Merge `other` over a plan's mapping. Nested tables are merged one level deep."""
     merged = dict(plan)
     for key, value in other.items():
-        below = merged.get(key)
-        merged[key] = {**below, **value} if isinstance(value, Mapping) and isinstance(below, Mapping) else value
+        base_value = merged.get(key)
+        merged[key] = {**base_value, **value} if isinstance(value, Mapping) and isinstance(base_value, Mapping) else value
     return merged

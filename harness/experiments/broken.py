@@ -31,21 +31,21 @@ class Broken(load_target_class({target!r})):
 '''
 
 
-def replace_line(text: str, line: str, into: str, where: str) -> str:
+def replace_line(text: str, line: str, replacement: str, file_name: str) -> str:
     """Return the text with one line replaced, keeping its indentation. Raise UsageError unless the line occurs exactly once."""
     lines = text.split("\n")
-    found = [number for number, each in enumerate(lines) if each.strip() == line]
-    if line == into:
-        raise UsageError(f"{where}: {line!r} is replaced by itself, which breaks nothing", way_out="give [broken] another `into`")
-    if len(found) != 1:
-        message = f"{where} has the line {line!r} {len(found)} times, not once"
+    matches = [number for number, text_line in enumerate(lines) if text_line.strip() == line]
+    if line == replacement:
+        raise UsageError(f"{file_name}: {line!r} is replaced by itself, which breaks nothing", way_out="give [broken] another `into`")
+    if len(matches) != 1:
+        message = f"{file_name} has the line {line!r} {len(matches)} times, not once"
         raise UsageError(message, way_out="give [broken] a line that occurs there once, without its indentation")
-    old = lines[found[0]]
-    lines[found[0]] = old[: len(old) - len(old.lstrip())] + into
+    old = lines[matches[0]]
+    lines[matches[0]] = old[: len(old) - len(old.lstrip())] + replacement
     return "\n".join(lines)
 
 
-def write_broken_target(target: str, file: str, line: str, into: str, folder: Path) -> str:
+def write_broken_target(target: str, file: str, line: str, replacement: str, folder: Path) -> str:
     """Write the mutated target into `folder` and return its name for use in a plan."""
     cls = load_target_class(target)
     recipe = cls(read_options(get_declared_options(cls), {}, f"target {target}")).recipe()
@@ -55,7 +55,7 @@ def write_broken_target(target: str, file: str, line: str, into: str, folder: Pa
     (folder / "node").mkdir(parents=True, exist_ok=True)
     for name, path in files.items():
         text = path.read_text()
-        _write_if_changed(folder / "node" / name, replace_line(text, line, into, name) if name == file else text)
+        _write_if_changed(folder / "node" / name, replace_line(text, line, replacement, name) if name == file else text)
     path = folder / f"{target}.py"
     _write_if_changed(path, TARGET_TEMPLATE.format(target=target, file=file))
     return f"{path.resolve()}:Broken"

@@ -83,13 +83,13 @@ def convert_counterexample(replay: Replay, constants: Mapping[str, str], counter
         if step.action not in replay.steps:
             raise UsageError(f"the table has no row for {step.action}", way_out=f"it has {', '.join(replay.steps)}; add a row")
         substitution = _Substitution({**constants, **step.state, **step.arguments}, nodes)
-        steps += [{"action": label, **substitution.fill(each)} for each in replay.steps[step.action]]
+        steps += [{"action": label, **substitution.fill(table)} for table in replay.steps[step.action]]
     steps += _expand_fixed_steps(replay.after, constants, nodes)
     # Assign nodes in turn to the clients whose calls name none.
     node_of_client: dict[str, str] = {}
-    for each in steps:
-        if each["do"] == "call":
-            each.setdefault("node", node_of_client.setdefault(each["client"], list(nodes.values())[len(node_of_client) % len(nodes)]))
+    for table in steps:
+        if table["do"] == "call":
+            table.setdefault("node", node_of_client.setdefault(table["client"], list(nodes.values())[len(node_of_client) % len(nodes)]))
     return steps
 
 
@@ -108,37 +108,41 @@ def _expand_fixed_steps(tables: Sequence[Table], constants: Mapping[str, str], n
     """Fill in the `before` or `after` steps, repeating those that contain `{node}` for each node."""
     steps = []
     for table in tables:
-        each = nodes if "{node}" in str(table) else ["n1"]
-        steps += [_Substitution({**constants, "node": node}, nodes).fill(table) for node in each]
+        node_names = nodes if "{node}" in str(table) else ["n1"]
+        steps += [_Substitution({**constants, "node": node}, nodes).fill(table) for node in node_names]
     return steps
 
 
 class _Substitution:
     """Substitutes the model's values for the placeholders in a replay table."""
 
-    def __init__(self, known: Mapping[str, str], nodes: Mapping[str, str]) -> None:
-        self.known, self.nodes = known, nodes
+    def __init__(self, values: Mapping[str, str], nodes: Mapping[str, str]) -> None:
+        self.known, self.nodes = values, nodes
 
-    def fill(self, what: Any) -> Any:
+    def fill(self, template: Any) -> Any:
         """Return the value with all placeholders substituted, recursively."""
-        if isinstance(what, dict):
+        if isinstance(template, dict):
             # A table { Constant = { VALUE = .., ... } } selects by the value of that constant.
-            if len(what) == 1 and isinstance(chosen := next(iter(what.values())), dict) and (by := next(iter(what))) in self.known:
-                return self.fill(chosen[self.known[by]])
-            return {name: self.fill(value) for name, value in what.items()}
-        if isinstance(what, list):
-            return [self.fill(value) for value in what]
-        if not isinstance(what, str):
-            return what
+            if (
+                len(template) == 1
+                and isinstance(branches := next(iter(template.values())), dict)
+                and (constant_name := next(iter(template))) in self.known
+            ):
+                return self.fill(branches[self.known[constant_name]])
+            return {name: self.fill(value) for name, value in template.items()}
+        if isinstance(template, list):
+            return [self.fill(value) for value in template]
+        if not isinstance(template, str):
+            return template
         # A placeholder that is the whole string keeps the type of its value, such as a list.
-        if whole := re.fullmatch(r"\{(\w+)\}", what):
-            return self._parse_value(self._look_up(whole[1]))
-        filled = re.sub(r"\{(\w+)\}", lambda found: str(self._parse_value(self._look_up(found[1]))), what)
-        return int(filled) if filled != what and re.fullmatch(r"-?\d+", filled) else filled  # "{ticks}000" gives a number
+        if whole_match := re.fullmatch(r"\{(\w+)\}", template):
+            return self._parse_value(self._look_up(whole_match[1]))
+        filled = re.sub(r"\{(\w+)\}", lambda match: str(self._parse_value(self._look_up(match[1]))), template)
+        return int(filled) if filled != template and re.fullmatch(r"-?\d+", filled) else filled  # "{ticks}000" gives a number
 
     def rename_nodes(self, label: str) -> str:
         """Return an action's label with the cluster's node names."""
-        return re.sub(r"\w+", lambda found: self.nodes.get(found[0], found[0]), label)
+        return re.sub(r"\w+", lambda match: self.nodes.get(match[0], match[0]), label)
 
     def _look_up(self, name: str) -> str:
         if name not in self.known:

@@ -27,7 +27,7 @@ MIN_FAILOVER_S = 0.1  # shorter times are not failovers
 
 def find_failover_times(ops: Iterable[Op]) -> list[float]:
     """Return the seconds from each partition of a primary until another node acknowledged a write that was invoked after it."""
-    found: list[float] = []
+    failover_times: list[float] = []
     invocations: dict[int | str, Op] = {}
     partition: Op | None = None
     for op in ops:
@@ -48,13 +48,13 @@ def find_failover_times(ops: Iterable[Op]) -> list[float]:
                 and op.node not in partition.value["nodes"]
                 and _is_write(op)
             ):
-                found.append((op.time - partition.time) / 1e9)
+                failover_times.append((op.time - partition.time) / 1e9)
                 partition = None
-    return found
+    return failover_times
 
 
 def _is_write(op: Op) -> bool:
-    return any(each[0] != "r" for each in op.value) if op.f == "txn" else op.f != "read"
+    return any(mop[0] != "r" for mop in op.value) if op.f == "txn" else op.f != "read"
 
 
 def measure_failovers(target: str, cluster: str, options: Mapping[str, Any], declared_s: float) -> list[float]:
@@ -65,29 +65,29 @@ def measure_failovers(target: str, cluster: str, options: Mapping[str, Any], dec
     with tempfile.TemporaryDirectory(prefix="splitbrain-failover-") as store:
         plan = Plan(target, cluster=cluster, target_options=dict(options), schedule=SCHEDULE, seed=1, healthy=3.0, store=store)
         plan.time_limit = math.ceil(FAILOVER_COUNT * 10 * declared_s)
-        ended = run_plan(plan, quiet=True)
-        if ended.results is None:
+        run_end = run_plan(plan, quiet=True)
+        if run_end.results is None:
             raise SetupError("the measuring run did not complete", "T is unchanged", f"splitbrain run {target} says why")
-        ops = read_history(ended.folder).ops
-    if found := find_failover_times(ops):
-        return found
+        ops = read_history(run_end.folder).ops
+    if failover_times := find_failover_times(ops):
+        return failover_times
     why = next((op.error for op in ops if op.f == "partition" and op.error), "no write succeeded while its primary was cut off")
     raise SetupError(f"no failover of {target} was seen: {why}", f"T stays {declared_s:g} s", "give it yourself: -o T=2")
 
 
 def save_failover_time(target: str, cluster: str, options: Mapping[str, Any], times: list[float]) -> float:
     """Save the median of the failover times, rounded up to a tenth of a second, as T for later runs, and return it."""
-    found = max(MIN_FAILOVER_S, math.ceil(statistics.median_high(times) * 10) / 10)
+    failover_s = max(MIN_FAILOVER_S, math.ceil(statistics.median_high(times) * 10) / 10)
     path = _get_cache_path()
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(json.dumps({**_read_cache(), _make_cache_key(target, cluster, options): found}, indent=1))
-    return found
+    path.write_text(json.dumps({**_read_cache(), _make_cache_key(target, cluster, options): failover_s}, indent=1))
+    return failover_s
 
 
 def load_failover_time(target: str, cluster: str, options: Mapping[str, Any]) -> float | None:
     """Return the saved T for this target, cluster and options, or None."""
-    found = _read_cache().get(_make_cache_key(target, cluster, options))
-    return float(found) if isinstance(found, int | float) else None
+    saved = _read_cache().get(_make_cache_key(target, cluster, options))
+    return float(saved) if isinstance(saved, int | float) else None
 
 
 def _get_cache_path() -> Path:
@@ -96,10 +96,10 @@ def _get_cache_path() -> Path:
 
 def _read_cache() -> dict[str, Any]:
     try:
-        found = json.loads(_get_cache_path().read_text())
+        cache = json.loads(_get_cache_path().read_text())
     except (OSError, ValueError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return cache if isinstance(cache, dict) else {}
 
 
 def _make_cache_key(target: str, cluster: str, options: Mapping[str, Any]) -> str:

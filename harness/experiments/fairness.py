@@ -32,24 +32,24 @@ class InjectedFault(msgspec.Struct, frozen=True):
 
 def list_injected_faults(history: History, first_ns: int) -> list[InjectedFault]:
     """Return the faults of a run, in order."""
-    found = []
+    faults = []
     for interval in fault_intervals(history):
         lasted_ns = interval.end - interval.start if interval.end is not None else 0
         times = (round((interval.start - first_ns) / 1e9, 2), round(lasted_ns / 1e9, 2))
-        found.append(InjectedFault(interval.kind, describe_value(interval.value), *times, interval.in_place, interval.exercised))
-    return found
+        faults.append(InjectedFault(interval.kind, describe_value(interval.value), *times, interval.in_place, interval.exercised))
+    return faults
 
 
-def describe_fault_difference(one: Sequence[InjectedFault], other: Sequence[InjectedFault]) -> str:
+def describe_fault_difference(first_run: Sequence[InjectedFault], second_run: Sequence[InjectedFault]) -> str:
     """Describe the first difference between the faults of two runs. Return "" if there is none."""
-    if len(one) != len(other):
-        return f"{len(one)} and {len(other)} faults"
-    for a, b in zip(one, other, strict=True):
+    if len(first_run) != len(second_run):
+        return f"{len(first_run)} and {len(second_run)} faults"
+    for a, b in zip(first_run, second_run, strict=True):
         if (a.fault, a.where) != (b.fault, b.where):
             return f"{a.fault} {a.where} and {b.fault} {b.where}"
         if max(abs(a.from_s - b.from_s), abs(a.for_s - b.for_s)) > TOLERANCE_S:
             return f"{a.fault} {a.where} at {a.from_s:g} s for {a.for_s:g} s, and at {b.from_s:g} s for {b.for_s:g} s"
         if (a.in_place, a.exercised) != (b.in_place, b.exercised):
-            proofs = [("in place" if each.in_place else "not in place") + (", exercised" if each.exercised else "") for each in (a, b)]
+            proofs = [("in place" if fault.in_place else "not in place") + (", exercised" if fault.exercised else "") for fault in (a, b)]
             return f"{a.fault} {a.where} {' and '.join(proofs)}"
     return ""

@@ -47,7 +47,7 @@ class _LocalDaskCluster:
         self.jobs, self.stack, self.lock = jobs, stack, threading.Lock()
         self.client: Any = None
 
-    def run(self, words: Sequence[str], limit_s: float) -> ChildResult:
+    def run(self, arguments: Sequence[str], limit_s: float) -> ChildResult:
         """Execute one run. Raise SetupError if the cluster cannot start."""
         with self.lock:
             if self.client is None:
@@ -55,8 +55,8 @@ class _LocalDaskCluster:
                     self.client = self._start()
                 except (ImportError, OSError, RuntimeError, ValueError) as error:
                     raise SetupError(f"Dask, which makes several runs at once, did not start: {error}", way_out="--jobs 1") from error
-        ended: ChildResult = self.client.submit(batch.run_child, words, limit_s, pure=False).result()
-        return ended
+        result: ChildResult = self.client.submit(batch.run_child, arguments, limit_s, pure=False).result()
+        return result
 
     def _start(self) -> Any:
         import dask

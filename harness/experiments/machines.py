@@ -101,25 +101,25 @@ class _Workers:
     def __init__(self, client: Any, address: str) -> None:
         self.client, self.address, self.has_no_workers = client, address, False
 
-    def run(self, words: Sequence[str], limit_s: float) -> ChildResult:
+    def run(self, arguments: Sequence[str], limit_s: float) -> ChildResult:
         """Execute one run. Raise SetupError if the scheduler is gone or a worker cannot execute runs."""
         from distributed.scheduler import KilledWorker
 
-        files, remote_words, store = _pack_arguments(words)
+        files, remote_arguments, store = _pack_arguments(arguments)
         try:
-            returned = self._wait(self.client.submit(run_on_worker, remote_words, files, limit_s, pure=False))
+            worker_result = self._wait(self.client.submit(run_on_worker, remote_arguments, files, limit_s, pure=False))
         except KilledWorker as error:
             return ChildResult(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
         except Exception as error:  # raised on a worker, or by Dask when the scheduler is lost
             first = str(error).partition("\n")[0]
             message = f"a run did not come back from the cluster at {self.address}: {type(error).__name__}: {first}"
             raise SetupError(message, way_out="look at its scheduler and workers; the same command then goes on from here") from error
-        if returned is None:
+        if worker_result is None:
             return ChildResult(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
-        ended = _unpack_result(returned, store)
-        if returned.folder and ended.folder is not None:  # mark it as the user's own run, although it ran elsewhere
-            adopt_run(ended.folder, {_pack_file(name, {}): name for name in _list_file_names(words)})
-        return ended
+        result = _unpack_result(worker_result, store)
+        if worker_result.folder and result.folder is not None:  # mark it as the user's own run, although it ran elsewhere
+            adopt_run(result.folder, {_pack_file(name, {}): name for name in _list_file_names(arguments)})
+        return result
 
     def _wait(self, future: Any) -> WorkerResult | None:
         """Wait for a run's result. Return None if the series is stopped first."""
@@ -127,8 +127,8 @@ class _Workers:
             try:
                 return WorkerResult(*future.result(timeout=POLL_INTERVAL_S))
             except TimeoutError:
-                before, self.has_no_workers = self.has_no_workers, not self.client.nthreads()
-                if self.has_no_workers and not before:
+                had_no_workers, self.has_no_workers = self.has_no_workers, not self.client.nthreads()
+                if self.has_no_workers and not had_no_workers:
                     print(f"no worker is left: waiting for `{WORKER_COMMAND} {self.address}`, or Ctrl-C", file=sys.stderr, flush=True)
         future.cancel()
         return None
@@ -139,21 +139,21 @@ def _check_installed() -> str:
     return __name__
 
 
-def _pack_arguments(words: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
+def _pack_arguments(arguments: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
     """Prepare a command line for a worker. Return the files to send, the arguments with remote file names, and the local store."""
     files: dict[str, bytes] = {}
-    remote_words, store = [], Path("store")
-    remaining = iter(words)
-    for word in remaining:
-        if word == "--store":
+    remote_arguments, store = [], Path("store")
+    remaining = iter(arguments)
+    for argument in remaining:
+        if argument == "--store":
             store = Path(next(remaining))
             continue
-        if word.endswith("plan.toml") and Path(word).is_file():
-            plan, store = _pack_plan(Path(word), files)
+        if argument.endswith("plan.toml") and Path(argument).is_file():
+            plan, store = _pack_plan(Path(argument), files)
             files["plan.toml"] = plan
-            word = "plan.toml"
-        remote_words.append(_pack_file(word, files))
-    return files, remote_words, store
+            argument = "plan.toml"
+        remote_arguments.append(_pack_file(argument, files))
+    return files, remote_arguments, store
 
 
 def _pack_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
@@ -167,25 +167,25 @@ def _pack_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
         return (Path(folder) / "plan.toml").read_bytes(), store
 
 
-def _list_file_names(words: Sequence[str]) -> list[str]:
+def _list_file_names(arguments: Sequence[str]) -> list[str]:
     """Return every string in the command line and its plans that may name a file."""
-    plans = [read_plan(Path(word)) for word in words if word.endswith("plan.toml") and Path(word).is_file()]
-    return [*words, *(name for plan in plans for name in (plan.target, plan.workload, plan.schedule, *plan.nemesis, *plan.own_faults))]
+    plans = [read_plan(Path(argument)) for argument in arguments if argument.endswith("plan.toml") and Path(argument).is_file()]
+    return [*arguments, *(name for plan in plans for name in (plan.target, plan.workload, plan.schedule, *plan.nemesis, *plan.own_faults))]
 
 
-def _pack_file(word: str, files: dict[str, bytes]) -> str:
+def _pack_file(argument: str, files: dict[str, bytes]) -> str:
     """If the argument names a file, add it to `files` and return its remote name. A Python file is sent with the code next to it."""
     # Split FILE.py:Class after its extension.
-    stem, ending, rest = next((parts for ending in (".py", ".toml") if (parts := word.rpartition(ending))[1]), ("", "", ""))
-    path = Path(stem + ending)
-    if not ending or rest[:1] not in ("", ":") or not path.is_file() or word == "plan.toml":
-        return word
+    stem, extension, rest = next((parts for extension in (".py", ".toml") if (parts := argument.rpartition(extension))[1]), ("", "", ""))
+    path = Path(stem + extension)
+    if not extension or rest[:1] not in ("", ":") or not path.is_file() or argument == "plan.toml":
+        return argument
     # The remote folder is named by a hash of the local one, so that files of the same name do not collide.
-    place = hashlib.sha256(str(path.parent.resolve()).encode()).hexdigest()[:6]
-    siblings = list(islice(_find_python_files(path.parent), MAX_SIBLING_FILES)) if ending == ".py" else []
-    for each in {path, *(siblings if len(siblings) < MAX_SIBLING_FILES else ())}:
-        files[f"{place}/{each.relative_to(path.parent)}"] = each.read_bytes()
-    return f"{place}/{path.name}{rest}"
+    remote_folder = hashlib.sha256(str(path.parent.resolve()).encode()).hexdigest()[:6]
+    siblings = list(islice(_find_python_files(path.parent), MAX_SIBLING_FILES)) if extension == ".py" else []
+    for file in {path, *(siblings if len(siblings) < MAX_SIBLING_FILES else ())}:
+        files[f"{remote_folder}/{file.relative_to(path.parent)}"] = file.read_bytes()
+    return f"{remote_folder}/{path.name}{rest}"
 
 
 def _find_python_files(folder: Path) -> Iterator[Path]:
@@ -197,18 +197,18 @@ def _find_python_files(folder: Path) -> Iterator[Path]:
             yield from _find_python_files(path)
 
 
-def run_on_worker(words: Sequence[str], files: Mapping[str, bytes], limit_s: float) -> tuple[int, dict[str, Any], str, bytes]:
+def run_on_worker(arguments: Sequence[str], files: Mapping[str, bytes], limit_s: float) -> tuple[int, dict[str, Any], str, bytes]:
     """Execute one run on a worker, in a temporary folder. Return the fields of a `WorkerResult`."""
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as place:
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as work_folder:
         for name, data in files.items():
-            (Path(place) / name).parent.mkdir(exist_ok=True, parents=True)
-            (Path(place) / name).write_bytes(data)
-        ended = batch.run_arguments(words, limit_s, cwd=place)
+            (Path(work_folder) / name).parent.mkdir(exist_ok=True, parents=True)
+            (Path(work_folder) / name).write_bytes(data)
+        result = batch.run_arguments(arguments, limit_s, cwd=work_folder)
         packed = io.BytesIO()
-        if ended.folder is not None:
+        if result.folder is not None:
             with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as tar:
-                tar.add(Path(place) / ended.folder, arcname=ended.folder.name)
-        return ended.exit_code, ended.results, ended.says, packed.getvalue()
+                tar.add(Path(work_folder) / result.folder, arcname=result.folder.name)
+        return result.exit_code, result.results, result.says, packed.getvalue()
 
 
 def _extract(tar: tarfile.TarFile, store: Path, name: str) -> None:
@@ -228,16 +228,16 @@ def _extract(tar: tarfile.TarFile, store: Path, name: str) -> None:
             os.utime(path, (member.mtime, member.mtime))
 
 
-def _unpack_result(returned: WorkerResult, store: Path) -> ChildResult:
+def _unpack_result(worker_result: WorkerResult, store: Path) -> ChildResult:
     """Extract the run's folder into the local store and return its result."""
-    results = returned.results
-    if returned.folder:
+    results = worker_result.results
+    if worker_result.folder:
         name = Path(results["path"]).name
         try:
-            with tarfile.open(fileobj=io.BytesIO(returned.folder), mode="r:gz") as tar:
+            with tarfile.open(fileobj=io.BytesIO(worker_result.folder), mode="r:gz") as tar:
                 _extract(tar, store, name)
         except (OSError, tarfile.TarError) as error:
             raise SetupError(f"the run {name} came back, and {store} cannot be written: {error}", way_out="free some space") from error
         results = {**results, "path": os.path.join(store, name)}
         (store / name / "results.json").write_bytes(msgspec.json.encode(results) + b"\n")
-    return ChildResult(returned.exit_code, results, returned.says)
+    return ChildResult(worker_result.exit_code, results, worker_result.says)

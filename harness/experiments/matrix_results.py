@@ -54,28 +54,30 @@ class Measurement(msgspec.Struct):
 
 def measure_side(row: Row, side: str, seed: int, store: str, cluster: str, at_once: int = 1) -> Measurement:
     """Run one side and return its measurements. If the run has no verdict, `valid` is None and `says` holds the reason."""
-    ended = run_in_subprocess(row.build_plan(side, seed, store, cluster))
-    figure = Measurement(
-        row.pattern, side, seed, cluster, ended.exit_code, False, says=ended.says, at_once=at_once, mark=row.fingerprint(side)
+    result = run_in_subprocess(row.build_plan(side, seed, store, cluster))
+    measurement = Measurement(
+        row.pattern, side, seed, cluster, result.exit_code, False, says=result.says, at_once=at_once, mark=row.fingerprint(side)
     )
-    if ended.folder is None:
-        return figure
-    results = ended.results
-    figure.valid, figure.anomalies, figure.run = results["valid"], results["counts"], ended.folder.name
-    figure.promised, figure.says = row.is_expected(side, results), results["reason"]
-    _fill_from_convergence(figure, results.get("convergence") or {})
-    _fill_from_history(figure, ended.folder, [anomaly for anomaly in results["anomalies"] if anomaly["type"] in row.expect])
-    return figure
+    if result.folder is None:
+        return measurement
+    results = result.results
+    measurement.valid, measurement.anomalies, measurement.run = results["valid"], results["counts"], result.folder.name
+    measurement.promised, measurement.says = row.is_expected(side, results), results["reason"]
+    _fill_from_convergence(measurement, results.get("convergence") or {})
+    _fill_from_history(measurement, result.folder, [anomaly for anomaly in results["anomalies"] if anomaly["type"] in row.expect])
+    return measurement
 
 
-def _fill_from_convergence(figure: Measurement, convergence: Mapping[str, Any]) -> None:
-    figure.still_apart = convergence.get("still")
-    after = [heal["equal_after_s"] for heal in convergence.get("heals", ()) if heal["apart"] and heal["equal_after_s"] is not None]
-    if after:
-        figure.together_s = round(statistics.median(after), 2)
+def _fill_from_convergence(measurement: Measurement, convergence: Mapping[str, Any]) -> None:
+    measurement.still_apart = convergence.get("still")
+    convergence_times = [
+        heal["equal_after_s"] for heal in convergence.get("heals", ()) if heal["apart"] and heal["equal_after_s"] is not None
+    ]
+    if convergence_times:
+        measurement.together_s = round(statistics.median(convergence_times), 2)
 
 
-def _fill_from_history(figure: Measurement, folder: Path, expected: Sequence[Mapping[str, Any]]) -> None:
+def _fill_from_history(measurement: Measurement, folder: Path, expected: Sequence[Mapping[str, Any]]) -> None:
     """Fill in the latency of ok operations, the throughput, the time of the first anomaly, the faults and the messages per operation."""
     from splitbrain.harness.history.read import read_history
 
@@ -94,27 +96,33 @@ def _fill_from_history(figure: Measurement, folder: Path, expected: Sequence[Map
             latencies_ms.append((op.time - invoked_at[op.process]) / 1e6)
     if len(latencies_ms) > 1:
         percentiles = statistics.quantiles(latencies_ms, n=100, method="inclusive")
-        figure.p50_ms, figure.p99_ms = round(percentiles[49], 2), round(percentiles[98], 2)
-    figure.ok_per_s = round(len(latencies_ms) / max(1e-9, ((final_ns or last) - first) / 1e9), 1)
-    ended = [(max(times[i] for i in anomaly["ops"] if i in times), anomaly) for anomaly in expected if set(anomaly["ops"]) & times.keys()]
-    if ended:
-        when, earliest = min(ended, key=lambda each: each[0])
-        figure.first_s, figure.witness = round((when - first) / 1e9, 2), earliest["message"]
-    figure.strikes = list_injected_faults(history, first)
-    _fill_from_events(figure, events, len(latencies_ms))
+        measurement.p50_ms, measurement.p99_ms = round(percentiles[49], 2), round(percentiles[98], 2)
+    measurement.ok_per_s = round(len(latencies_ms) / max(1e-9, ((final_ns or last) - first) / 1e9), 1)
+    anomaly_ends = [
+        (max(times[i] for i in anomaly["ops"] if i in times), anomaly) for anomaly in expected if set(anomaly["ops"]) & times.keys()
+    ]
+    if anomaly_ends:
+        when, earliest = min(anomaly_ends, key=lambda each: each[0])
+        measurement.first_s, measurement.witness = round((when - first) / 1e9, 2), earliest["message"]
+    measurement.strikes = list_injected_faults(history, first)
+    _fill_from_events(measurement, events, len(latencies_ms))
 
 
-def _fill_from_events(figure: Measurement, events: Sequence[Mapping[str, Any]], ops: int) -> None:
+def _fill_from_events(measurement: Measurement, events: Sequence[Mapping[str, Any]], ops: int) -> None:
     reports = [event["figures"] for event in events if event["event"] == "figures"]
-    figure.files = sorted({name for figures in reports for name in figures.get("files", ())})
+    measurement.files = sorted({name for figures in reports for name in figures.get("files", ())})
     messages = sum(figures.get("messages", 0) for figures in reports)
-    figure.messages_per_op = round(messages / max(1, ops), 1) if messages else None
+    measurement.messages_per_op = round(messages / max(1, ops), 1) if messages else None
     lag = next((event for event in events if event["event"] == "lag"), None)
-    figure.lag_ms = round(lag["lag_p99_ns"] / 1e6, 1) if lag else 0.0
+    measurement.lag_ms = round(lag["lag_p99_ns"] / 1e6, 1) if lag else 0.0
 
 
 def read_measurements(path: Path, rows: Sequence[Row]) -> list[Measurement]:
     """Read the stored measurements, skipping those of rows that have changed since."""
-    marks = {(row.pattern, side): (mark := row.fingerprint(side), row.same_runs.get(mark)) for row in rows for side in row.sides}
-    figures = read_rows(path, Measurement)
-    return [figure for figure in figures if figure.valid is not None and figure.mark in marks.get((figure.pattern, figure.side), ())]
+    fingerprints = {(row.pattern, side): (mark := row.fingerprint(side), row.same_runs.get(mark)) for row in rows for side in row.sides}
+    measurements = read_rows(path, Measurement)
+    return [
+        measurement
+        for measurement in measurements
+        if measurement.valid is not None and measurement.mark in fingerprints.get((measurement.pattern, measurement.side), ())
+    ]

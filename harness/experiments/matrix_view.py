@@ -19,10 +19,10 @@ VERDICT_NAMES = {True: "valid", False: "invalid"}
 class MatrixView:
     """Shows the progress of a matrix. `todo` is the maximum number of runs, and `at_once` how many run in parallel."""
 
-    def __init__(self, rows: Sequence[Row], figures: Sequence[Measurement], todo: int, at_once: int) -> None:
+    def __init__(self, rows: Sequence[Row], measurements: Sequence[Measurement], todo: int, at_once: int) -> None:
         from rich.console import Console
 
-        self.rows, self.figures, self.todo, self.at_once = rows, figures, todo, at_once
+        self.rows, self.figures, self.todo, self.at_once = rows, measurements, todo, at_once
         self.console = Console()
         self.running: set[tuple[str, str]] = set()
         self.done, self.since = 0, time.monotonic()
@@ -42,15 +42,19 @@ class MatrixView:
         """Record that a run of this side has started."""
         self.running.add((row.pattern, side))
 
-    def on_end(self, row: Row, side: str, figure: Measurement | None) -> None:
+    def on_end(self, row: Row, side: str, measurement: Measurement | None) -> None:
         """Record that a run has ended. Its measurement is None if the run was no longer needed."""
         self.running.discard((row.pattern, side))
         self.done += 1
-        if figure is not None and (figure.valid is None or not self.console.is_terminal):  # a run that could not begin is not in the table
-            found = ", ".join(f"{name} {count}" for name, count in figure.anomalies.items()) or figure.says
-            expectation = "as promised" if figure.promised else "NOT as promised"
-            word = VERDICT_NAMES.get(figure.valid, "unknown")  # type: ignore[arg-type]
-            self.console.print(f"{row.pattern}, {side}, seed {figure.seed}: {expectation}: {word} {found}".rstrip(), highlight=False)
+        if measurement is not None and (
+            measurement.valid is None or not self.console.is_terminal
+        ):  # a run that could not begin is not in the table
+            details = ", ".join(f"{name} {count}" for name, count in measurement.anomalies.items()) or measurement.says
+            expectation = "as promised" if measurement.promised else "NOT as promised"
+            verdict = VERDICT_NAMES.get(measurement.valid, "unknown")  # type: ignore[arg-type]
+            self.console.print(
+                f"{row.pattern}, {side}, seed {measurement.seed}: {expectation}: {verdict} {details}".rstrip(), highlight=False
+            )
 
     def render(self) -> Any:
         """Return the view as a rich renderable."""
@@ -58,20 +62,20 @@ class MatrixView:
         from rich.table import Table
         from rich.text import Text
 
-        lines = Table(box=None, pad_edge=False, header_style="dim")
+        table = Table(box=None, pad_edge=False, header_style="dim")
         for name in ("pattern", *SIDES):
-            lines.add_column(name, no_wrap=True)
+            table.add_column(name, no_wrap=True)
         for row in self.rows:
-            lines.add_row(row.pattern, *(self._format_cell(row, side) for side in SIDES))
+            table.add_row(row.pattern, *(self._format_cell(row, side) for side in SIDES))
         took_s = time.monotonic() - self.since
         left = f", about {took_s / self.done * (self.todo - self.done) / 60:.0f} min left" if self.done else ""
-        return Group(lines, Text(f"{self.done} of {self.todo} runs, {self.at_once} at once{left}", style="dim"))
+        return Group(table, Text(f"{self.done} of {self.todo} runs, {self.at_once} at once{left}", style="dim"))
 
     def _format_cell(self, row: Row, side: str) -> str:
         if side not in row.sides:
             return "[dim]-[/]"
-        matching = [figure for figure in list(self.figures) if (figure.pattern, figure.side) == (row.pattern, side)]
-        good = sum(figure.promised for figure in matching)
-        colour = "green" if good == len(matching) else "yellow"
-        counted = f"[{colour}]{good} of {len(matching)}[/]" if matching else ""
+        matching = [measurement for measurement in list(self.figures) if (measurement.pattern, measurement.side) == (row.pattern, side)]
+        as_expected = sum(measurement.promised for measurement in matching)
+        colour = "green" if as_expected == len(matching) else "yellow"
+        counted = f"[{colour}]{as_expected} of {len(matching)}[/]" if matching else ""
         return f"{counted} [bold]…[/]".strip() if (row.pattern, side) in self.running else counted

@@ -57,8 +57,10 @@ def simplify_line(line: Line, nodes: Sequence[str]) -> dict[str, Any]:
         if key in simplified:
             simplified[key] = f"{max(0.1 if key == 'for' else 0.0, round(parse_schedule_time(simplified[key]), 1)):g}s"
     selected = simplified.get("target") or []
-    pairs = {(a, b) for a in selected for b in nodes if b not in selected} | {(b, a) for a in selected for b in nodes if b not in selected}
-    if simplified.get("shape") == "custom" and pairs and {(a, b) for a, b in simplified.get("pairs", ())} == pairs:
+    isolating_pairs = {(a, b) for a in selected for b in nodes if b not in selected} | {
+        (b, a) for a in selected for b in nodes if b not in selected
+    }
+    if simplified.get("shape") == "custom" and isolating_pairs and {(a, b) for a, b in simplified.get("pairs", ())} == isolating_pairs:
         del simplified["shape"], simplified["pairs"]
     if isinstance(selected, list) and len(selected) == 1:
         simplified["target"] = selected[0]
@@ -71,32 +73,32 @@ def remove_faults(case: ShrinkCase) -> Iterator[Variant]:
     if count > 3:
         yield Variant("the first half of the faults", case.with_changes(lines[: count // 2]))
         yield Variant("the second half of the faults", case.with_changes(lines[count // 2 :]))
-    for at in reversed(range(count)):
-        yield Variant(f"no {describe_fault_line(lines[at])}", case.with_changes([*lines[:at], *lines[at + 1 :]]))
+    for i in reversed(range(count)):
+        yield Variant(f"no {describe_fault_line(lines[i])}", case.with_changes([*lines[:i], *lines[i + 1 :]]))
 
 
 def shorten_faults(case: ShrinkCase) -> Iterator[Variant]:
     """Yield variants in which one fault lasts half as long."""
-    for at, line in enumerate(case.lines):
+    for i, line in enumerate(case.lines):
         half = parse_schedule_time(line.get("for", 0)) / 2
         if half >= MIN_FAULT_S:
             halved = {**line, "for": f"{half:.1f}s"}
             yield Variant(
                 f"{describe_fault_line(halved)} instead of {2 * half:.1f} s",
-                case.with_changes([*case.lines[:at], halved, *case.lines[at + 1 :]]),
+                case.with_changes([*case.lines[:i], halved, *case.lines[i + 1 :]]),
             )
 
 
 def trim_idle_time(case: ShrinkCase) -> Iterator[Variant]:
     """Yield variants in which the faults start earlier, the run ends soon after them, or the healthy phase is shorter."""
     # Leave one second before the first fault, and one after the last.
-    first = min((parse_schedule_time(line["at"]) for line in case.lines), default=0.0) - 1.0
-    if first >= 1.0:
-        moved = [{**line, "at": f"{parse_schedule_time(line['at']) - first:.1f}s"} for line in case.lines]
-        yield Variant(f"all faults {first:.1f} s earlier", case.with_changes(moved, time_limit=max(1.0, case.plan.time_limit - first)))
-    last = max((parse_schedule_time(line["at"]) + parse_schedule_time(line.get("for", 0)) for line in case.lines), default=0.0) + 1.0
-    if last + 1.0 < case.plan.time_limit:
-        yield Variant(f"{last:.1f} s instead of {case.plan.time_limit:g} s", case.with_changes(time_limit=round(last, 1)))
+    shift_s = min((parse_schedule_time(line["at"]) for line in case.lines), default=0.0) - 1.0
+    if shift_s >= 1.0:
+        moved = [{**line, "at": f"{parse_schedule_time(line['at']) - shift_s:.1f}s"} for line in case.lines]
+        yield Variant(f"all faults {shift_s:.1f} s earlier", case.with_changes(moved, time_limit=max(1.0, case.plan.time_limit - shift_s)))
+    end_s = max((parse_schedule_time(line["at"]) + parse_schedule_time(line.get("for", 0)) for line in case.lines), default=0.0) + 1.0
+    if end_s + 1.0 < case.plan.time_limit:
+        yield Variant(f"{end_s:.1f} s instead of {case.plan.time_limit:g} s", case.with_changes(time_limit=round(end_s, 1)))
     if case.plan.healthy > 1.0:
         yield Variant("1 s before the faults begin", case.with_changes(healthy=1.0))
 
@@ -110,19 +112,19 @@ def reduce_load(case: ShrinkCase, nodes: int) -> Iterator[Variant]:
         yield Variant(f"{case.plan.rate / 2:g} operations a second", case.with_changes(rate=case.plan.rate / 2))
 
 
-def remove_nodes(case: ShrinkCase, least: int) -> Iterator[Variant]:
+def remove_nodes(case: ShrinkCase, min_nodes: int) -> Iterator[Variant]:
     """Yield variants with only the first 1, 3 or 5 nodes, unless a fault selects a removed node without selecting all nodes."""
     plan = case.plan
     for count in (1, 3, 5):
         if (
             plan.attach
-            or not least <= count < plan.nodes
+            or not min_nodes <= count < plan.nodes
             or (count == 1 and any(line["fault"] not in SINGLE_NODE_FAULTS for line in case.lines))
         ):
             continue
-        kept = {f"n{number}" for number in range(1, count + 1)}
-        if all(set(_list_selected_nodes(line)) <= kept or len(_list_selected_nodes(line)) == plan.nodes for line in case.lines):
-            lines = [_restrict_to_nodes(line, kept) for line in case.lines]
+        kept_nodes = {f"n{number}" for number in range(1, count + 1)}
+        if all(set(_list_selected_nodes(line)) <= kept_nodes or len(_list_selected_nodes(line)) == plan.nodes for line in case.lines):
+            lines = [_restrict_to_nodes(line, kept_nodes) for line in case.lines]
             yield Variant(f"{format_count(count, 'node')} instead of {plan.nodes}", case.with_changes(lines, nodes=count))
 
 
@@ -131,20 +133,20 @@ def _list_selected_nodes(line: Line) -> Sequence[str]:
     return [target] if isinstance(target, str) else target
 
 
-def _restrict_to_nodes(line: Line, kept: set[str]) -> Line:
+def _restrict_to_nodes(line: Line, kept_nodes: set[str]) -> Line:
     if isinstance(line.get("target"), list):
-        line = {**line, "target": [node for node in line["target"] if node in kept]}
+        line = {**line, "target": [node for node in line["target"] if node in kept_nodes]}
     if "pairs" not in line:
         return line
-    endpoints = kept | {"all clients"} | {f"clients of {node}" for node in kept}
+    endpoints = kept_nodes | {"all clients"} | {f"clients of {node}" for node in kept_nodes}
     return {**line, "pairs": [pair for pair in line["pairs"] if endpoints.issuperset(pair)]}
 
 
 def describe_fault_line(line: Line) -> str:
     """Describe a fault briefly, such as `partition of n1 at 1.9 s for 2.4 s`."""
     selected = ", ".join(_list_selected_nodes(line))
-    lasts = f" for {parse_schedule_time(line['for']):.1f} s" if "for" in line else ""
-    return f"{line['fault']}{f' of {selected}' if selected else ''} at {parse_schedule_time(line['at']):.1f} s{lasts}"
+    duration_text = f" for {parse_schedule_time(line['for']):.1f} s" if "for" in line else ""
+    return f"{line['fault']}{f' of {selected}' if selected else ''} at {parse_schedule_time(line['at']):.1f} s{duration_text}"
 
 
 def describe_case(case: ShrinkCase) -> str:

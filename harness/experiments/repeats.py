@@ -14,7 +14,7 @@ ERROR_RATE = 0.05  # accepted probability of a wrong answer, in either direction
 MAX_RUNS = 12  # runs after which the test is forced to decide
 
 
-def decide_reproduces(shown: int, tried: int, usual: float) -> bool | None:
+def decide_reproduces(hits: int, runs: int, usual_rate: float) -> bool | None:
     """Decide by Wald's sequential probability ratio test whether an anomaly still reproduces.
 
     The arguments are the number of runs that showed it, the number of runs, and its usual rate. Return True if it reproduces at about the
@@ -22,14 +22,14 @@ def decide_reproduces(shown: int, tried: int, usual: float) -> bool | None:
     row give True and two misses in a row give False.
     """
     # The two hypotheses. The upper bound keeps a single miss from deciding; the lower bound keeps the test short.
-    high_rate = min(0.95, max(0.3, usual))
+    high_rate = min(0.95, max(0.3, usual_rate))
     low_rate = high_rate / 3
     # Log-likelihood ratio of the two hypotheses. Stop once it is beyond either threshold.
-    log_ratio = shown * math.log(high_rate / low_rate) + (tried - shown) * math.log((1 - high_rate) / (1 - low_rate))
+    log_ratio = hits * math.log(high_rate / low_rate) + (runs - hits) * math.log((1 - high_rate) / (1 - low_rate))
     if abs(log_ratio) >= math.log((1 - ERROR_RATE) / ERROR_RATE):
         return log_ratio > 0
     # Still undecided at the limit: compare the observed rate with half the usual one.
-    return shown / tried >= usual / 2 if tried >= MAX_RUNS else None
+    return hits / runs >= usual_rate / 2 if runs >= MAX_RUNS else None
 
 
 class Rate(NamedTuple):

@@ -84,18 +84,18 @@ class RunShrinker:
 
     def measure_baseline(self, case: ShrinkCase, runs: int) -> Reproduction:
         """Measure how often the original case reproduces the anomaly. Variants are compared with this rate."""
-        before = self.measure(case, runs)
-        self.baseline_rate, self.best_rate = before.rate.shown / before.rate.tried, before.rate
-        return before
+        baseline = self.measure(case, runs)
+        self.baseline_rate, self.best_rate = baseline.rate.shown / baseline.rate.tried, baseline.rate
+        return baseline
 
-    def minimize(self, case: ShrinkCase, least_nodes: int) -> ShrinkCase:
+    def minimize(self, case: ShrinkCase, min_nodes: int) -> ShrinkCase:
         """Apply each kind of reduction in turn, as far as possible, and return the smallest case."""
         reductions: list[Callable[[ShrinkCase], Iterator[Variant]]] = [
             remove_faults,
             trim_idle_time,  # makes all later tries shorter
-            lambda now: remove_nodes(now, least_nodes),
+            lambda current: remove_nodes(current, min_nodes),
             shorten_faults,
-            lambda now: reduce_load(now, now.plan.nodes),
+            lambda current: reduce_load(current, current.plan.nodes),
         ]
         for reduction in reductions:
             case = self._reduce_repeatedly(case, reduction)
@@ -124,38 +124,38 @@ class RunShrinker:
 
         Return the case and its measurement. After the deadline, at most one more step is undone.
         """
-        shown, late = self.measure(case), False
-        while self.steps and not late and decide_reproduces(*shown.rate, self.baseline_rate) is False:
+        measured, past_deadline = self.measure(case), False
+        while self.steps and not past_deadline and decide_reproduces(*measured.rate, self.baseline_rate) is False:
             # Go back to the case before the latest reduction.
-            (what, case), late = self.steps.pop(), self.is_out_of_time
-            self.say(f"taken back (now {shown.rate.shown} of {shown.rate.tried}): {what}")
-            shown = self.measure(case)
-        self.best_rate = shown.rate
-        return case, shown
+            (description, case), past_deadline = self.steps.pop(), self.is_out_of_time
+            self.say(f"taken back (now {measured.rate.shown} of {measured.rate.tried}): {description}")
+            measured = self.measure(case)
+        self.best_rate = measured.rate
+        return case, measured
 
-    def reproduces(self, case: ShrinkCase, what: str) -> bool:
+    def reproduces(self, case: ShrinkCase, description: str) -> bool:
         """Return whether a variant reproduces the anomaly about as often as the original, running it until that is decided."""
-        shown = tried = 0
-        answer: bool | None = None
-        while answer is None and not self.is_out_of_time:
-            tries = self.run_attempts(case, self.jobs, tried)
-            tried += len(tries)
-            shown += sum(one.shows for one in tries)
-            answer = decide_reproduces(shown, tried, self.baseline_rate)
-        self.say(f"{'still shows' if answer else 'gone' if answer is False else 'out of time'} ({shown} of {tried}): {what}")
-        if answer:
-            self.best_rate = Rate(shown, tried)
-        return answer is True
+        hits = tried = 0
+        decision: bool | None = None
+        while decision is None and not self.is_out_of_time:
+            attempts = self.run_attempts(case, self.jobs, tried)
+            tried += len(attempts)
+            hits += sum(attempt.shows for attempt in attempts)
+            decision = decide_reproduces(hits, tried, self.baseline_rate)
+        self.say(f"{'still shows' if decision else 'gone' if decision is False else 'out of time'} ({hits} of {tried}): {description}")
+        if decision:
+            self.best_rate = Rate(hits, tried)
+        return decision is True
 
-    def measure(self, case: ShrinkCase, at_least: int = CONFIRMATION_RUNS) -> Reproduction:
+    def measure(self, case: ShrinkCase, runs: int = CONFIRMATION_RUNS) -> Reproduction:
         """Run the case the given number of times, and return how often the anomaly appeared."""
-        tries: list[Attempt] = []
-        while len(tries) < at_least:
-            tries += self.run_attempts(case, min(self.jobs, at_least - len(tries)), len(tries))
-        after = [one.after_s for one in tries if one.shows and one.after_s is not None]
-        return Reproduction(Rate(sum(one.shows for one in tries), len(tries)), after)
+        attempts: list[Attempt] = []
+        while len(attempts) < runs:
+            attempts += self.run_attempts(case, min(self.jobs, runs - len(attempts)), len(attempts))
+        violation_times = [attempt.after_s for attempt in attempts if attempt.shows and attempt.after_s is not None]
+        return Reproduction(Rate(sum(attempt.shows for attempt in attempts), len(attempts)), violation_times)
 
-    def run_attempts(self, case: ShrinkCase, times: int, before: int) -> list[Attempt]:
+    def run_attempts(self, case: ShrinkCase, count: int, seed_offset: int) -> list[Attempt]:
         """Run the case several times in parallel. Raise SetupError if it cannot be run at all.
 
         The last argument is the number of earlier attempts. It is added to the seed, so that each attempt has a new one.
@@ -163,22 +163,23 @@ class RunShrinker:
         with tempfile.TemporaryDirectory(dir=self.store, prefix="shrink-") as folder:
             schedule = Path(folder) / "schedule.toml"
             write_case_schedule(case, schedule)
-            stop = not self.anomaly.startswith(FINAL_READ_ANOMALIES)
-            same = msgspec.structs.replace(case.plan, schedule=str(schedule), nemesis=[], store=folder, stop_on_anomaly=stop)
-            plans = [msgspec.structs.replace(same, seed=same.seed + before + number) for number in range(times)]
-            with ThreadPoolExecutor(times) as pool:
-                ended = list(pool.map(lambda plan: run_in_subprocess(plan, html=False), plans))
-            tries = [
-                Attempt(self.anomaly in one.results.get("counts", ()) and one.exit_code == 1, find_first_violation_s(one)) for one in ended
+            stop_early = not self.anomaly.startswith(FINAL_READ_ANOMALIES)
+            base_plan = msgspec.structs.replace(case.plan, schedule=str(schedule), nemesis=[], store=folder, stop_on_anomaly=stop_early)
+            plans = [msgspec.structs.replace(base_plan, seed=base_plan.seed + seed_offset + number) for number in range(count)]
+            with ThreadPoolExecutor(count) as pool:
+                results = list(pool.map(lambda plan: run_in_subprocess(plan, html=False), plans))
+            attempts = [
+                Attempt(self.anomaly in result.results.get("counts", ()) and result.exit_code == 1, find_first_violation_s(result))
+                for result in results
             ]
-        if any(one.exit_code == EXIT_INTERRUPTED for one in ended):
+        if any(result.exit_code == EXIT_INTERRUPTED for result in results):
             raise KeyboardInterrupt
         # No verdict in the very first runs means a broken set-up. Later, such a run only counts as a miss.
-        if not self.runs and not any(one.results for one in ended):
-            message, _, way_out = ended[0].says.partition("\nWay out: ")
+        if not self.runs and not any(result.results for result in results):
+            message, _, way_out = results[0].says.partition("\nWay out: ")
             raise SetupError(f"the run cannot be repeated: {message}", way_out=way_out)
-        self.runs += len(ended)
-        return tries
+        self.runs += len(results)
+        return attempts
 
 
 def write_case(case: ShrinkCase, plan: Path, schedule: Path) -> None:

@@ -71,7 +71,7 @@ def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True) -> Ru
     if not quiet:
         say(f"run {folder.name}, seed {plan.seed}")
 
-    def conduct() -> int:
+    def execute() -> int:
         from splitbrain.harness.run.orchestrator import orchestrate_run
 
         # A target may execute the whole run in its own way.
@@ -79,19 +79,19 @@ def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True) -> Ru
             return code
         return orchestrate_run(setup, folder, run_id, quiet)
 
-    ended = supervise(setup.cluster.enclose, lambda: _run_guarded(conduct, folder))
+    process_exit = supervise(setup.cluster.enclose, lambda: _run_guarded(execute, folder))
     # The child crashed, so it could not clean up or mask passwords itself.
-    if ended.code is None:
-        _report_crash(ended, folder, quiet)
+    if process_exit.code is None:
+        _report_crash(process_exit, folder, quiet)
         _remove_leftovers(setup, folder, run_id, say)
         mask_files(folder)
-    return _check_and_report(plan, folder, ended)
+    return _check_and_report(plan, folder, process_exit)
 
 
-def _run_guarded(conduct: Callable[[], int], folder: Path) -> int:
+def _run_guarded(execute: Callable[[], int], folder: Path) -> int:
     """Execute the run in the child process and return its exit code. Errors are printed and stored; none escapes the namespaces."""
     try:
-        return int(conduct())
+        return int(execute())
     except SplitbrainError as error:
         _report_error(folder, str(error))
         return error.exit_code
@@ -116,20 +116,20 @@ def _report_error(folder: Path, text: str) -> None:
         replace_file(folder / ERROR_FILE, f"{text}\n")
 
 
-def _report_crash(ended: ProcessExit, folder: Path, quiet: bool) -> None:
+def _report_crash(process_exit: ProcessExit, folder: Path, quiet: bool) -> None:
     if not quiet and sys.stdout.isatty():  # the live view had hidden the cursor
         print(SHOW_CURSOR, flush=True)
-    _record_failure(folder, ended.crash, ended.traceback)
+    _record_failure(folder, process_exit.crash, process_exit.traceback)
     way_out = f"the Python traceback is in {folder / CRASH_FILE}; if it is in a client library, see close() in docs/write-a-target.md"
-    _report_error(folder, str(SplitbrainError(ended.crash, way_out=way_out if ended.traceback else "")))
+    _report_error(folder, str(SplitbrainError(process_exit.crash, way_out=way_out if process_exit.traceback else "")))
 
 
-def _record_failure(folder: Path, says: str, details: str) -> None:
+def _record_failure(folder: Path, message: str, details: str) -> None:
     """Store a crash as an event, so that every later check of the folder reports it too."""
     with contextlib.suppress(OSError):  # a full disk
         events = read_events(folder / "events.jsonl")
         cut_short = not any(event["event"] == "lag" for event in events)  # the event `lag` is emitted after the final reads
-        event = {"time": events[-1]["time"] if events else 0, "event": CRASHED, "says": says, "cut_short": cut_short}
+        event = {"time": events[-1]["time"] if events else 0, "event": CRASHED, "says": message, "cut_short": cut_short}
         with (folder / "events.jsonl").open("ab+") as file:
             file.seek(0)
             file.truncate(file.read().rfind(b"\n") + 1)  # drops a line that the crash left incomplete
@@ -148,31 +148,31 @@ def _remove_leftovers(setup: Setup, folder: Path, run_id: str, say: Callable[[st
     shutil.rmtree(folder / "work", ignore_errors=True)
 
 
-def _check_and_report(plan: Plan, folder: Path, ended: ProcessExit) -> RunEnd:
+def _check_and_report(plan: Plan, folder: Path, process_exit: ProcessExit) -> RunEnd:
     """Check the recorded history, if any. An invalid verdict takes precedence over any error, and an interruption gives exit code 130."""
     from splitbrain.harness.check.case import Budget, CheckRequest, read_case
     from splitbrain.harness.check.checking import check_case
     from splitbrain.harness.report.text import write_report
 
-    code = ended.code if ended.code is not None else EXIT_INTERRUPTED if ended.interrupted else EXIT_UNKNOWN
-    failed = RunEnd(folder, None, code if code in (EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE) else EXIT_INTERNAL)
+    code = process_exit.code if process_exit.code is not None else EXIT_INTERRUPTED if process_exit.interrupted else EXIT_UNKNOWN
+    no_verdict = RunEnd(folder, None, code if code in (EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE) else EXIT_INTERNAL)
     history = folder / "history.jsonl"
     if not history.is_file() or history.stat().st_size == 0:
-        return failed
-    question = CheckRequest(budget=Budget(plan.check_timeout, plan.check_memory_mb))
+        return no_verdict
+    request = CheckRequest(budget=Budget(plan.check_timeout, plan.check_memory_mb))
     try:
-        case = read_case(folder, question)
+        case = read_case(folder, request)
         if code in (EXIT_USAGE, EXIT_INTERNAL) and not case.history.operations:
-            return failed
-        results = check_case(case, question)
+            return no_verdict
+        results = check_case(case, request)
     except SplitbrainError as error:
         if code != EXIT_USAGE:  # otherwise the cause was already printed
             print(escape_lines(str(error)), file=sys.stderr)
         return RunEnd(folder, None, EXIT_UNKNOWN if code == 0 else code)
     # After a usage error only a violation is worth reporting. After a lost cluster, a history without one proves nothing.
     if code == EXIT_USAGE and results.valid is not False:
-        return failed
-    if ended.code == EXIT_UNKNOWN and results.valid is True:
+        return no_verdict
+    if process_exit.code == EXIT_UNKNOWN and results.valid is True:
         results.valid = "unknown"
         results.reason = f"the run was cut short (see {folder / 'harness.log'}); what was recorded shows no violation"
     try:

@@ -36,33 +36,33 @@ class ReplayResult(NamedTuple):
     code: int
 
 
-def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, jar: Path, store: str) -> ReplayResult:
+def replay(spec: Spec, position: Position, overrides: Mapping[str, str], java: str, jar: Path, store: str) -> ReplayResult:
     """Replay a position's counterexample without and with the pattern. Raise UsageError if these constants give no counterexample."""
     table = read_replay(spec)
-    constants = resolve_constants(spec, position, given)
-    found = run_tlc(spec, constants, java, jar)
-    if found.error:
-        return ReplayResult([f"not decided: {found.error}"], 2)
-    if not found.broken:
+    constants = resolve_constants(spec, position, overrides)
+    tlc_result = run_tlc(spec, constants, java, jar)
+    if tlc_result.error:
+        return ReplayResult([f"not decided: {tlc_result.error}"], 2)
+    if not tlc_result.broken:
         assignments = ", ".join(f"{name}={text}" for name, text in constants.items())
         raise UsageError(f"with {assignments} {spec.name} holds: there is nothing to replay", way_out="give other constants")
-    steps = convert_counterexample(table, constants, found.steps)
-    lines = [f"TLC ({found.seconds:.1f} s): " + ", ".join(list_action_labels(table, constants, found.steps))]
+    steps = convert_counterexample(table, constants, tlc_result.steps)
+    lines = [f"TLC ({tlc_result.seconds:.1f} s): " + ", ".join(list_action_labels(table, constants, tlc_result.steps))]
     without_pattern = run_replay_steps(table, constants, steps, store)
-    shown = (
+    reproduced = (
         without_pattern.valid is False and any(without_pattern.anomalies.get(kind) for kind in table.expect) and not without_pattern.undone
     )
     lines += _format_run("real nodes", without_pattern)
     # Repeat the same steps with the first position in which the invariant holds. The user's overrides must not touch the
     # switches.
-    fixed = next(each for each in spec.positions if not each.broken)
+    safe_position = next(each for each in spec.positions if not each.broken)
     with_pattern = run_replay_steps(
-        table, resolve_constants(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store
+        table, resolve_constants(spec, safe_position, {k: v for k, v in overrides.items() if k not in position.constants}), steps, store
     )
-    lines += _format_run(f"the same steps with {fixed.name}", with_pattern)
+    lines += _format_run(f"the same steps with {safe_position.name}", with_pattern)
     if None in (without_pattern.valid, with_pattern.valid) or "unknown" in (without_pattern.valid, with_pattern.valid):
         return ReplayResult(lines, 2)
-    matches_model = shown and with_pattern.valid is True
+    matches_model = reproduced and with_pattern.valid is True
     lines.append(
         "the store has the model's anomaly, and the pattern prevents it" if matches_model else "the store does NOT behave like the model"
     )
@@ -71,19 +71,19 @@ def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, 
 
 def run_replay_steps(table: Replay, constants: Mapping[str, str], steps: Sequence[dict[str, Any]], store: str) -> ReplayRun:
     """Execute the steps as one run in a child process."""
-    ended = run_in_subprocess(build_replay_plan(table, constants, steps, store))
-    if ended.folder is None:
-        return ReplayRun(None, {}, "", [], None, ended.says)
-    results = ended.results
-    events = [event for event in read_events(ended.folder / "events.jsonl") if event["event"] == "step"]
-    undone = [f"{event['action'] or event['do']}: {event['says']}" for event in events if not event["done"]]
+    result = run_in_subprocess(build_replay_plan(table, constants, steps, store))
+    if result.folder is None:
+        return ReplayRun(None, {}, "", [], None, result.says)
+    results = result.results
+    events = [event for event in read_events(result.folder / "events.jsonl") if event["event"] == "step"]
+    impossible_steps = [f"{event['action'] or event['do']}: {event['says']}" for event in events if not event["done"]]
     witness = results["anomalies"][0]["message"] if results["anomalies"] else ""
-    return ReplayRun(results["valid"], results["counts"], witness, undone, ended.folder, results["reason"])
+    return ReplayRun(results["valid"], results["counts"], witness, impossible_steps, result.folder, results["reason"])
 
 
-def _format_run(where: str, played: ReplayRun) -> list[str]:
-    word = {True: "valid", False: "invalid", None: "not judged"}.get(played.valid, "unknown")
-    shown = ", ".join(played.anomalies) or played.says
-    lines = [f"{where}: {word}{f', {shown}' if shown else ''}" + (f"  ({played.folder})" if played.folder else "")]
-    lines += [f"  {played.witness}"] if played.witness else []
-    return lines + [f"  not possible there: {each}" for each in played.undone[:3]]
+def _format_run(title: str, run: ReplayRun) -> list[str]:
+    verdict = {True: "valid", False: "invalid", None: "not judged"}.get(run.valid, "unknown")
+    details = ", ".join(run.anomalies) or run.says
+    lines = [f"{title}: {verdict}{f', {details}' if details else ''}" + (f"  ({run.folder})" if run.folder else "")]
+    lines += [f"  {run.witness}"] if run.witness else []
+    return lines + [f"  not possible there: {each}" for each in run.undone[:3]]

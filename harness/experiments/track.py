@@ -65,31 +65,31 @@ class TrackResult(msgspec.Struct):
 
 def run_side(finding: Finding, side: str, seed: int, cluster: str, store: str) -> TrackResult:
     """Run one side. If the run has no verdict, `valid` is None and `says` holds the reason."""
-    words = [*finding.words(side), "--seed", str(seed), "--store", store, *(["--cluster", cluster] if cluster else [])]
+    arguments = [*finding.words(side), "--seed", str(seed), "--store", store, *(["--cluster", cluster] if cluster else [])]
     start = time.monotonic()
-    ended = run_arguments(words, RUN_TIMEOUT_S)
-    return build_track_result(finding, side, seed, find_cluster_option(words), ended, time.monotonic() - start)
+    result = run_arguments(arguments, RUN_TIMEOUT_S)
+    return build_track_result(finding, side, seed, find_cluster_option(arguments), result, time.monotonic() - start)
 
 
-def find_cluster_option(words: Sequence[str]) -> str:
+def find_cluster_option(arguments: Sequence[str]) -> str:
     """Return the last --cluster in a command line, or "local"."""
-    named = [value for option, value in pairwise(words) if option == "--cluster"]
-    return named[-1] if named else "local"
+    clusters = [value for option, value in pairwise(arguments) if option == "--cluster"]
+    return clusters[-1] if clusters else "local"
 
 
-def build_track_result(finding: Finding, side: str, seed: int, cluster: str, ended: ChildResult, seconds: float) -> TrackResult:
+def build_track_result(finding: Finding, side: str, seed: int, cluster: str, result: ChildResult, seconds: float) -> TrackResult:
     """Build the result row of a finished run."""
     row = TrackResult(
-        finding.name, side, seed, cluster, ended.exit_code, says=ended.says, seconds=round(seconds, 1), mark=finding.mark(side)
+        finding.name, side, seed, cluster, result.exit_code, says=result.says, seconds=round(seconds, 1), mark=finding.mark(side)
     )
-    if ended.folder is None:
+    if result.folder is None:
         return row
-    results = msgspec.convert(ended.results, Results)
-    row.valid, row.counts, row.run, row.says = results.valid, results.counts, ended.folder.name, results.reason
-    row.lost, row.of = sum(each.on_no_node for each in results.at_end), sum(each.acknowledged for each in results.at_end)
+    results = msgspec.convert(result.results, Results)
+    row.valid, row.counts, row.run, row.says = results.valid, results.counts, result.folder.name, results.reason
+    row.lost, row.of = sum(counts.on_no_node for counts in results.at_end), sum(counts.acknowledged for counts in results.at_end)
     row.versions = sorted(set(results.versions.values()))
-    row.first_s, row.schedule, row.covered = find_first_violation_s(ended), finding.schedule_mark(side), _is_covered(results)
-    row.node, row.where = locate_anomaly(ended.folder, results, finding.finds)
+    row.first_s, row.schedule, row.covered = find_first_violation_s(result), finding.schedule_mark(side), _is_covered(results)
+    row.node, row.where = locate_anomaly(result.folder, results, finding.finds)
     row.right = is_expected_result(finding, side, results) and not describe_missed_fact(finding, row)
     return row
 
@@ -110,13 +110,17 @@ def _has_anomalies(finding: Finding, row: TrackResult) -> bool:
 
 def is_expected_result(finding: Finding, side: str, results: Results) -> bool:
     """Return whether the results are what this side expects."""
-    shown = set(finding.finds) & set(results.counts)
-    return results.valid is False and shown == set(finding.finds) if side == RISKY else results.valid is True and not shown
+    found_types = set(finding.finds) & set(results.counts)
+    return results.valid is False and found_types == set(finding.finds) if side == RISKY else results.valid is True and not found_types
 
 
 def read_track_results(path: Path, findings: Sequence[Finding]) -> list[TrackResult]:
     """Read the stored runs of these findings, skipping those whose finding or schedule has changed. Apply the current key facts."""
-    sides = {(each.name, side): (each, each.mark(side), each.schedule_mark(side)) for each in findings for side in SIDES}
+    sides = {
+        (known_finding.name, side): (known_finding, known_finding.mark(side), known_finding.schedule_mark(side))
+        for known_finding in findings
+        for side in SIDES
+    }
     rows = []
     for row in read_rows(path, TrackResult):
         if row.valid is None or (row.finding, row.side) not in sides:

@@ -22,7 +22,7 @@ NOT_YET = "no run yet"
 def format_track_row(finding: Finding, rows: Sequence[TrackResult]) -> dict[str, str]:
     """Return a finding's table row as {column: text}."""
     risky, safe = ([row for row in rows if (row.finding, row.side) == (finding.name, side)] for side in (RISKY, SAFE))
-    first = [row.first_s for row in risky if row.right and row.first_s is not None]
+    first_violation_times = [row.first_s for row in risky if row.right and row.first_s is not None]
     versions = sorted({version for row in (*risky, *safe) for version in row.versions})
     texts = (
         finding.about,
@@ -30,7 +30,7 @@ def format_track_row(finding: Finding, rows: Sequence[TrackResult]) -> dict[str,
         f"{_format_settings(finding)}; {_format_fault(finding)}",
         ", ".join(finding.finds) + (f" on {LOCATION_DESCRIPTIONS[finding.facts.node]}" if finding.facts.node else "") + _format_loss(risky),
         f"{sum(row.right for row in risky)} of {len(risky)}" if risky else NOT_YET,
-        f"{statistics.median(first):.1f} s" if first else "-",
+        f"{statistics.median(first_violation_times):.1f} s" if first_violation_times else "-",
         _format_control(safe) if safe else NOT_YET,
         finding.source or "-",
         f"`splitbrain run {shlex.join(finding.words(RISKY))}`",
@@ -40,7 +40,7 @@ def format_track_row(finding: Finding, rows: Sequence[TrackResult]) -> dict[str,
 
 def _format_control(safe: Sequence[TrackResult]) -> str:
     alarms, unknown, uncovered = _count_control_problems(safe)
-    more = [f"{count} {what}" for count, what in ((unknown, "unknown"), (uncovered, "without coverage")) if count]
+    more = [f"{count} {label}" for count, label in ((unknown, "unknown"), (uncovered, "without coverage")) if count]
     return ", ".join([format_count(len(safe), "run"), format_count(alarms, "alarm"), *more])
 
 
@@ -55,15 +55,15 @@ def _format_loss(risky: Sequence[TrackResult]) -> str:
     shares = sorted((row.lost / row.of, row.lost, row.of) for row in risky if row.right and row.lost)
     if not shares:
         return ""
-    share, lost, of = shares[len(shares) // 2]
-    return f": {lost:,} of {of:,} ({share:.0%})"
+    share, lost, acknowledged = shares[len(shares) // 2]
+    return f": {lost:,} of {acknowledged:,} ({share:.0%})"
 
 
 def _format_settings(finding: Finding) -> str:
     """Describe the options that only the risky side has or, if there are none, those that the safe side adds."""
     risky, safe = (_list_options(finding.words(side)) for side in (RISKY, SAFE))
-    if only := [option for option in risky if option not in safe]:
-        return ", ".join(only)
+    if risky_only := [option for option in risky if option not in safe]:
+        return ", ".join(risky_only)
     added = [option for option in safe if option not in risky]
     return f"without {', '.join(added)}" if added else "defaults"
 
@@ -74,8 +74,8 @@ def _list_options(words: Sequence[str]) -> list[str]:
 
 def _format_fault(finding: Finding) -> str:
     words = finding.words(RISKY)
-    named = [value for option, value in pairwise(words) if option in ("--nemesis", "--schedule")]
-    return named[0] if named else "no fault"
+    faults = [value for option, value in pairwise(words) if option in ("--nemesis", "--schedule")]
+    return faults[0] if faults else "no fault"
 
 
 def format_track_table(findings: Sequence[Finding], rows: Sequence[TrackResult]) -> Iterator[str]:
@@ -99,10 +99,12 @@ def summarize_track_runs(findings: Sequence[Finding], rows: Sequence[TrackResult
     clusters = " and ".join(sorted({row.cluster for row in (*safe, *risky)}))
     tried = [finding for finding in findings if any(row.finding == finding.name for row in rows)]
     systems = len({finding.system for finding in tried})
-    many = f"{len(tried)} of {len(findings)} findings were run" if len(tried) < len(findings) else format_count(len(findings), "finding")
-    shown = sum(row.right for row in risky)
+    findings_text = (
+        f"{len(tried)} of {len(findings)} findings were run" if len(tried) < len(findings) else format_count(len(findings), "finding")
+    )
+    hits = sum(row.right for row in risky)
     return (
-        f"{many} on {format_count(systems, 'system')}. Of {format_count(len(risky), 'run')} with the risky setting, "
-        f"{shown} showed the anomaly. Of {format_count(len(safe), 'run')} with the safe one, {alarms} gave a false alarm"
+        f"{findings_text} on {format_count(systems, 'system')}. Of {format_count(len(risky), 'run')} with the risky setting, "
+        f"{hits} showed the anomaly. Of {format_count(len(safe), 'run')} with the safe one, {alarms} gave a false alarm"
         f"{f' and {unknown} had the verdict unknown' if unknown else ''}; coverage passed in {len(safe) - uncovered}. All on {clusters}."
     )

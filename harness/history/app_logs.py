@@ -22,12 +22,14 @@ def strip_log_prefixes(data: bytes) -> tuple[bytes, list[str]] | None:
         return None
     # Take the text before the first operation. A quote in it means that the operation is inside a string. Without any
     # operation, the default makes the same test fail.
-    first = next((line.partition(b"{")[0] for line in head.split(b"\n") if _TYPE.search(line)), b'"')
-    if b'"' in first:
+    first_prefix = next((line.partition(b"{")[0] for line in head.split(b"\n") if _TYPE.search(line)), b'"')
+    if b'"' in first_prefix:
         return None
     lines = [line[line.find(b"{") :] if _TYPE.search(line) else b"" for line in data.split(b"\n")]
-    skipped = sum(not line for line in lines) - data.endswith(b"\n")
+    skipped_count = sum(not line for line in lines) - data.endswith(b"\n")
     notes = (
-        [f"{format_count(skipped, 'line')} of the log without an operation {'was' if skipped == 1 else 'were'} skipped"] if skipped else []
+        [f"{format_count(skipped_count, 'line')} of the log without an operation {'was' if skipped_count == 1 else 'were'} skipped"]
+        if skipped_count
+        else []
     )
     return b"\n".join(lines), notes

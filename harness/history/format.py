@@ -50,8 +50,8 @@ class Format:
         except (SplitbrainError, UnicodeDecodeError, MemoryError, RecursionError):
             raise
         except Exception as error:  # an unexpected line may raise anything
-            where = f" ({line})" if (line := locate_in_user_code(error)) else ""
-            message = f"{path}, operation {len(raws)} cannot be read: {type(error).__name__}: {error}{where}"
+            location = f" ({line})" if (line := locate_in_user_code(error)) else ""
+            message = f"{path}, operation {len(raws)} cannot be read: {type(error).__name__}: {error}{location}"
             raise HistoryError(message, way_out=f"correct the file, or {type(self).__name__}.operations") from error
         return History(convert_raw_ops(path, raws, 0))
 

@@ -76,9 +76,9 @@ class History:
 
     def where(self, chosen: Mask) -> Iterator[Op]:
         """Yield the ops that a mask over the outline selects. For a long run they are decoded in small batches."""
-        numbers = chosen.nonzero()[0]
-        for at in range(0, len(numbers), DECODE_BATCH):
-            batch = numbers[at : at + DECODE_BATCH]
+        positions = chosen.nonzero()[0]
+        for position in range(0, len(positions), DECODE_BATCH):
+            batch = positions[position : position + DECODE_BATCH]
             yield from (self.ops[number] for number in batch.tolist()) if self.lines is None else self.lines.ops(batch)
 
     def of_nemesis(self) -> list[Op]:
@@ -111,8 +111,8 @@ class History:
                 invoked.append(op)
                 completed.append(None)
             else:
-                at = pending.pop(process, None)
-                if at is None:
+                position = pending.pop(process, None)
+                if position is None:
                     raise HistoryError(f"op {op.index}: process {process} completes {op.f}, which it never invoked")
-                completed[at] = op
+                completed[position] = op
         return map(Call, invoked, completed)

@@ -15,33 +15,33 @@ from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.history import History
 
 
-def is_keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
+def is_keyed_by_tuples(ops: Iterable[Op], read_fs: Set[str]) -> bool:
     """Return whether values are Jepsen's [key, value] tuples: all ops whose f is in `read_fs` are invoked with [key, nil].
 
     If there are no such ops, `cas` decides: in [k, [old, new]], k is a key if all written values are pairs too.
     """
-    has_read = cas = False
-    pairs = True
+    has_read = has_cas = False
+    all_pairs = True
     for op in ops:
         if not op.is_client or op.type != INVOKE:
             continue
-        if op.f in asking:
+        if op.f in read_fs:
             if not (is_pair(op.value) and op.value[1] is None):
                 return False
             has_read = True
-        elif not has_read and pairs:
-            cas = cas or op.f == "cas"
-            pairs = is_pair(op.value) and (op.f != "cas" or (isinstance(op.value[0], str | int) and is_pair(op.value[1])))
-    return has_read or (cas and pairs)
+        elif not has_read and all_pairs:
+            has_cas = has_cas or op.f == "cas"
+            all_pairs = is_pair(op.value) and (op.f != "cas" or (isinstance(op.value[0], str | int) and is_pair(op.value[1])))
+    return has_read or (has_cas and all_pairs)
 
 
-def has_tuple_results(ops: Iterable[Op], asking: Set[str]) -> bool:
+def has_tuple_results(ops: Iterable[Op], read_fs: Set[str]) -> bool:
     """Return whether values are tuples, for objects whose reads return lists: each result must also be a pair.
 
     Some histories invoke reads with [0 nil] and get plain elements back.
     """
-    ops = [op for op in ops if op.is_client and op.f in asking]
-    return is_keyed_by_tuples(ops, asking) and all(is_pair(op.value) for op in ops if op.type == OK)
+    ops = [op for op in ops if op.is_client and op.f in read_fs]
+    return is_keyed_by_tuples(ops, read_fs) and all(is_pair(op.value) for op in ops if op.type == OK)
 
 
 def is_pair(value: Any) -> bool:
@@ -68,9 +68,9 @@ def check_all_have_keys(history: History, keys: Collection[Any]) -> None:
     """
     if None not in keys or len(keys) < 2:
         return
-    calls = [call.invoke for call in history.calls()]
-    without = [op for op in calls if not (isinstance(op.value, dict) and "key" in op.value)]
-    if without and len(without) < len(calls):
-        op = without[0]
+    invocations = [call.invoke for call in history.calls()]
+    keyless = [op for op in invocations if not (isinstance(op.value, dict) and "key" in op.value)]
+    if keyless and len(keyless) < len(invocations):
+        op = keyless[0]
         message = f"op {op.index}: {op.f} of {str(op.value)[:60]} has no key, but others do"
         raise HistoryError(message, way_out='every op of a keyed history needs its key, {"key": k, "value": v}')

@@ -31,10 +31,10 @@ def read_mapped(path: Path, size: int, format: str) -> History | None:
     """Return the history of a large file whose format has an array reader, or None if the general reader must read it."""
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
-        chosen = detect_format(head) if format == "auto" else format
-        if chosen not in FILE_FORMATS or not head.isascii():
+        format_name = detect_format(head) if format == "auto" else format
+        if format_name not in FILE_FORMATS or not head.isascii():
             return None
-        read = getattr(import_module(f"splitbrain.harness.history.formats.{FILE_FORMATS[chosen]}"), "read_large", None)
+        read = getattr(import_module(f"splitbrain.harness.history.formats.{FILE_FORMATS[format_name]}"), "read_large", None)
         if read is None:
             return None
         data = mmap.mmap(file.fileno(), size, access=mmap.ACCESS_READ)

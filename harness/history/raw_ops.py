@@ -139,17 +139,17 @@ def convert_raw_ops(path: Path, raws: Sequence[RawOp], offset: int) -> list[Op]:
         _check_order(path, raws, times, offset)
     unit = SECOND if _are_seconds([time for time in times if time is not None]) else 1
     ops: list[Op] = []
-    invoked: dict[Any, RawOp] = {}
+    pending_invocation: dict[Any, RawOp] = {}
     for i, (raw, time) in enumerate(zip(raws, times, strict=True)):
         value = raw.value if raw.key is msgspec.UNSET else {"key": raw.key, "value": raw.value}
         f = raw.f if raw.f is not None else ("txn" if no_processes else "")
         if raw.type == INVOKE:
-            invoked[raw.process] = raw
-        elif (invocation := invoked.pop(raw.process, None)) is not None:
+            pending_invocation[raw.process] = raw
+        elif (invocation := pending_invocation.pop(raw.process, None)) is not None:
             value = get_keyed_value(invocation) if raw.type == INFO and raw.value is None else value
             raw.final = invocation.final if raw.final is None else raw.final
-        plain = raw.ext is not None or raw.position is raw.link is raw.rebalance_log is raw.seek is raw.final is None
-        ext = raw.ext if plain else _collect_ext(raw)
+        has_no_extras = raw.ext is not None or raw.position is raw.link is raw.rebalance_log is raw.seek is raw.final is None
+        ext = raw.ext if has_no_extras else _collect_ext(raw)
         ns = time if type(time) is int and 0 <= time < 1 << 63 else _to_nanoseconds(time, unit)
         ops.append(Op(i, ns, raw.process, raw.type, str(f), value, raw.error, raw.node, ext))
     return ops
@@ -157,7 +157,7 @@ def convert_raw_ops(path: Path, raws: Sequence[RawOp], offset: int) -> list[Op]:
 
 def _normalize_ops(path: Path, raws: Sequence[RawOp], offset: int, no_processes: bool) -> None:
     """Normalize types and processes. With `no_processes`, each completion belongs to the invocation before it."""
-    client, open_ = 0, False
+    client, is_pending = 0, False
     for i, raw in enumerate(raws):
         if raw.type not in TYPES:
             if _normalize_name(raw.type) not in TYPES:
@@ -166,10 +166,10 @@ def _normalize_ops(path: Path, raws: Sequence[RawOp], offset: int, no_processes:
             raw.type = _normalize_name(raw.type)
         if no_processes:
             client += raw.type == INVOKE and i > 0
-            if raw.type != INVOKE and not open_:
+            if raw.type != INVOKE and not is_pending:
                 message = f"{path}, operation {i + offset}: it does not follow its invocation, and no operation names its process"
                 raise HistoryError(message, way_out="give each operation the number of its client as process")
-            raw.process, open_ = client, raw.type == INVOKE
+            raw.process, is_pending = client, raw.type == INVOKE
         elif type(raw.process) is not int:
             raw.process = _parse_process(path, raw.process, i + offset)
 
@@ -203,9 +203,9 @@ def _parse_times(path: Path, raws: Sequence[RawOp], offset: int) -> list[int | f
 
 def _parse_time(time: str) -> int | float | None:
     """Parse a number, or a date into nanoseconds. Raise ValueError if it is neither."""
-    for number in (int, float) if time[4:5] != "-" or not time[:4].isdigit() else ():  # skipped if it begins like a date
+    for number_type in (int, float) if time[4:5] != "-" or not time[:4].isdigit() else ():  # skipped if it begins like a date
         with contextlib.suppress(ValueError):
-            return number(time) if time else None
+            return number_type(time) if time else None
     date = datetime.fromisoformat(time)
     return (date - (_EPOCH if date.tzinfo is not None else _NAIVE_EPOCH)) // _MICROSECOND * 1000
 
@@ -219,12 +219,15 @@ def _check_order(path: Path, raws: Sequence[RawOp], times: Sequence[float | None
     """Raise HistoryError if the operations' indices or times contradict the order of the file."""
     indices = [raw.index for raw in raws]
     if None not in indices:
-        back = next((i for i, (index, after) in enumerate(pairwise(indices), 1) if after < index), None)  # type: ignore[operator]
-        if back is not None:
-            message = f"{path}, operation {back + offset}: its index is {indices[back]}, the previous one is {indices[back - 1]}"
+        out_of_order = next((i for i, (index, after) in enumerate(pairwise(indices), 1) if after < index), None)  # type: ignore[operator]
+        if out_of_order is not None:
+            message = (
+                f"{path}, operation {out_of_order + offset}: its index is {indices[out_of_order]}, the previous one is "
+                f"{indices[out_of_order - 1]}"
+            )
             raise HistoryError(message, way_out="the file must be in real-time order: sort it, or remove the indices if it already is")
-    elif (reversed_ := _reversed_by_time(raws, times)) is not None:
-        first, second = reversed_
+    elif (reversed_pair := _reversed_by_time(raws, times)) is not None:
+        first, second = reversed_pair
         message = f"{path}: operation {second + offset} comes after {first + offset}, but by its times it ended long before"
         hint = "the file must be in real-time order: sort it by time, or remove the times if it already is"
         raise HistoryError(message, way_out=hint)
@@ -240,18 +243,18 @@ def _reversed_by_time(raws: Sequence[RawOp], optional_times: Sequence[float | No
     if len(times) < len(raws):
         return None
     tolerance = (max(times, default=0) - min(times, default=0)) / 10
-    opened: dict[Any, tuple[int, int]] = {}  # process -> (its pending invocation, what `newest` was at that point)
+    pending: dict[Any, tuple[int, int]] = {}  # process -> (its pending invocation, what `newest` was at that point)
     # Sweep in file order. `newest` is the latest invocation, by time, among the ops that have completed so far.
-    latest = -1
+    newest = -1
     for i, raw in enumerate(raws):
         if raw.type == INVOKE:
-            opened[raw.process] = i, latest
-        elif (pair := opened.pop(raw.process, None)) is not None:
-            begun, before = pair
-            if before >= 0 and times[before] - times[i] > tolerance:
-                return before, i
-            if latest < 0 or times[begun] > times[latest]:
-                latest = begun
+            pending[raw.process] = i, newest
+        elif (pair := pending.pop(raw.process, None)) is not None:
+            invocation, earlier = pair
+            if earlier >= 0 and times[earlier] - times[i] > tolerance:
+                return earlier, i
+            if newest < 0 or times[invocation] > times[newest]:
+                newest = invocation
     return None
 
 

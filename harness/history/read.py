@@ -30,50 +30,50 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
     Raise HistoryError, naming the file, the line and what was expected, if it is invalid. An incomplete last line is dropped with a note.
     """
     named_format = load_format(format) if format != "auto" else None
-    path, names = _resolve_path(path, format)
+    path, folder_listing = _resolve_path(path, format)
     size_before = _get_size(path)
     # Map the file only in Splitbrain's own process, since truncating a mapped file ends the process (mmap_reader.py).
-    if not names and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
+    if not folder_listing and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
         _check_memory(path, size_before, copies=0)
         if (history := mmap_reader.read_mapped(path, size_before, format)) is not None:
             maelstrom.add_consistency_header(history, path)
             return _check_size_unchanged(path, size_before, history)
-    history = _read_with_format(path, format, named_format, names, every_op)
+    history = _read_with_format(path, format, named_format, folder_listing, every_op)
     maelstrom.add_consistency_header(history, path)
-    return history if names else _check_size_unchanged(path, size_before, history)
+    return history if folder_listing else _check_size_unchanged(path, size_before, history)
 
 
 def _check_size_unchanged(path: Path, size_before: int, history: History) -> History:
     """Return the history, with a note if the file grew while it was read. Raise HistoryError if it shrank."""
-    if (after := _get_size(path)) < size_before:
+    if (size_after := _get_size(path)) < size_before:
         raise mmap_reader.make_truncation_error(path)
-    if after > size_before:
+    if size_after > size_before:
         history.notes.append("the file grew while it was read: operations written since then may be missing")
     return history
 
 
-def _read_with_format(path: Path, format: str, named_format: Format | None, names: bytes, every_op: bool) -> History:
+def _read_with_format(path: Path, format: str, named_format: Format | None, folder_listing: bytes, every_op: bool) -> History:
     """Read the history with its format's reader. `folder_listing` has the file names if the path is a folder."""
-    data = b"" if names else _read_text(path)
-    head, folder = names or data, bool(names)
-    chosen = detect_format(head, folder) if format == "auto" else format
+    data = b"" if folder_listing else _read_text(path)
+    head, is_folder = folder_listing or data, bool(folder_listing)
+    format_name = detect_format(head, is_folder) if format == "auto" else format
     notes: list[str] = []
-    if chosen in ("jsonl", "edn") and (log := strip_log_prefixes(data)) is not None:
+    if format_name in ("jsonl", "edn") and (log := strip_log_prefixes(data)) is not None:
         data, notes = log
-        chosen = detect_format(data) if format == "auto" else format
-    if not chosen or folder != (chosen in FOLDER_FORMATS):
-        raise HistoryError(f"{path} is a {'folder' if folder else 'file'} in no known format", way_out=PATH_HINT)
-    collecting = gc.isenabled()
+        format_name = detect_format(data) if format == "auto" else format
+    if not format_name or is_folder != (format_name in FOLDER_FORMATS):
+        raise HistoryError(f"{path} is a {'folder' if is_folder else 'file'} in no known format", way_out=PATH_HINT)
+    gc_was_enabled = gc.isenabled()
     # Reading creates millions of lists and no garbage: repeated garbage collection would take longer than reading. gc.freeze excludes them
     # for good, and avoids copying their pages in forked checkers.
     gc.disable()
     try:
-        reader = named_format or load_format(chosen)
+        reader = named_format or load_format(format_name)
         history: History = (getattr(reader, "read_every_op", reader.read) if every_op else reader.read)(path, data)
         history.notes.extend(notes)
         return history
     except (HistoryError, UnicodeDecodeError) as error:
-        if chosen not in NON_TEXT_FORMATS:
+        if format_name not in NON_TEXT_FORMATS:
             check_utf8(path, data)  # if the text is not UTF-8, report that as the cause instead
         if isinstance(error, HistoryError):
             raise
@@ -86,7 +86,7 @@ def _read_with_format(path: Path, format: str, named_format: Format | None, name
     except RecursionError as error:
         raise HistoryError(f"{path} is nested too deeply for a history", way_out="give a history file") from error
     finally:
-        if collecting:
+        if gc_was_enabled:
             gc.freeze()
             gc.enable()
 
@@ -95,10 +95,10 @@ def _resolve_path(path: Path, format: str) -> tuple[Path, bytes]:
     """Return (the history file, b""), or (the folder, its file names) for a format that reads a whole folder."""
     try:
         if path.is_dir():
-            names = "\n".join(sorted(entry.name for entry in path.iterdir())).encode()
+            folder_listing = "\n".join(sorted(entry.name for entry in path.iterdir())).encode()
             history_file = _find_history_file(path)
-            if format in FOLDER_FORMATS or (format == "auto" and history_file is None and detect_format(names, folder=True)):
-                return path, names
+            if format in FOLDER_FORMATS or (format == "auto" and history_file is None and detect_format(folder_listing, folder=True)):
+                return path, folder_listing
             if history_file is None:
                 message = f"{path} is a folder without a history.jsonl (a run), {', '.join(JEPSEN_FILES)} (Jepsen's) or T*.log (Cobra's)"
                 raise HistoryError(message, way_out=PATH_HINT)

@@ -28,25 +28,25 @@ def write_history(history: History, path: Path, format: str = "") -> str:
 
     Raise HistoryError if the format is unknown or cannot express the history, and SetupError if the file cannot be written.
     """
-    chosen = format or FORMAT_BY_SUFFIX.get(path.suffix, "")
+    format_name = format or FORMAT_BY_SUFFIX.get(path.suffix, "")
     # An array would lose these headers, so write JSON lines unless the user asked for an array explicitly.
-    if chosen == "json" and not format and VERDICT_HEADERS & history.header.keys():
-        chosen = "jsonl"
-    if chosen not in WRITERS:
-        message = f"{chosen!r} is not an output format" if chosen else f"the extension of {path} does not select a format"
+    if format_name == "json" and not format and VERDICT_HEADERS & history.header.keys():
+        format_name = "jsonl"
+    if format_name not in WRITERS:
+        message = f"{format_name!r} is not an output format" if format_name else f"the extension of {path} does not select a format"
         raise HistoryError(message, way_out="use .jsonl, .edn or .json, or --to jsonl | edn | json")
     temporary = path.with_name(path.name + ".part")  # written atomically, since `path` may be the input file
     try:
         temporary.unlink(missing_ok=True)  # never write through an existing symlink
         with temporary.open("xb") as file:
-            file.writelines(WRITERS[chosen](history, path))
+            file.writelines(WRITERS[format_name](history, path))
         temporary.replace(path)
     except OSError as error:
         raise SetupError(f"{path} cannot be written: {error.strerror or error}", "nothing was written", "give another path") from error
     finally:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
-    return chosen
+    return format_name
 
 
 def encode_jsonl(history: History, path: Path) -> Iterable[bytes]:
@@ -65,8 +65,8 @@ def encode_edn(history: History, path: Path) -> Iterable[bytes]:
             f"{path}: EDN implies real-time order, but this history has only the order within each session",
             way_out="convert it to .jsonl, whose header says so",
         )
-    if named := {name: history.header[name] for name in ("model", "consistency") if name in history.header}:
-        yield HEADER + msgspec.json.encode(named) + b"\n"  # the operations may not show these; other tools ignore this comment
+    if header_fields := {name: history.header[name] for name in ("model", "consistency") if name in history.header}:
+        yield HEADER + msgspec.json.encode(header_fields) + b"\n"  # the operations may not show these; other tools ignore this comment
     yield from write_edn.format_edn_lines(history.ops)
 
 

@@ -59,16 +59,16 @@ def _format_with_kernel(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
         block = ops[begin : begin + BLOCK_OPS]
         lines = np.frombuffer(encode(block), np.uint8)
         # EDN adds at most a space after a comma and a colon before a name, so it is never more than twice as long as the JSON.
-        out, ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
-        rewrite_json_as_edn(lines, tuples, out, ends)
-        written, at = out.tobytes(), 0
+        out, line_ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
+        rewrite_json_as_edn(lines, tuples, out, line_ends)
+        written, copied_to = out.tobytes(), 0
         # A line that the kernel skipped has no output, so it ends where the previous one did. Insert Python's version
         # there.
-        for number in np.flatnonzero(np.diff(ends, prepend=0) == 0).tolist():
-            yield written[at : ends[number]]
+        for number in np.flatnonzero(np.diff(line_ends, prepend=0) == 0).tolist():
+            yield written[copied_to : line_ends[number]]
             yield _format_line(block[number], tuples)
-            at = int(ends[number])
-        yield written[at : ends[-1]]
+            copied_to = int(line_ends[number])
+        yield written[copied_to : line_ends[-1]]
 
 
 def compile_kernels() -> None:
@@ -100,12 +100,12 @@ def _format_porcupine_line(op: Op, bare: bool) -> bytes:
 
 
 def _format_map(fields: str, op: Op) -> bytes:
-    more = "".join(
+    optional_fields = "".join(
         f", :{name} {format_edn(field_value)}"
         for name, field_value in (("error", op.error), ("node", op.node), ("ext", op.ext))
         if field_value is not None
     )
-    return f"{{{fields}{more}}}\n".encode()
+    return f"{{{fields}{optional_fields}}}\n".encode()
 
 
 def _format_process(op: Op) -> str:
@@ -142,7 +142,7 @@ def format_edn(value: Any) -> str:
     if isinstance(value, int | float):
         return repr(value)
     if isinstance(value, str):
-        return f'"{_SPECIAL.sub(lambda found: _ESCAPES[found[0]], value)}"'
+        return f'"{_SPECIAL.sub(lambda match: _ESCAPES[match[0]], value)}"'
     if isinstance(value, dict):
         return "{" + ", ".join([f"{_format_key(key)} {format_edn(item)}" for key, item in value.items()]) + "}"
     if isinstance(value, list | tuple):

@@ -23,7 +23,7 @@ class Refused(Definite):
         self.code = code
 
 
-class Net(Protocol):
+class ClientNetwork(Protocol):
     """The network interface that a client uses."""
 
     clients: dict[str, Callable[[bytes], None]]
@@ -48,7 +48,7 @@ class Net(Protocol):
 class Caller:
     """A named client that sends requests to nodes and awaits their replies."""
 
-    def __init__(self, network: Net) -> None:
+    def __init__(self, network: ClientNetwork) -> None:
         self.network = network
         self.name = network.new_client(self._on_reply)
         self._msg_id = 0
@@ -65,18 +65,18 @@ class Caller:
         self.network.send(self.name, node, encode_envelope(self.name, node, request), request)
         return self._await_reply(node, body, self._pending_reply)
 
-    async def _await_reply(self, node: str, body: Mapping[str, Any], waiting: Awaitable[bytes]) -> dict[str, Any]:
-        said = await waiting
-        answer = read_body(said)
+    async def _await_reply(self, node: str, body: Mapping[str, Any], pending_reply: Awaitable[bytes]) -> dict[str, Any]:
+        raw_reply = await pending_reply
+        answer = read_body(raw_reply)
         if answer.get("type") == "error":
             raise _make_error(answer)
         if answer.get("type") != f"{body['type']}_ok":
-            raise self.report_wrong_reply(node, body, said, f"{body['type']}_ok")
+            raise self.report_wrong_reply(node, body, raw_reply, f"{body['type']}_ok")
         return answer
 
-    def report_wrong_reply(self, node: str, body: Mapping[str, Any], said: bytes, due: str) -> Indefinite:
+    def report_wrong_reply(self, node: str, body: Mapping[str, Any], raw_reply: bytes, due: str) -> Indefinite:
         """Record that a reply violates the protocol, and return the exception to raise. `due` describes what was expected."""
-        text = f"answered {body['type']} with {said.decode(errors='replace')[:200]}, and not with {due}"
+        text = f"answered {body['type']} with {raw_reply.decode(errors='replace')[:200]}, and not with {due}"
         self.network.problem(node, "wrong-answer", text)
         return Indefinite(f"{node} {text}")
 
@@ -113,5 +113,5 @@ def _make_error(answer: Mapping[str, Any]) -> Exception:
 
 
 def _describe_type(kind: Any) -> str:
-    named = {int: "a whole number", list: "a list", dict: "an object"}.get(getattr(kind, "__origin__", kind))
-    return f" that is {named}" if named else ""
+    type_name = {int: "a whole number", list: "a list", dict: "an object"}.get(getattr(kind, "__origin__", kind))
+    return f" that is {type_name}" if type_name else ""

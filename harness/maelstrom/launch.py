@@ -40,11 +40,11 @@ def main() -> None:
 def explain_exec_error(error: OSError, program: str) -> str:
     """Explain why the program could not be executed, quoting a script's #! line if that is the cause."""
     with open(program, "rb") as file:
-        first = file.readline(200).decode(errors="replace").strip()
+        first_line = file.readline(200).decode(errors="replace").strip()
     if error.errno == errno.ENOEXEC:
         return "it is no program for this machine, and a script needs a first line such as #!/usr/bin/env python3"
-    if error.errno == errno.ENOENT and first.startswith("#!"):
-        return f"its first line names a program that is not there: {first}"
+    if error.errno == errno.ENOENT and first_line.startswith("#!"):
+        return f"its first line names a program that is not there: {first_line}"
     return str(error.strerror)
 
 

@@ -49,23 +49,23 @@ class MessageLinks:
         Pass counted=False for a probe, which must not change the random values of later messages.
         """
         self._sent[pair] += counted
-        quality, bad = self.quality, self.bad.get(pair)
-        if not quality.latency_ms and not quality.loss and bad is None:
+        quality, degradation = self.quality, self.bad.get(pair)
+        if not quality.latency_ms and not quality.loss and degradation is None:
             return now, False
         # The pair's hash fills the high bits and the message's number the low 32, so each message has its own random
         # stream.
         rng = Dice(quality.seed, hash_pair(pair) + self._sent[pair])
-        due = now + sample_latency(quality.distribution, quality.latency_ms, rng.random()) / 1e3
+        arrival = now + sample_latency(quality.distribution, quality.latency_ms, rng.random()) / 1e3
         lost = quality.loss > 0 and rng.random() < quality.loss
-        if bad is not None:
+        if degradation is not None:
             self.worsened[pair] += size if counted else 0
-            due += max(0.0, bad.get("delay_ms", 0.0) + (2 * rng.random() - 1) * bad.get("jitter_ms", 0.0)) / 1e3
-            if rate := bad.get("rate_kbit", 0.0):
+            arrival += max(0.0, degradation.get("delay_ms", 0.0) + (2 * rng.random() - 1) * degradation.get("jitter_ms", 0.0)) / 1e3
+            if rate := degradation.get("rate_kbit", 0.0):
                 # The message queues behind the link's backlog, and then takes its own transmission time.
                 self._busy_until[pair] = max(self._busy_until.get(pair, 0.0), now) + size * 8 / (rate * 1e3)
-                due += self._busy_until[pair] - now
-            lost = lost or rng.random() < bad.get("loss", 0.0)
-        return due, lost
+                arrival += self._busy_until[pair] - now
+            lost = lost or rng.random() < degradation.get("loss", 0.0)
+        return arrival, lost
 
     def arrives(self, pair: Pair, counted: bool = True) -> bool:
         """Return False if a message that is due now is dropped by a blocked link."""
@@ -75,12 +75,12 @@ class MessageLinks:
         return True
 
 
-def sample_latency(distribution: str, mean: float, drawn: float) -> float:
+def sample_latency(distribution: str, mean: float, uniform: float) -> float:
     """Convert a uniform random number in [0, 1) to a latency with this distribution and mean."""
     if distribution == "uniform":
-        return 2 * mean * drawn
+        return 2 * mean * uniform
     if distribution == "exponential":
-        return -mean * math.log(1 - drawn)
+        return -mean * math.log(1 - uniform)
     return mean
 
 

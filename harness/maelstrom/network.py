@@ -105,8 +105,8 @@ class MessageNetwork:
             if len(fds) < 2:
                 return
             pid, _, node = handover.decode().partition(" ")
-            if (before := self.nodes.get(node)) is not None:
-                before.close()
+            if (old_pipes := self.nodes.get(node)) is not None:
+                old_pipes.close()
             self.nodes[node] = Pipes(int(pid), fds[0], fds[1], lambda lines: self._route_output(node, lines))
             self.on_start(node)  # before the program starts, so that the init message is the first it reads
             connection.send(b"1")
@@ -159,10 +159,10 @@ class MessageNetwork:
 
     def describe_silence(self, node: str) -> str:
         """Describe a node that has stopped answering clients. Return "" if it still answers."""
-        waiting = self.unanswered.get(node)
-        if not waiting or self._loop.time() - waiting[0] < SILENT_S:
+        request_times = self.unanswered.get(node)
+        if not request_times or self._loop.time() - request_times[0] < SILENT_S:
             return ""
-        return f"it left its last {format_count(len(waiting), 'request')} unanswered"
+        return f"it left its last {format_count(len(request_times), 'request')} unanswered"
 
     def format_log_tail(self, node: str) -> str:
         """Return the node's last stderr lines, formatted to be appended to a sentence."""
@@ -192,57 +192,57 @@ class MessageNetwork:
         at, lost = self.links.sample_delivery((src, dest), len(line), now)
         self._schedule(_InTransit(at, self._sequence, sent, src, dest, line, body, lost))
 
-    def _schedule(self, due: _InTransit) -> None:
+    def _schedule(self, message: _InTransit) -> None:
         """Deliver the message now if it is due and nothing could be ahead of it; otherwise queue it."""
-        if due.at <= self._loop.time() and not self._in_transit:
-            self._arrive(due)
+        if message.at <= self._loop.time() and not self._in_transit:
+            self._arrive(message)
             return
-        heapq.heappush(self._in_transit, due)
+        heapq.heappush(self._in_transit, message)
         # There is one timer, set for the earliest message.
-        if self._in_transit[0] is due:
+        if self._in_transit[0] is message:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_at(due.at, self._deliver)
+            self._timer = self._loop.call_at(message.at, self._deliver)
 
     def _deliver(self) -> None:
         while self._in_transit and self._in_transit[0].at <= self._loop.time():
             self._arrive(heapq.heappop(self._in_transit))
         self._timer = self._loop.call_at(self._in_transit[0].at, self._deliver) if self._in_transit else None
 
-    def _arrive(self, due: _InTransit) -> None:
-        src, dest = due.src, due.dest
-        probing = due.body is PROBE
+    def _arrive(self, message: _InTransit) -> None:
+        src, dest = message.src, message.dest
+        probing = message.body is PROBE
         # Partitions are checked on arrival, so they also drop messages that were already in transit.
         is_link_open = is_client(src) or is_client(dest) or self.links.arrives((src, dest), counted=not probing)
         if probing:
-            if is_link_open and (probe := self._probes.pop(due.n, None)) is not None and not probe.done():
+            if is_link_open and (probe := self._probes.pop(message.n, None)) is not None and not probe.done():
                 probe.set_result(self._loop.time())
             return
-        lost = CUT if not is_link_open else BAD_LINK if due.lost else NOT_LOST
+        lost = CUT if not is_link_open else BAD_LINK if message.lost else NOT_LOST
         pipes = self.nodes.get(dest)
         if not lost and dest in self.nodes and (pipes is None or not pipes.open):
             lost = "node is down"
         self.journal.counts["nodes"] += src in self.nodes and dest in self.nodes
-        self.journal.record(due.n, due.sent, time.monotonic_ns() - self._began, src, dest, lost, due.body)
+        self.journal.record(message.n, message.sent, time.monotonic_ns() - self._began, src, dest, lost, message.body)
         if lost:
             return
-        self.console.show_message(RECEIVE, due.line)
+        self.console.show_message(RECEIVE, message.line)
         if pipes is not None:
-            if not pipes.write(due.line + b"\n"):
+            if not pipes.write(message.line + b"\n"):
                 self.problem(dest, "not-reading", "does not read its messages, so some were dropped")
         elif (client := self.clients.get(dest)) is not None:
-            client(due.body)
+            client(message.body)
         elif (service := self.services.get(dest)) is not None:
-            self._serve(service, src, dest, due.body)
+            self._serve(service, src, dest, message.body)
 
-    def _serve(self, service: Service, src: str, name: str, body: bytes) -> None:
+    def _serve(self, service: Service, src: str, service_name: str, body: bytes) -> None:
         try:
             request = read_body(body)
         except ValueError:
-            self.problem(src, "no-request", f"sent {name} a message whose body is no object: {_format_line(body)}")
+            self.problem(src, "no-request", f"sent {service_name} a message whose body is no object: {_format_line(body)}")
             return
         answer = encode({**service.answer(src, request), "in_reply_to": request.get("msg_id")})
-        self.send(name, src, encode_envelope(name, src, answer), answer)
+        self.send(service_name, src, encode_envelope(service_name, src, answer), answer)
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
         """Register a client and return its name. `on_answer` is called with the body of each message to it."""
@@ -270,23 +270,23 @@ class MessageNetwork:
 
     async def probe(self, src: str, dst: str) -> bool:
         """Return whether a message from `src` reaches `dst`."""
-        longest = 4 * self.links.quality.latency_ms / 1e3 + 0.25
-        return await self.measure(src, dst, 0, longest) is not None
+        timeout_s = 4 * self.links.quality.latency_ms / 1e3 + 0.25
+        return await self.measure(src, dst, 0, timeout_s) is not None
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
         """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""
         self._sequence += 1
-        number, begun = self._sequence, self._loop.time()
-        arrived = self._probes[number] = self._loop.create_future()
+        probe_id, begun = self._sequence, self._loop.time()
+        arrived = self._probes[probe_id] = self._loop.create_future()
         at, _ = self.links.sample_delivery((src, dst), size, begun, counted=False)
-        self._schedule(_InTransit(at, number, 0, src, dst, b"", PROBE, False))
+        self._schedule(_InTransit(at, probe_id, 0, src, dst, b"", PROBE, False))
         try:
             took: float = await asyncio.wait_for(arrived, limit_s) - begun
             return took
         except TimeoutError:
             return None
         finally:
-            self._probes.pop(number, None)
+            self._probes.pop(probe_id, None)
 
     async def worsen(self, pairs: Mapping[Pair, Mapping[str, float]]) -> None:
         """Replace the set of degraded links and their parameters."""

@@ -41,14 +41,14 @@ class Pipes:
         # Write directly unless earlier lines are waiting, which must go first.
         if not self._backlog:
             try:
-                done = os.write(self._stdin, line)
+                written = os.write(self._stdin, line)
             except BlockingIOError:
-                done = 0
+                written = 0
             except OSError:  # it has ended, or closed its stdin
                 return True
-            if done == len(line):
+            if written == len(line):
                 return True
-            line = line[done:]
+            line = line[written:]
             self._loop.add_writer(self._stdin, self._flush)
         if self.waiting_bytes > MAX_BACKLOG_BYTES:
             return False
@@ -60,16 +60,16 @@ class Pipes:
         while self._backlog:
             line = self._backlog[0]
             try:
-                done = os.write(self._stdin, line)
+                written = os.write(self._stdin, line)
             except BlockingIOError:
                 return
             except OSError:
                 self._backlog.clear()
                 self.waiting_bytes = 0
                 break
-            self.waiting_bytes -= done
-            if done < len(line):
-                self._backlog[0] = line[done:]
+            self.waiting_bytes -= written
+            if written < len(line):
+                self._backlog[0] = line[written:]
                 return
             self._backlog.popleft()
         self._loop.remove_writer(self._stdin)

@@ -59,7 +59,7 @@ def _no_key() -> Body:
     return {"type": "error", "code": NO_KEY, "text": "key does not exist"}
 
 
-class Linearizable:
+class LinearizableKv:
     """The lin-kv service."""
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class Linearizable:
         return answer
 
 
-class Sequential:
+class SequentialKv:
     """The seq-kv service. It numbers its states, and keeps recent versions of each key and the newest state that each node has seen."""
 
     def __init__(self, random: Random, clock: Clock) -> None:
@@ -89,13 +89,13 @@ class Sequential:
         """Answer from a state that this node may see. A request that would change that state is applied to the newest state instead."""
         key = _canonical_json(body.get("key"))
         state = self._choose_state(src)
-        now = self._value(key, state)
-        answer, value = apply_request(body, now)
-        if value is not MISSING and (now is MISSING or _canonical_json(value) != _canonical_json(now)):
+        current = self._value(key, state)
+        answer, value = apply_request(body, current)
+        if value is not MISSING and (current is MISSING or _canonical_json(value) != _canonical_json(current)):
             # The request would change the old state. Only the newest state may change, so evaluate it again there.
-            state, now = self.last, self._value(key, self.last)
-            answer, value = apply_request(body, now)
-            if value is not MISSING and (now is MISSING or _canonical_json(value) != _canonical_json(now)):
+            state, current = self.last, self._value(key, self.last)
+            answer, value = apply_request(body, current)
+            if value is not MISSING and (current is MISSING or _canonical_json(value) != _canonical_json(current)):
                 state = self.last = self.last + 1
                 self.changed = self.clock()
                 self.asked_late.clear()
@@ -120,7 +120,7 @@ class Sequential:
         return next((value for since, value in reversed(self.versions.get(key, ())) if since <= state), MISSING)
 
 
-class LastWriteWins:
+class LastWriteWinsKv:
     """The lww-kv service. Each replica maps key -> (Lamport time, replica, value), and logs the keys that it has updated."""
 
     def __init__(self, random: Random, clock: Clock | None = None) -> None:
@@ -132,33 +132,33 @@ class LastWriteWins:
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
         """Let one random replica learn from another, then answer from a random replica."""
-        source, to, replica_index = (self.random.randrange(REPLICAS) for _ in range(3))
-        self._learn(source, to)
+        source, destination, replica_index = (self.random.randrange(REPLICAS) for _ in range(3))
+        self._learn(source, destination)
         key = _canonical_json(body.get("key"))
-        known = self.replicas[replica_index].get(key)
-        answer, value = apply_request(body, MISSING if known is None else known[2])
+        stored = self.replicas[replica_index].get(key)
+        answer, value = apply_request(body, MISSING if stored is None else stored[2])
         if value is not MISSING:
             self.clocks[replica_index] += 1
             self._merge(replica_index, key, (self.clocks[replica_index], replica_index, value))
         return answer
 
-    def _learn(self, source: int, to: int) -> None:
+    def _learn(self, source: int, destination: int) -> None:
         """Merge into one replica the keys that `source` has updated since that replica last learned from it."""
-        if source != to:
-            for key in self.logs[source][self.learned.get((source, to), 0) :]:
-                self._merge(to, key, self.replicas[source][key])
-            self.learned[source, to] = len(self.logs[source])
-            self.clocks[to] = max(self.clocks[to], self.clocks[source])
+        if source != destination:
+            for key in self.logs[source][self.learned.get((source, destination), 0) :]:
+                self._merge(destination, key, self.replicas[source][key])
+            self.learned[source, destination] = len(self.logs[source])
+            self.clocks[destination] = max(self.clocks[destination], self.clocks[source])
 
     def _merge(self, replica: int, key: bytes, entry: tuple[int, int, Any]) -> None:
-        known = self.replicas[replica].get(key)
+        stored = self.replicas[replica].get(key)
         # The later Lamport time wins, and the replica's number breaks ties.
-        if known is None or known[:2] < entry[:2]:
+        if stored is None or stored[:2] < entry[:2]:
             self.replicas[replica][key] = entry
             self.logs[replica].append(key)
 
 
-class Timestamps:
+class TimestampOracle:
     """The lin-tso service."""
 
     def __init__(self) -> None:
@@ -175,9 +175,9 @@ class Timestamps:
 def create_services(seed: int, clock: Clock) -> dict[str, Service]:
     """Create all services, empty. `clock` returns the time in seconds."""
     factories: dict[str, Callable[[], Service]] = {
-        "lin-kv": Linearizable,
-        "seq-kv": lambda: Sequential(Random(f"{seed} seq-kv"), clock),
-        "lww-kv": lambda: LastWriteWins(Random(f"{seed} lww-kv")),
-        "lin-tso": Timestamps,
+        "lin-kv": LinearizableKv,
+        "seq-kv": lambda: SequentialKv(Random(f"{seed} seq-kv"), clock),
+        "lww-kv": lambda: LastWriteWinsKv(Random(f"{seed} lww-kv")),
+        "lin-tso": TimestampOracle,
     }
     return {name: make() for name, make in factories.items()}

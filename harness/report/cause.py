@@ -70,24 +70,26 @@ def needs_no_fault(example: Example) -> bool:
 
 def _describe_common_faults(moments: Sequence[Happened]) -> str:
     """Describe the faults that were active at all these moments, or else at how many of them none was."""
-    always = sorted(set.intersection(*({*happened.kinds} for happened in moments)))
-    if always:
-        return f", a {' and a '.join(always)} fault in place at each"
-    without = sum(not happened for happened in moments)
-    return f", {without} of them with no fault in place" if without else ""
+    common_kinds = sorted(set.intersection(*({*happened.kinds} for happened in moments)))
+    if common_kinds:
+        return f", a {' and a '.join(common_kinds)} fault in place at each"
+    without_fault_count = sum(not happened for happened in moments)
+    return f", {without_fault_count} of them with no fault in place" if without_fault_count else ""
 
 
 def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
     """Describe when the lost items were acknowledged and when they went missing."""
     last_seen, missing = loss.between_s
     first, last = loss.acknowledged_s
-    who = "all of them" if loss.count == at_end.on_no_node > 1 else "it" if loss.count == at_end.on_no_node else f"{loss.count:,} of them"
-    by = f" to clients of {format_name_list(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""
+    subject = (
+        "all of them" if loss.count == at_end.on_no_node > 1 else "it" if loss.count == at_end.on_no_node else f"{loss.count:,} of them"
+    )
+    clients_text = f" to clients of {format_name_list(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""
     span = f"between {first:.1f} s and {last:.1f} s" if last - first >= 0.1 else f"at {first:.1f} s"
     during = f", during the {loss.during[0]}" if loss.during else f", after the beginning of the {loss.since[0]}" if loss.since else ""
     were = "was" if loss.count == 1 else "were"
     seen = f"still there at {last_seen:.1f} s, " if loss.seen else ""
-    return f"{who} {were} acknowledged{by} {span}{during}; {seen}missing at {missing:.1f} s"
+    return f"{subject} {were} acknowledged{clients_text} {span}{during}; {seen}missing at {missing:.1f} s"
 
 
 def _describe_drops(loss: Loss) -> str:
@@ -97,18 +99,18 @@ def _describe_drops(loss: Loss) -> str:
         worst = min(moment.nodes, key=lambda node: moment.nodes[node][1] - moment.nodes[node][0])
         (before, after), (begin, end) = moment.nodes[worst], moment.between_s
         others = [node for node in moment.nodes if node != worst]
-        too = f", {_join_with_and(others)} too" if others else ""
-        parts.append((begin, f"{worst} from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{too}"))
+        others_text = f", {_join_with_and(others)} too" if others else ""
+        parts.append((begin, f"{worst} from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{others_text}"))
     more = len(loss.shrank) - len(parts)
     return "; ".join([text for _, text in sorted(parts)]) + (f"; and {format_count(more, 'more time')}" if more else "")
 
 
 def _describe_onset(example: Example) -> str:
-    right, wrong = example.between_s
+    last_good_s, first_bad_s = example.between_s
     name = str(example.key)
     key = f" (key {name if len(name) <= MAX_KEY_CHARS else f'{name[:MAX_KEY_CHARS]}…'})" if example.key is not None else ""
-    digits = 1 if right is None or wrong - right >= 0.1 else 3
-    return (f"right until {right:.{digits}f} s, " if right is not None else "") + f"wrong at {wrong:.{digits}f} s{key}"
+    digits = 1 if last_good_s is None or first_bad_s - last_good_s >= 0.1 else 3
+    return (f"right until {last_good_s:.{digits}f} s, " if last_good_s is not None else "") + f"wrong at {first_bad_s:.{digits}f} s{key}"
 
 
 def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: bool = True, held: bool = True) -> str:
@@ -118,33 +120,35 @@ def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: boo
     to add how many entries the nodes had then.
     """
     faults = [fault for fault in happened.faults if fault not in told]
-    moved = [move for at, move in enumerate(happened.primaries) if moves and not _is_covered_by_next(move, happened.primaries[at + 1 :])]
+    changes = [
+        change for i, change in enumerate(happened.primaries) if moves and not _is_covered_by_next(change, happened.primaries[i + 1 :])
+    ]
     parts = [down.text() for down in happened.all_down]
     # Aim for four parts in all, but always name one fault.
-    parts += faults[: max(1, 4 - len(parts) - len(moved))]
+    parts += faults[: max(1, 4 - len(parts) - len(changes))]
     parts += [
-        f"{_describe_primary_change(move)} (seen at {move['at_s']:g} s){_describe_entry_counts(move) if held else ''}"
-        for move in moved[:MAX_LISTED]
+        f"{_describe_primary_change(change)} (seen at {change['at_s']:g} s){_describe_entry_counts(change) if held else ''}"
+        for change in changes[:MAX_LISTED]
     ]
-    more = len(faults) + len(happened.all_down) + len(moved) + happened.others - len(parts)
+    more = len(faults) + len(happened.all_down) + len(changes) + happened.others - len(parts)
     after = f"no fault was active then; the last one before was the {happened.earlier}" if happened.earlier else ""
     if not parts:
         return "" if told else after or "no fault was in place"
     return "; ".join(parts) + (f"; and {more} more" if more > 0 else "") + (f"; {after}" if after and not told else "")
 
 
-def _describe_entry_counts(move: dict[str, Any]) -> str:
+def _describe_entry_counts(change: dict[str, Any]) -> str:
     """Describe how many entries each node held at a change of primary, if the counts differed."""
-    held = move.get("held") or {}
+    held = change.get("held") or {}
     if len(set(held.values())) < 2:
         return ""
-    (first, most), *others = sorted(held.items(), key=lambda pair: -pair[1])
-    return f": {first} held {most:,} entries then, " + ", ".join(f"{node} {entries:,}" for node, entries in others)
+    (first, most_entries), *others = sorted(held.items(), key=lambda pair: -pair[1])
+    return f": {first} held {most_entries:,} entries then, " + ", ".join(f"{node} {entries:,}" for node, entries in others)
 
 
-def _is_covered_by_next(move: dict[str, Any], later: Sequence[dict[str, Any]]) -> bool:
+def _is_covered_by_next(change: dict[str, Any], later: Sequence[dict[str, Any]]) -> bool:
     """Return whether the next change's description covers this one, by saying since when there were several primaries."""
-    return bool(later) and set(later[0]["now"]) < set(later[0]["before"]) == set(move["now"])
+    return bool(later) and set(later[0]["now"]) < set(later[0]["before"]) == set(change["now"])
 
 
 def _quote_logs(happened: Happened, results: Results) -> str:
@@ -153,11 +157,11 @@ def _quote_logs(happened: Happened, results: Results) -> str:
     return "; ".join(f'{results.nodes.get(line.node, line.node)} at {line.at_s:.1f} s: "{line.text}"' for line in lines)
 
 
-def _describe_primary_change(move: dict[str, Any]) -> str:
+def _describe_primary_change(change: dict[str, Any]) -> str:
     """Describe a change in the set of nodes that claim to be primary."""
-    before, now = move["before"], move["now"]
+    before, now = change["before"], change["now"]
     if set(now) < set(before):
-        both = f"{_join_with_and(before)} had {'both' if len(before) == 2 else 'all'} been primaries since {move.get('since_s', 0):g} s"
+        both = f"{_join_with_and(before)} had {'both' if len(before) == 2 else 'all'} been primaries since {change.get('since_s', 0):g} s"
         return f"{both}, then {_join_with_and([node for node in before if node not in now])} stopped being one"
     if set(before) < set(now):
         return f"{_join_with_and([node for node in now if node not in before])} became a primary beside {_join_with_and(before)}"
@@ -170,9 +174,9 @@ def describe_multiple_primaries(periods: Sequence[Primaries]) -> str:
     parts = []
     for period in sorted(longest, key=lambda period: period.from_s):
         until = "the last poll" if period.to_s is None else f"{period.to_s:.1f} s"
-        who = f"{_join_with_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
+        subject = f"{_join_with_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
         usual = f" (the run began with {period.usual} primaries)" if period.usual > 1 else ""
-        parts.append(f"{who} claimed to be primary from {period.from_s:.1f} s to {until}{usual}")
+        parts.append(f"{subject} claimed to be primary from {period.from_s:.1f} s to {until}{usual}")
     return "; ".join(parts) + (f"; and {format_count(more, 'more time')}" if (more := len(periods) - len(longest)) else "")
 
 
@@ -182,15 +186,15 @@ def _join_with_and(nodes: Sequence[str]) -> str:
 
 def _describe_other_cases(example: Example) -> str:
     """Describe whether the reported violations had a fault in common, or occurred without one."""
-    without = example.during.get("", 0)
-    if example.of < 2 or example.of == without:
+    without_fault_count = example.during.get("", 0)
+    if example.of < 2 or example.of == without_fault_count:
         return ""
     if example.before:
         return f"; {example.before} of the {example.of} reported cases arose before the first fault, so none is needed"
-    if without:
-        return f"; {without} of the {example.of} reported cases arose with no fault in place"
-    always = [kind for kind, count in example.during.items() if count == example.of]
-    return f"; a {always[0]} fault was in place in each of the {example.of} reported cases" if always else ""
+    if without_fault_count:
+        return f"; {without_fault_count} of the {example.of} reported cases arose with no fault in place"
+    common_kinds = [kind for kind, count in example.during.items() if count == example.of]
+    return f"; a {common_kinds[0]} fault was in place in each of the {example.of} reported cases" if common_kinds else ""
 
 
 def _describe_stale_reads(results: Results) -> str:

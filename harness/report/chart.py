@@ -66,11 +66,11 @@ def draw_line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Po
     return _wrap_svg(title, elements)
 
 
-def choose_ticks(low: float, high: float, most: int = 6) -> list[float]:
+def choose_ticks(low: float, high: float, max_steps: int = 6) -> list[float]:
     """Return round numbers between two values, in steps of 1, 2 or 5 times a power of ten."""
-    rough = (high - low) / most
-    power = 10.0 ** math.floor(math.log10(rough))
-    step = next(power * times for times in (1, 2, 5, 10) if power * times >= rough * 0.999)
+    rough_step = (high - low) / max_steps
+    power = 10.0 ** math.floor(math.log10(rough_step))
+    step = next(power * factor for factor in (1, 2, 5, 10) if power * factor >= rough_step * 0.999)
     return [round(step * count, 9) for count in range(math.ceil(low / step), math.floor(high / step) + 1)]
 
 
@@ -91,8 +91,8 @@ def _draw_axes(x: Scale, y: Scale, x_unit: str, y_unit: str) -> Iterator[str]:
     yield _draw_text(WIDTH - RIGHT, HEIGHT - 6, x_unit, "end")
 
 
-def _draw_text(x: float, y: float, words: str, anchor: str, colour: str = "#333333") -> str:
-    return f'<text x="{x}" y="{y}" text-anchor="{anchor}" fill="{colour}">{html.escape(words)}</text>'
+def _draw_text(x: float, y: float, text: str, anchor: str, colour: str = "#333333") -> str:
+    return f'<text x="{x}" y="{y}" text-anchor="{anchor}" fill="{colour}">{html.escape(text)}</text>'
 
 
 def _wrap_svg(title: str, parts: Sequence[str]) -> str:

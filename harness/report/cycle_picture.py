@@ -41,8 +41,10 @@ def list_drawings(anomaly: Anomaly) -> list[Drawing]:
     if edges := witness.get("edges"):
         return [Drawing(anomaly.type, edges)]
     lines, cycles = witness.get("lines", ()), witness.get("cycles", ())
-    found = [Drawing(f"{anomaly.type}: if {one['first']} came before {one['second']} in {one['key']}", one["edges"]) for one in lines]
-    return found + [Drawing(f"{anomaly.type}: cycle {at} of {len(cycles)}", one["edges"]) for at, one in enumerate(cycles, 1)]
+    drawings = [
+        Drawing(f"{anomaly.type}: if {cycle['first']} came before {cycle['second']} in {cycle['key']}", cycle["edges"]) for cycle in lines
+    ]
+    return drawings + [Drawing(f"{anomaly.type}: cycle {i} of {len(cycles)}", cycle["edges"]) for i, cycle in enumerate(cycles, 1)]
 
 
 def build_cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
@@ -67,14 +69,14 @@ def build_cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGra
     return graph
 
 
-def _find_port(value: list[list[Any]], edge: dict[str, Any], reads: bool) -> int | None:
+def _find_port(mops: list[list[Any]], edge: dict[str, Any], is_read: bool) -> int | None:
     """Return the index of the micro-operation that an edge attaches to: the read or write of its key, preferring the one with its value."""
     if edge["kind"] not in ("ww", "wr", "rw"):
         return None
-    of_key = [at for at, (f, key, _) in enumerate(value) if _is_same_json(key, edge["key"]) and (f == "r") == reads]
-    held = edge.get("before") if edge["kind"] == "rw" and reads and "before" in edge else edge.get("value")
-    exact = [at for at in of_key if _is_same_json(value[at][2], held)]
-    chosen = exact or of_key
+    same_key = [i for i, (f, key, _) in enumerate(mops) if _is_same_json(key, edge["key"]) and (f == "r") == is_read]
+    edge_value = edge.get("before") if edge["kind"] == "rw" and is_read and "before" in edge else edge.get("value")
+    same_value = [i for i in same_key if _is_same_json(mops[i][2], edge_value)]
+    chosen = same_value or same_key
     return chosen[-1] if chosen else None
 
 
@@ -92,8 +94,8 @@ def _format_digraph(graph: networkx.MultiDiGraph) -> str:
     lines = [f"digraph {title} {{", f"  label={title}; node [shape=plaintext, fontname=monospace]; edge [fontname=monospace];"]
     for name, attributes in graph.nodes(data=True):
         rows = "".join(
-            f'<tr><td port="m{at}">{html.escape(_format_mop(mop, attributes["outcome"]))}</td></tr>'
-            for at, mop in enumerate(attributes["value"])
+            f'<tr><td port="m{i}">{html.escape(_format_mop(mop, attributes["outcome"]))}</td></tr>'
+            for i, mop in enumerate(attributes["value"])
         )
         head = f"{name}: process {attributes['process']}, {' '.join(f'#{op}' for op in attributes['ops'])}"
         colour = OUTCOME_COLOURS[attributes["outcome"]]

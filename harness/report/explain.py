@@ -89,57 +89,57 @@ def _load_ops(history: History, indices: Sequence[int]) -> list[Op]:
     """Return the operations at these indices, plus the completions of invocations that are cited without one."""
     quoted = [history.ops[index : index + 1][0] for index in indices if 0 <= index < len(history)]
     seen = {op.index for op in quoted}
-    last: dict[int | str, int] = {}  # process -> its latest cited invocation
+    last_invocation: dict[int | str, int] = {}  # process -> its latest cited invocation
     unpaired: set[int] = set()
     for op in sorted(quoted, key=lambda op: op.index):
         if op.type == INVOKE:
             unpaired.add(op.index)
-            last[op.process] = op.index
-        elif op.process in last:
-            unpaired.discard(last[op.process])
+            last_invocation[op.process] = op.index
+        elif op.process in last_invocation:
+            unpaired.discard(last_invocation[op.process])
     return quoted + [op for op in _find_completions(history, unpaired) if op.index not in seen]
 
 
 def _find_completions(history: History, unpaired: set[int]) -> list[Op]:
     """Return the completions of these invocations, where they exist. This scans the history once, up to the last of them."""
-    open_: dict[int | str, int] = {}
-    found: list[Op] = []
-    at = min(unpaired, default=len(history))
-    while unpaired and at < len(history):
-        for op in history.ops[at : at + DECODE_BATCH]:  # reads only as much of a large history as needed
+    pending: dict[int | str, int] = {}
+    completions: list[Op] = []
+    offset = min(unpaired, default=len(history))
+    while unpaired and offset < len(history):
+        for op in history.ops[offset : offset + DECODE_BATCH]:  # reads only as much of a large history as needed
             if op.type == INVOKE and op.index in unpaired:
-                open_[op.process] = op.index
-            elif (begun := open_.pop(op.process, None)) is not None:
-                unpaired.discard(begun)
+                pending[op.process] = op.index
+            elif (invoke_index := pending.pop(op.process, None)) is not None:
+                unpaired.discard(invoke_index)
                 if op.type != INVOKE:
-                    found.append(op)
-        at += DECODE_BATCH
-    return found
+                    completions.append(op)
+        offset += DECODE_BATCH
+    return completions
 
 
 def build_bars(ops: Sequence[Op]) -> list[Bar]:
     """Pair invocations with their completions, and return the bars in invocation order."""
-    rank = {index: at for at, index in enumerate(sorted(op.index for op in ops))}
-    open_: dict[int | str, Op] = {}
+    rank = {index: position for position, index in enumerate(sorted(op.index for op in ops))}
+    pending: dict[int | str, Op] = {}
     bars: list[Bar] = []
     for op in sorted(ops, key=lambda op: op.index):
         if op.type == INVOKE:
-            open_[op.process] = op
-        elif (invoke := open_.pop(op.process, None)) is not None:
+            pending[op.process] = op
+        elif (invoke := pending.pop(op.process, None)) is not None:
             bars.append(Bar(invoke, op, rank[invoke.index], rank[op.index] if op.type in (OK, "fail") else None))
-    bars += [Bar(invoke, None, rank[invoke.index], None) for invoke in open_.values()]
+    bars += [Bar(invoke, None, rank[invoke.index], None) for invoke in pending.values()]
     return sorted(bars, key=lambda bar: bar.begin)
 
 
 def draw_timeline(bars: Sequence[Bar]) -> Iterable[str]:
     """Yield a line for each operation, with its label and its interval relative to the others."""
-    last = max([bar.begin for bar in bars] + [bar.end for bar in bars if bar.end is not None])
-    step = min(6.0, (TIMELINE_COLUMNS - 4) / max(1, last))
+    last_rank = max([bar.begin for bar in bars] + [bar.end for bar in bars if bar.end is not None])
+    step = min(6.0, (TIMELINE_COLUMNS - 4) / max(1, last_rank))
     labels = [format_bar_label(bar) for bar in bars]
     width = min(52, max(map(len, labels)))
     for bar, bar_label in zip(bars, labels, strict=True):
         begin = round(bar.begin * step)
-        end = round(bar.end * step) if bar.end is not None else round(last * step) + 2
+        end = round(bar.end * step) if bar.end is not None else round(last_rank * step) + 2
         line = " " * begin + "├" + "─" * max(0, end - begin - 1) + ("┤" if bar.end is not None else "…")
         yield f"{bar_label[:width]:<{width}}  {line}"
 
@@ -159,11 +159,13 @@ def _format_process(op: Op) -> str:
 
 
 def _format_operation(bar: Bar) -> str:
-    invocation, done = bar.invoke, bar.done
-    value = done.value if done is not None and done.value is not None else invocation.value
-    outcome = "" if done is not None and done.type == OK else " ?" if done is None or done.type != "fail" else " failed"
-    plain = invocation.value is not None and not isinstance(invocation.value, list | dict)
-    argument = f"{_format_value(invocation.value, 16)} → " if plain and _format_value(value) != _format_value(invocation.value) else ""
+    invocation, completion = bar.invoke, bar.done
+    value = completion.value if completion is not None and completion.value is not None else invocation.value
+    outcome = (
+        "" if completion is not None and completion.type == OK else " ?" if completion is None or completion.type != "fail" else " failed"
+    )
+    is_scalar = invocation.value is not None and not isinstance(invocation.value, list | dict)
+    argument = f"{_format_value(invocation.value, 16)} → " if is_scalar and _format_value(value) != _format_value(invocation.value) else ""
     return f"{invocation.f} {argument}{_format_value(value, 34)}{outcome}"
 
 
@@ -171,11 +173,11 @@ def _format_key(key: Any) -> str:
     return key if isinstance(key, str) else _format_value(key, 40)
 
 
-def _format_value(value: Any, most: int = 90) -> str:
+def _format_value(value: Any, max_chars: int = 90) -> str:
     if isinstance(value, dict) and value.keys() == {"key", "value"}:
-        return f"{_format_key(value['key'])}: {_format_value(value['value'], most)}"
+        return f"{_format_key(value['key'])}: {_format_value(value['value'], max_chars)}"
     text = msgspec.json.encode(value, enc_hook=str).decode()
-    return text if len(text) <= most else f"{text[: most - 15]}…{text[-12:]}"
+    return text if len(text) <= max_chars else f"{text[: max_chars - 15]}…{text[-12:]}"
 
 
 def _format_edges(witness: dict[str, Any]) -> list[str]:
@@ -204,12 +206,12 @@ def _format_states(witness: dict[str, Any]) -> list[str]:
         for start in starts[:MAX_OPERATIONS]:
             acted = f", after {_format_indices(start['acted'])} had acted" if start.get("acted") else ""
             lines.append(f"    it {start['state']}{acted}")
-    if following := witness.get("next"):
+    if candidates := witness.get("next"):
         lines += ["", f"  Which of them could act next, before #{witness.get('stuck', '?')} returns:"]
-        for one in following[:MAX_OPERATIONS]:
-            parts = [f"where it {state}" for state in one.get("possible", [])[:4]]
-            refused = [f"not where it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:4]]
-            text = f"#{one['call']}: {'; '.join([*parts, *refused]) or 'nowhere'}"
+        for candidate in candidates[:MAX_OPERATIONS]:
+            parts = [f"where it {state}" for state in candidate.get("possible", [])[:4]]
+            refused = [f"not where it {refusal['state']}: {refusal['why']}" for refusal in candidate.get("impossible", [])[:4]]
+            text = f"#{candidate['call']}: {'; '.join([*parts, *refused]) or 'nowhere'}"
             lines += textwrap.wrap(text, WIDTH, initial_indent="    ", subsequent_indent="      ")
     return lines
 

@@ -16,13 +16,13 @@ _printed: set[tuple[str, str]] = set()  # several reports of one run have the sa
 
 
 @contextlib.contextmanager
-def isolate_failure(what: str, path: str) -> Iterator[list[str]]:
+def isolate_failure(part_name: str, path: str) -> Iterator[list[str]]:
     """Catch any failure of the block, and yield a list that then holds its description. `path` is the checked run or file."""
     failures: list[str] = []
     try:
         yield failures
     except (Exception, SystemExit) as error:  # a panel may be third-party code
-        failures.append(escape_line(f"{what} failed: {describe_error(error)}"))
+        failures.append(escape_line(f"{part_name} failed: {describe_error(error)}"))
         if (path, failures[0]) not in _printed:
             _printed.add((path, failures[0]))
             with contextlib.suppress(OSError):  # stderr may be on the full disk
@@ -31,7 +31,7 @@ def isolate_failure(what: str, path: str) -> Iterator[list[str]]:
 
 def has_failed(path: str) -> bool:
     """Return whether any part of a report on this path has failed in this process."""
-    return any(path == each for each, _ in _printed)
+    return any(path == failed_path for failed_path, _ in _printed)
 
 
 def describe_error(error: BaseException) -> str:

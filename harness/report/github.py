@@ -15,17 +15,17 @@ from splitbrain.harness.report.summary import build_summary_parts, format_summar
 from splitbrain.harness.store.results import Results
 
 
-def report_to_github(judged: Sequence[Results]) -> None:
+def report_to_github(all_results: Sequence[Results]) -> None:
     """Print an annotation for each verdict that is not valid, and add all to the job's summary."""
     if not is_github_job():
         return
-    for results in judged:
+    for results in all_results:
         if results.valid is not True:
             print(
                 format_annotation("error" if results.valid is False else "warning", results.error or build_summary_parts(results)[0][1]),
                 flush=True,
             )
-    add_to_summary(judged)
+    add_to_summary(all_results)
 
 
 def is_github_job() -> bool:
@@ -39,13 +39,13 @@ def format_annotation(kind: str, text: str, file: str = "", line: int = 0) -> st
     return f"::{kind} {place}title=Splitbrain::{_escape(text)}"
 
 
-def add_to_summary(judged: Sequence[Results]) -> None:
+def add_to_summary(all_results: Sequence[Results]) -> None:
     """Append each verdict to the job summary as a code block."""
     if not (path := os.environ.get("GITHUB_STEP_SUMMARY")):
         return
     try:
         with open(path, "a", encoding="utf-8") as file:
-            for results in judged:
+            for results in all_results:
                 file.write("\n".join(["", *format_code_block(results.error.split("\n") if results.error else format_summary(results)), ""]))
     except OSError as error:
         print(f"the job's summary {path} cannot be written: {error.strerror}", file=sys.stderr)

@@ -21,23 +21,28 @@ from splitbrain.harness.store.results import Results
 _FORBIDDEN = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # XML has no way to write these characters
 
 
-def write_junit(path: Path, judged: Sequence[tuple[Results, float]], name: str = "") -> None:
+def write_junit(path: Path, timed_results: Sequence[tuple[Results, float]], name: str = "") -> None:
     """Write a test case for each (results, seconds) pair. `name`, if given, replaces the path as the name of a single result."""
-    failures = sum(results.valid is False for results, _ in judged)
-    errors = sum(results.valid not in (True, False) for results, _ in judged)
-    counts = {"tests": str(len(judged)), "failures": str(failures), "errors": str(errors), "time": f"{sum(took for _, took in judged):.3f}"}
+    failures = sum(results.valid is False for results, _ in timed_results)
+    errors = sum(results.valid not in (True, False) for results, _ in timed_results)
+    counts = {
+        "tests": str(len(timed_results)),
+        "failures": str(failures),
+        "errors": str(errors),
+        "time": f"{sum(seconds for _, seconds in timed_results):.3f}",
+    }
     suite = ElementTree.Element("testsuite", {"name": "splitbrain", "skipped": "0", **counts})
-    for results, took in judged:
+    for results, seconds in timed_results:
         case = ElementTree.SubElement(
-            suite, "testcase", {"classname": "splitbrain", "name": _sanitize(name or results.path), "time": f"{took:.3f}"}
+            suite, "testcase", {"classname": "splitbrain", "name": _sanitize(name or results.path), "time": f"{seconds:.3f}"}
         )
         if results.error:
             _add_child(case, "error", results.error, results.error.splitlines()[0], "error")
         elif results.valid is True:
             _add_child(case, "system-out", format_verdict(results))
         else:
-            kind, first = "failure" if results.valid is False else "error", build_summary_parts(results)[0][1].partition(": ")[2]
-            _add_child(case, kind, format_verdict(results), first, ", ".join(results.broken) or str(results.valid))
+            kind, message = "failure" if results.valid is False else "error", build_summary_parts(results)[0][1].partition(": ")[2]
+            _add_child(case, kind, format_verdict(results), message, ", ".join(results.broken) or str(results.valid))
     root = ElementTree.Element("testsuites", counts)
     root.append(suite)
     try:
@@ -60,4 +65,4 @@ def _add_child(case: ElementTree.Element, kind: str, text: str, message: str = "
 
 
 def _sanitize(text: str) -> str:
-    return _FORBIDDEN.sub(lambda found: ascii(found[0])[1:-1], mask_distinctive(text))
+    return _FORBIDDEN.sub(lambda match: ascii(match[0])[1:-1], mask_distinctive(text))

@@ -112,10 +112,10 @@ def describe_model(name: str) -> str:
     return MODELS.get(name, "")
 
 
-def describe_anomaly(anomaly: Anomaly, own: Mapping[str, str]) -> str:
+def describe_anomaly(anomaly: Anomaly, user_meanings: Mapping[str, str]) -> str:
     """Return the description of an anomaly. The given descriptions, which come from users' checkers, take precedence."""
-    if anomaly.type in own:
-        return own[anomaly.type]
+    if anomaly.type in user_meanings:
+        return user_meanings[anomaly.type]
     if anomaly.failed and anomaly.type not in ("G1a", "dirty-update"):
         return "a value was seen whose only write is recorded as failed"
     return describe_anomaly_type(anomaly.type, anomaly.kind)
@@ -124,7 +124,7 @@ def describe_anomaly(anomaly: Anomaly, own: Mapping[str, str]) -> str:
 def describe_anomaly_type(type_: str, kind: str | None = None) -> str:
     """Return the description of an anomaly type as a lower-case sentence, or "" if it has none."""
     table = ANOMALY_MEANINGS | {name: text for texts in collect_declarations("checkers", "MEANS").values() for name, text in texts.items()}
-    plain = type_.removeprefix("int-")
+    base_type = type_.removeprefix("int-")
     for suffix in SUFFIXES:
-        plain = plain.removesuffix(suffix)
-    return table.get(f"{type_}/{kind}") or table.get(type_) or table.get(plain, "")
+        base_type = base_type.removesuffix(suffix)
+    return table.get(f"{type_}/{kind}") or table.get(type_) or table.get(base_type, "")

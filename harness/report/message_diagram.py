@@ -51,13 +51,13 @@ def draw_anomaly_messages(folder: Path, anomaly: Anomaly) -> list[str]:
         return []
     try:
         calls = _read_calls(folder / "history.jsonl", anomaly.ops)
-        opened = next((event["time"] for event in read_events(folder / "events.jsonl") if event["event"] == "network"), None)
-        if not calls or opened is None:
+        network_start_ns = next((event["time"] for event in read_events(folder / "events.jsonl") if event["event"] == "network"), None)
+        if not calls or network_start_ns is None:
             return []
-        chosen = _select_messages(path, opened, calls)
+        chosen = _select_messages(path, network_start_ns, calls)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, OSError):  # a damaged file
         return []
-    return draw_messages(chosen, opened) if chosen else []
+    return draw_messages(chosen, network_start_ns) if chosen else []
 
 
 def draw_first_diagram(folder: Path, anomalies: Sequence[Anomaly]) -> list[str]:
@@ -71,8 +71,8 @@ def draw_first_diagram(folder: Path, anomalies: Sequence[Anomaly]) -> list[str]:
 def _read_calls(history: Path, indices: Sequence[int]) -> list[Call]:
     """Read only the anomaly's operations from the history."""
     wanted, decode = set(indices), msgspec.json.Decoder(Op).decode
-    began: dict[int | str, Op] = {}
-    found = []
+    pending: dict[int | str, Op] = {}
+    calls = []
     with history.open("rb") as file:
         file.readline()  # its header
         for index, line in enumerate(file):
@@ -82,13 +82,13 @@ def _read_calls(history: Path, indices: Sequence[int]) -> list[Call]:
                 continue
             op = decode(line)
             if op.type == INVOKE:
-                began[op.process] = op
-            elif (before := began.pop(op.process, None)) is not None:
-                value = before.value if op.f in ("add", "write", "cas", "echo") else op.value
-                found.append(Call(op.f, op.node or before.node, before.time, op.time, value))
+                pending[op.process] = op
+            elif (invocation := pending.pop(op.process, None)) is not None:
+                value = invocation.value if op.f in ("add", "write", "cas", "echo") else op.value
+                calls.append(Call(op.f, op.node or invocation.node, invocation.time, op.time, value))
     # An operation without a completion is assumed to last 10 s.
-    found += [Call(op.f, op.node, op.time, op.time + 10**10, op.value) for op in began.values()]
-    return sorted(found, key=lambda call: call.began)
+    calls += [Call(op.f, op.node, op.time, op.time + 10**10, op.value) for op in pending.values()]
+    return sorted(calls, key=lambda call: call.began)
 
 
 def _compile_value_pattern(values: Iterable[Any]) -> re.Pattern[bytes] | None:
@@ -113,41 +113,41 @@ def _list_keys(call: Call) -> Iterable[Any]:
     return [value] if call.f == "add" else []
 
 
-def _select_messages(path: Path, opened: int, calls: Sequence[Call]) -> list[JournalEntry]:
+def _select_messages(path: Path, network_start_ns: int, calls: Sequence[Call]) -> list[JournalEntry]:
     """Return the messages to show, ordered by send time."""
-    added = [call.value for call in calls if call.f == "add"][:1]
+    added_elements = [call.value for call in calls if call.f == "add"][:1]
     # Convert the operations' times to the network's clock.
-    spans = [(call.began - opened - EARLY_NS, call.ended - opened + LATE_NS) for call in calls]
-    whole = (min(first for first, _ in spans), max(last for _, last in spans))
+    spans = [(call.began - network_start_ns - EARLY_NS, call.ended - network_start_ns + LATE_NS) for call in calls]
+    overall_span = (min(first for first, _ in spans), max(last for _, last in spans))
     call_filters = [(call, span, _compile_value_pattern(_list_keys(call))) for call, span in zip(calls, spans, strict=True)]
-    value_pattern = _compile_value_pattern(added or [key for call in calls for key in _list_keys(call)])
-    windows = [whole] if added else spans  # an added element can be gossiped at any time
+    value_pattern = _compile_value_pattern(added_elements or [key for call in calls for key in _list_keys(call)])
+    windows = [overall_span] if added_elements else spans  # an added element can be gossiped at any time
     decode = msgspec.json.Decoder(JournalEntry).decode
-    between, requests, request_ids = [], [], dict[tuple[str, Any], None]()
+    peer_messages, client_messages, request_ids = [], [], dict[tuple[str, Any], None]()
     with path.open("rb") as file:
         for line in file:
             try:
                 entry = decode(line)
             except (msgspec.MsgspecError, UnicodeDecodeError):
                 continue
-            if entry.sent > whole[1] + MAX_LATENCY_NS:  # the file is ordered by arrival time
+            if entry.sent > overall_span[1] + MAX_LATENCY_NS:  # the file is ordered by arrival time
                 break
-            if not whole[0] <= entry.sent <= whole[1]:
+            if not overall_span[0] <= entry.sent <= overall_span[1]:
                 continue
             body = line.partition(b'"body":')[2]
             # Keep the operations' requests, the replies to those, and messages between nodes that mention the same keys or
             # values.
             if is_client(entry.src):
                 if any(_is_request_of(entry, call, span) and (keys is None or keys.search(body)) for call, span, keys in call_filters):
-                    requests.append(entry)
+                    client_messages.append(entry)
                     request_ids[entry.src, entry.body.get("msg_id")] = None
             elif is_client(entry.dest):
                 if (entry.dest, entry.body.get("in_reply_to")) in request_ids:
-                    requests.append(entry)
+                    client_messages.append(entry)
             elif value_pattern is not None and any(first <= entry.sent <= last for first, last in windows) and value_pattern.search(body):
-                between.append(entry)
+                peer_messages.append(entry)
     # Clients' messages have priority. Messages between nodes fill the remaining lines.
-    return sorted([*requests, *between[: max(0, MAX_MESSAGES - len(requests))]], key=lambda entry: entry.sent)
+    return sorted([*client_messages, *peer_messages[: max(0, MAX_MESSAGES - len(client_messages))]], key=lambda entry: entry.sent)
 
 
 def _is_request_of(entry: JournalEntry, call: Call, span: tuple[int, int]) -> bool:
@@ -155,28 +155,30 @@ def _is_request_of(entry: JournalEntry, call: Call, span: tuple[int, int]) -> bo
     return entry.dest == call.node and span[0] <= entry.sent <= span[1] and entry.body.get("type") in REQUEST_TYPES.get(call.f, (call.f,))
 
 
-def draw_messages(entries: Sequence[JournalEntry], opened: int = 0) -> list[str]:
+def draw_messages(entries: Sequence[JournalEntry], network_start_ns: int = 0) -> list[str]:
     """Return a line for each message. The second argument is the run time, in ns, at which the network's clock starts."""
     names = {name: None for entry in entries for name in (entry.src, entry.dest)}
     # Columns: clients first, then nodes n1, n2, ..., then other services.
     order = sorted(names, key=lambda name: (not is_client(name), not re.fullmatch(r"n\d+", name), len(name), name))
-    column = {name: COLUMN_WIDTH // 2 + at * COLUMN_WIDTH for at, name in enumerate(order)}
+    column = {name: COLUMN_WIDTH // 2 + i * COLUMN_WIDTH for i, name in enumerate(order)}
     lines = [f"{'':>10}  " + "".join(name.center(COLUMN_WIDTH) for name in order).rstrip()]
     for entry in entries[:MAX_MESSAGES]:
         lane = [" "] * (COLUMN_WIDTH * len(order))
-        for at in column.values():
-            lane[at] = "│"
+        for i in column.values():
+            lane[i] = "│"
         start, end = column[entry.src], column[entry.dest]
         step = 1 if end > start else -1
         # The arrow of a lost message stops short of its destination.
         stop = end - 3 * step if entry.lost else end
-        for at in range(start + step, stop, step):
-            lane[at] = "┼" if lane[at] == "│" else "─"
+        for i in range(start + step, stop, step):
+            lane[i] = "┼" if lane[i] == "│" else "─"
         lane[start] = "├" if step > 0 else "┤"
         if start != end:
             lane[stop - step] = "x" if entry.lost else ">" if step > 0 else "<"
         note = f"LOST: {entry.lost}" if entry.lost else f"{(entry.came - entry.sent) / 1e6:.0f} ms" if entry.came - entry.sent > 5e5 else ""
-        lines.append(f"{(entry.sent + opened) / 1e9:>8.3f} s  {''.join(lane)}  {_format_body(entry.body)}{'  ' if note else ''}{note}")
+        lines.append(
+            f"{(entry.sent + network_start_ns) / 1e9:>8.3f} s  {''.join(lane)}  {_format_body(entry.body)}{'  ' if note else ''}{note}"
+        )
     if len(entries) > MAX_MESSAGES:
         lines.append(f"{'':>10}  and {format_count(len(entries) - MAX_MESSAGES, 'more message')}: {MESSAGES_FILE}")
     return lines

@@ -51,13 +51,13 @@ def collect_panels(run: RunData) -> list[Panel]:
     ordered = sorted(
         list_registered("panels"), key=lambda name: (PANEL_ORDER.index(name) if name in PANEL_ORDER else len(PANEL_ORDER), name)
     )
-    found: list[Panel] = []
+    panels: list[Panel] = []
     for name in ordered:
         with isolate_failure(f"the panel {name}", run.results.path) as failed:
-            found += [_normalize(panel) for panel in find("panels", name)(run) or ()]
+            panels += [_normalize(panel) for panel in find("panels", name)(run) or ()]
         if failed:
-            found.append(Panel(name, failed))
-    return found
+            panels.append(Panel(name, failed))
+    return panels
 
 
 def _normalize(panel: Panel) -> Panel:

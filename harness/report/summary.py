@@ -47,28 +47,28 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 def format_summary(results: Results) -> list[str]:
     """Return the summary lines, shortening or dropping the least important parts to fit. `--details` shows everything."""
     paragraphs = {label: _wrap_paragraph(label, text) for label, text in build_summary_parts(results)}
-    kept = [line for label in ALWAYS_SHOWN for line in paragraphs.pop(label, [])]
-    default = [] if results.tested.get("options") else ["tested"]  # without options, this part is the least informative
+    always_shown = [line for label in ALWAYS_SHOWN for line in paragraphs.pop(label, [])]
+    shorten_first = [] if results.tested.get("options") else ["tested"]  # without options, this part is the least informative
     # First cut paragraphs down to one line, in order of importance. Drop them entirely only if that is not enough.
-    for shortest in (1, 0):
-        for label in (*default, *SHORTEN_ORDER):
+    for min_lines in (1, 0):
+        for label in (*shorten_first, *SHORTEN_ORDER):
             lines = paragraphs.get(label, [])
-            if (too_many := sum(map(len, paragraphs.values())) - MAX_LINES) > 0 and len(lines) > shortest:
-                paragraphs[label] = lines[: max(shortest, len(lines) - too_many)]
+            if (too_many := sum(map(len, paragraphs.values())) - MAX_LINES) > 0 and len(lines) > min_lines:
+                paragraphs[label] = lines[: max(min_lines, len(lines) - too_many)]
                 paragraphs[label][-1:] = [f"{line} …" for line in paragraphs[label][-1:]]
-    return [line for lines in paragraphs.values() for line in lines][:MAX_LINES] + kept
+    return [line for lines in paragraphs.values() for line in lines][:MAX_LINES] + always_shown
 
 
 def build_summary_parts(results: Results) -> list[tuple[str, str]]:
     """Return the summary as (label, text) pairs, using the user's node names. The first label is the verdict."""
     parts: list[tuple[str, str]] = []
     failures: list[str] = []
-    for lines in (
+    for describe in (
         _describe_valid if results.valid is True else _describe_invalid if results.valid is False else _describe_unknown,
         _describe_run,
     ):
         with isolate_failure("a line of the summary", results.path) as failed:
-            for part in lines(results):  # those before a failure are kept
+            for part in describe(results):  # those before a failure are kept
                 parts.append(part)
         failures += failed
         parts = parts or [_build_fallback_verdict(results)]
@@ -99,10 +99,10 @@ def _describe_run(results: Results) -> Iterator[tuple[str, str]]:
 
 def _wrap_paragraph(label: str, text: str) -> list[str]:
     """Wrap a text after its label. The verdict starts at the margin, and stays on one line unless it is very long."""
-    before = f"{label:<9}" if label.isupper() else format_labelled(label)
+    prefix = f"{label:<9}" if label.isupper() else format_labelled(label)
     if label in ALWAYS_SHOWN or (label.isupper() and len(text) < MAX_VERDICT_LINE_CHARS):
-        return [before + text]
-    lines = textwrap.wrap(text, WIDTH, initial_indent=before, subsequent_indent=" " * len(before), break_on_hyphens=False)
+        return [prefix + text]
+    lines = textwrap.wrap(text, WIDTH, initial_indent=prefix, subsequent_indent=" " * len(prefix), break_on_hyphens=False)
     return [escape_line(line) for line in lines]
 
 
@@ -128,18 +128,18 @@ def _describe_invalid(results: Results) -> Iterator[tuple[str, str]]:
     phrases = [_describe_type(results, type_) + _format_transaction_count(results, type_) for type_ in others[:1]] or [
         results.reason or "a checker rejected it"
     ]
-    first, also = (lost, others) if lost else (phrases, others[1:])
+    headline, also = (lost, others) if lost else (phrases, others[1:])
     names = (
         f" ({', '.join(type_ if type_ == 'lost-write' else _format_name(results, type_) for type_ in covered_types)})"
         if covered_types
         else ""
     )
-    yield "INVALID", f"{results.path}: {'; '.join(first[:MAX_SENTENCES])}{names}"
-    if not any(one.on_no_node or one.on_some_nodes for one in results.at_end):
+    yield "INVALID", f"{results.path}: {'; '.join(headline[:MAX_SENTENCES])}{names}"
+    if not any(counts.on_no_node or counts.on_some_nodes for counts in results.at_end):
         yield "at the end", "; ".join(describe_complete_data(results.at_end)).replace(" at the end", "")
     yield "tested", _describe_system(results)
-    by_rules = all(type_ in results.meanings for type_ in types) and not results.not_  # these findings say nothing about a model
-    yield "expected", "" if types and by_rules else _format_model(results.expected)
+    only_user_rules = all(type_ in results.meanings for type_ in types) and not results.not_  # these findings say nothing about a model
+    yield "expected", "" if types and only_user_rules else _format_model(results.expected)
     yield "still holds", "; ".join(map(_format_model, results.holds))
     also = sorted(also, key=lambda type_: -results.counts.get(type_, 0))
     yield (
@@ -169,18 +169,20 @@ def _describe_system(results: Results) -> str:
     if not tested:
         return ""
     system = " ".join([tested["target"], *sorted(set(results.versions.values()))[:2]])
-    shown = {name: str(value) for name, value in tested["options"].items()}
-    short = (f"{name}={text if len(text) <= MAX_OPTION_CHARS else f'{text[: MAX_OPTION_CHARS - 1]}…'}" for name, text in shown.items())
+    option_texts = {name: str(value) for name, value in tested["options"].items()}
+    short = (
+        f"{name}={text if len(text) <= MAX_OPTION_CHARS else f'{text[: MAX_OPTION_CHARS - 1]}…'}" for name, text in option_texts.items()
+    )
     options = ", ".join(short) or ("the settings that it has" if results.nodes else "its default options")
     serving = f", {tested['serving']} of them with clients" if "serving" in tested else ""
     return f"{system} with {options}; workload {tested['workload']}, {format_count(tested['nodes'], 'node')}{serving}"
 
 
-def _choose_example(results: Results, worst: str) -> Anomaly:
+def _choose_example(results: Results, worst_type: str) -> Anomaly:
     """Return the violation whose time the summary reports, or else one of the worst type."""
     timed_example, violations = results.example, [each for each in results.anomalies if not each.allowed]
     if timed_example is None or needs_no_fault(timed_example):
-        return next((each for each in violations if each.type == worst), results.anomalies[0])
+        return next((each for each in violations if each.type == worst_type), results.anomalies[0])
     same = (each for each in violations if (each.type, each.kind, each.key) == (timed_example.type, timed_example.kind, timed_example.key))
     return next(same, results.anomalies[0])
 
@@ -193,12 +195,12 @@ def describe_lost_data(results: Results) -> list[str]:
 def _describe_type(results: Results, type_: str) -> str:
     """Describe an anomaly type, as in `a read returned a value that had been overwritten (stale-read, on 34 of 64 keys)`."""
     kind = _find_commonest_kind(results, type_)
-    alike = [anomaly for anomaly in results.anomalies if anomaly.type == type_ and kind in (None, anomaly.kind)]
+    matching = [anomaly for anomaly in results.anomalies if anomaly.type == type_ and kind in (None, anomaly.kind)]
     # Prefer an anomaly that is not explained by a failed write, since that has its own description.
-    usual = min(alike, key=lambda anomaly: bool(anomaly.failed), default=Anomaly(type_, "", kind=kind))
-    phrases, name = describe_anomaly(usual, results.meanings), _format_name(results, type_)
+    representative = min(matching, key=lambda anomaly: bool(anomaly.failed), default=Anomaly(type_, "", kind=kind))
+    phrases, name = describe_anomaly(representative, results.meanings), _format_name(results, type_)
     if not phrases and type_ in results.meanings:
-        phrases = textwrap.shorten(usual.message, WIDTH, placeholder=" …")
+        phrases = textwrap.shorten(representative.message, WIDTH, placeholder=" …")
     return f"{phrases} ({name})" if phrases else name
 
 
@@ -224,11 +226,11 @@ def _find_commonest_kind(results: Results, type_: str) -> str | None:
 def format_key_count(results: Results, type_: str) -> str:
     """Return a suffix such as `, on 34 of 64 keys`, if keys are checked separately."""
     for checker in results.checkers.values():
-        keys, found = (checker.get("facts") or {}).get("keys"), (checker.get("counts") or {}).get(type_, 0)
+        keys, count = (checker.get("facts") or {}).get("keys"), (checker.get("counts") or {}).get(type_, 0)
         # Each key has at most one such finding. Mention keys only if there are several.
-        if type_ == "nonlinearizable" and isinstance(keys, int) and keys >= found > 0 < keys - 1:
+        if type_ == "nonlinearizable" and isinstance(keys, int) and keys >= count > 0 < keys - 1:
             return (
-                f", on {found:,} of {keys:,} "
+                f", on {count:,} of {keys:,} "
                 f"{'locks' if str(_find_commonest_kind(results, type_)).startswith(LOCK_ANOMALY_PREFIX) else 'keys'}"
             )
     return ""
@@ -248,9 +250,10 @@ def _describe_leftovers(results: Results) -> str:
         if damaged
         else []
     )
-    if moved := results.coverage.get("primary_moved"):
+    if primary_change := results.coverage.get("primary_moved"):
         phrases.append(
-            f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when "
+            f"the primary is {format_name_list(primary_change['now'])} now, and was {format_name_list(primary_change['before'])}: a "
+            "failover stays when "
             "its fault is over"
         )
     return "; ".join([*results.left_behind, *phrases])
@@ -275,8 +278,8 @@ def _describe_coverage(results: Results) -> Iterator[tuple[str, str]]:
     faults: dict[str, Any] = results.coverage.get("faults") or {}
     injected = [f"{kind} ×{facts['exercised']}" for kind, facts in faults.items() if facts["possible"] and facts["exercised"]]
     phrases = ", ".join(injected) + (f" within {seconds:g} s" if (seconds := results.tested.get("seconds")) else "")
-    moved = (results.coverage.get("power") or {}).get("primary_changes")
-    phrases += f"; the primary changed {format_times(moved)}" if moved else ""
+    primary_changes = (results.coverage.get("power") or {}).get("primary_changes")
+    phrases += f"; the primary changed {format_times(primary_changes)}" if primary_changes else ""
     yield "tried", f"{phrases}; no other kind of fault" if injected else "normal operation; no fault" if results.coverage else ""
     yield "tested", _describe_system(results)
     missed = [

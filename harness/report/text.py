@@ -57,10 +57,10 @@ def format_details(run: RunData) -> list[str]:
     return [escape_line(label_nodes(line, results.nodes)) for line in lines]
 
 
-def _format_part(what: str, results: Results, make: Callable[[], Iterable[str]]) -> list[str]:
+def _format_part(part_name: str, results: Results, build: Callable[[], Iterable[str]]) -> list[str]:
     """Return the lines of one part of a report, or a line that says why it failed."""
-    with isolate_failure(what, results.path) as failed:
-        return list(make())
+    with isolate_failure(part_name, results.path) as failed:
+        return list(build())
     return [f"  {line}" for line in failed]
 
 
@@ -69,15 +69,15 @@ def _format_examples(results: Results) -> Iterator[str]:
         yield from ["", *_format_anomaly(anomaly)]
     more = sum(results.counts.values()) - min(len(results.anomalies), MAX_EXAMPLES)
     if more > 0:
-        all_ = ", ".join(f"{kind} ×{count}" for kind, count in sorted(results.counts.items()))
-        yield from ["", f"  {more} more: {all_} in all"]
+        counts_text = ", ".join(f"{kind} ×{count}" for kind, count in sorted(results.counts.items()))
+        yield from ["", f"  {more} more: {counts_text} in all"]
 
 
 def _choose_examples(anomalies: list[Anomaly]) -> list[Anomaly]:
     """Choose the anomalies to show, preferring the first of each kind: three lost writes say no more than one."""
     # Reversed, so that the lowest index of each kind is the one that stays.
-    first = {(anomaly.type, anomaly.kind): number for number, anomaly in reversed([*enumerate(anomalies)])}
-    ranked = sorted(range(len(anomalies)), key=lambda number: (number not in first.values(), number))
+    first_of_kind = {(anomaly.type, anomaly.kind): number for number, anomaly in reversed([*enumerate(anomalies)])}
+    ranked = sorted(range(len(anomalies)), key=lambda number: (number not in first_of_kind.values(), number))
     return [anomalies[number] for number in sorted(ranked[:MAX_EXAMPLES])]
 
 
@@ -87,8 +87,8 @@ def _format_anomaly(anomaly: Anomaly) -> Iterable[str]:
     yield f"  {name}{key}"
     yield from textwrap.wrap(escape_line(anomaly.message), WIDTH, initial_indent="    ", subsequent_indent="    ")
     if anomaly.ops:
-        shown = ", ".join(f"#{index}" for index in anomaly.ops[:12]) + (", …" if len(anomaly.ops) > 12 else "")
-        yield f"    ops: {shown}"
+        ops_text = ", ".join(f"#{index}" for index in anomaly.ops[:12]) + (", …" if len(anomaly.ops) > 12 else "")
+        yield f"    ops: {ops_text}"
     if entries := [*(down.text() for down in anomaly.all_down[:MAX_FAULTS]), *anomaly.faults[:MAX_FAULTS]]:
         entries += [f"and {more} more"] if (more := len(anomaly.faults) - MAX_FAULTS) > 0 else []
         yield from textwrap.wrap(f"active then: {'; '.join(entries)}", WIDTH, initial_indent="    ", subsequent_indent="    ")
@@ -117,14 +117,14 @@ def _format_final_state(results: Results) -> Iterable[str]:
 
 def format_run_verdict(folder: Path, results: Results, in_full: bool = False) -> str:
     """Return a stored run's verdict, followed by the commands that repeat it and show more."""
-    faults = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
+    has_schedule = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
     events: Sequence[dict[str, Any]] = ()
     with isolate_failure("reading the run's events", results.path):
         events = read_events(folder / "events.jsonl")
     results = upgrade_results(results, events, folder)
     lines = [format_verdict(results, in_full, events)]
     if in_full:
-        lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if faults else ''}logs/, report.md")
+        lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if has_schedule else ''}logs/, report.md")
     lines += [format_labelled(label, command) for label, command in list_next_steps(folder, results)]
     if results.coverage.get("commands"):
         lines.append(format_labelled("", "a replay shows its commands, and runs them with --allow-commands"))
@@ -170,9 +170,9 @@ def write_report(case: Case, results: Results) -> None:
         "report.md": lambda: format_markdown_report(case, results),
         "clocks.svg": lambda: draw_clock_chart(list(offsets)),
     }
-    for name, make in files.items():
+    for name, build in files.items():
         with isolate_failure(f"writing {folder / name}", results.path):
-            replace_file(folder / name, make())
+            replace_file(folder / name, build())
 
 
 def format_markdown_report(case: Case, results: Results) -> str:
@@ -187,9 +187,9 @@ def format_markdown_report(case: Case, results: Results) -> str:
         "anomalies": lambda: _format_anomalies(results),
         "events": lambda: _format_events(events, results),
     }
-    for name, make in sections.items():
+    for name, build in sections.items():
         with isolate_failure(f"the section on {name} in report.md", results.path) as failed:
-            lines += list(make())
+            lines += list(build())
         lines += ["", *format_code_block(failed)] if failed else []
     return "\n".join(lines) + "\n"
 
@@ -216,8 +216,8 @@ def _format_anomalies(results: Results) -> Iterator[str]:
 
 
 def _format_events(events: Sequence[dict[str, Any]], results: Results) -> list[str]:
-    shown = [event for event in events if event["event"] not in ("phase", "lag", "offset")]
-    entries = ((event, _format_fields(event)) for event in shown[:200])
+    listed_events = [event for event in events if event["event"] not in ("phase", "lag", "offset")]
+    entries = ((event, _format_fields(event)) for event in listed_events[:200])
     entries = ((event, fields if event["event"] == "nodes" else label_nodes(fields, results.nodes)) for event, fields in entries)
     return [
         "",
@@ -243,8 +243,8 @@ def _format_faults(history: History, results: Results) -> list[str]:
     if not intervals:
         return []
     rows = ["", "## Faults", "", "| # | fault | from | to | in place | exercised | why not |", "|---|---|---|---|---|---|---|"]
-    for i in intervals:
-        end = f"{i.end / 1e9:.1f} s" if i.end is not None else "the end"
-        text, why = (format_markdown_cell(label_nodes(words, results.nodes)) for words in (i.text().split(" from ")[0], i.why))
-        rows.append(f"| {i.invoked} | {text} | {i.start / 1e9:.1f} s | {end} | {i.in_place} | {i.exercised} | {why} |")
+    for fault in intervals:
+        end = f"{fault.end / 1e9:.1f} s" if fault.end is not None else "the end"
+        text, why = (format_markdown_cell(label_nodes(cell, results.nodes)) for cell in (fault.text().split(" from ")[0], fault.why))
+        rows.append(f"| {fault.invoked} | {text} | {fault.start / 1e9:.1f} s | {end} | {fault.in_place} | {fault.exercised} | {why} |")
     return rows

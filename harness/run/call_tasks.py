@@ -34,16 +34,16 @@ async def call_tracking_tasks(call: Callable[[], Any], started: Tasks) -> Any:
 
 async def cancel_tasks(started: Tasks) -> None:
     """Cancel the tasks repeatedly until they end or time runs out: some libraries catch a cancellation to wait for the server again."""
-    until = time.monotonic() + CANCEL_TIMEOUT_S
-    while started and time.monotonic() < until:
+    deadline = time.monotonic() + CANCEL_TIMEOUT_S
+    while started and time.monotonic() < deadline:
         for task in list(started):
             task.cancel()
         await asyncio.wait(list(started), timeout=CANCEL_INTERVAL_S)
 
 
 def _create_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
-    given = {name: value for name, value in options.items() if value is not None}  # uvloop passes options of newer Pythons too
-    task: asyncio.Task[Any] = asyncio.Task(coroutine, loop=loop, **given)
+    task_options = {name: value for name, value in options.items() if value is not None}  # uvloop passes options of newer Pythons too
+    task: asyncio.Task[Any] = asyncio.Task(coroutine, loop=loop, **task_options)
     if (started := _started.get()) is not None:
         started.add(task)
         task.add_done_callback(started.discard)

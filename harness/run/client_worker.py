@@ -149,22 +149,32 @@ class ClientWorker:
         self.not_before = time.monotonic() + self.backoff_s
 
     def _handle_error(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
-        table = getattr(client, "errors", None)
-        definite = table.definite if table is not None else ()
+        error_table = getattr(client, "errors", None)
+        definite_types = error_table.definite if error_table is not None else ()
         # An explicit Definite or Indefinite overrides the table.
-        certain = isinstance(error, Definite) or (not isinstance(error, Indefinite) and isinstance(error, definite))
+        had_no_effect = isinstance(error, Definite) or (not isinstance(error, Indefinite) and isinstance(error, definite_types))
         if not isinstance(error, Definite) and self.generation == generation:
             self.retire()  # the state of the connection is unknown, so it is not used again
             if isinstance(error, ConnectionRefusedError):
                 self._back_off()
-        return self._make_completion(op, FAIL if certain or op.f in self.read_only else INFO, summarize_error(error))
+        return self._make_completion(op, FAIL if had_no_effect or op.f in self.read_only else INFO, summarize_error(error))
 
     def _handle_result(self, op: Op, answer: Any) -> Op:
         ext = op.ext
         if isinstance(answer, Result):
             answer, ext = answer
-        done = self.workload.complete(op, answer)
-        return Op(-1, 0, op.process, done.type, op.f, done.value, done.error, op.node, done.ext if done.ext is not None else ext)
+        completion = self.workload.complete(op, answer)
+        return Op(
+            -1,
+            0,
+            op.process,
+            completion.type,
+            op.f,
+            completion.value,
+            completion.error,
+            op.node,
+            completion.ext if completion.ext is not None else ext,
+        )
 
     def _make_completion(self, op: Op, type_: str, error: str) -> Op:
         return Op(-1, 0, op.process, type_, op.f, op.value, error, op.node, op.ext)
@@ -198,11 +208,11 @@ class ClientWorker:
     async def close(self) -> None:
         """Close the client at the end of the run, and wait at most a second for clients that are closing."""
         self.retire()
-        until = time.monotonic() + CLOSE_LIMIT_S
+        deadline = time.monotonic() + CLOSE_LIMIT_S
         tasks = {closing for closing in self.closing if isinstance(closing, asyncio.Task)}
         if tasks:
             await asyncio.wait(tasks, timeout=CLOSE_LIMIT_S)
-        while time.monotonic() < until and any(isinstance(old, threading.Thread) and old.is_alive() for old in self.closing):
+        while time.monotonic() < deadline and any(isinstance(old, threading.Thread) and old.is_alive() for old in self.closing):
             await asyncio.sleep(0.01)
 
 

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 
@@ -26,7 +26,7 @@ BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 
 async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> None:
     """Sample until cancelled. Errors do not end the run: unreadable clocks are recorded."""
-    if not isinstance(plane, AgentPlane):
+    if not isinstance(plane, AgentBackend):
         return
     pids: dict[str, Sequence[int]] = {}
     while True:
@@ -34,34 +34,34 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
         try:
             if not all(pids.get(node) for node in nodes):  # at the start, and after a restart of a node
                 pids = {node: place["pids"] for node, place in (await plane.places(nodes)).items()}
-            sent = time.time_ns()
+            sent_ns = time.time_ns()
             answer = await plane.read("offsets", nodes=pids)
-            fields = compute_offsets(answer["nodes"], sent, time.time_ns())
+            fields = compute_offsets(answer["nodes"], sent_ns, time.time_ns())
         except Exception as error:  # lost host, restarting agent: these figures are only for the report
             fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
         # Forget the pids of nodes that could not be read, so that the next turn looks them up again.
-        pids = {node: found for node, found in pids.items() if node in fields["nodes"]}
+        pids = {node: node_pids for node, node_pids in pids.items() if node in fields["nodes"]}
         emit("offset", fields)
         await asyncio.sleep(max(0.0, SAMPLE_INTERVAL_S - (time.monotonic() - begun)))
 
 
-def compute_offsets(found: Mapping[str, Any], sent: int, back: int) -> dict[str, Any]:
+def compute_offsets(readings: Mapping[str, Any], sent_ns: int, received_ns: int) -> dict[str, Any]:
     """Convert agents' clock readings into the fields of an `offset` event.
 
     Each node's reading has either `why` (the clock could not be read), or `low` and `high` (bounds of the node's offset from the agent's
     clock), `now` (the agent's clock) and `boot` (the boot id of the agent's machine). The other two arguments are our clock when the
     request was sent and when its answer arrived. All times are in ns.
     """
-    boot = (
+    our_boot_id = (
         BOOT_ID_FILE.read_text().strip() if BOOT_ID_FILE.exists() else ""
     )  # a controller without Linux does not share its clock with an agent
     fields: dict[str, Any] = {"nodes": {}}
-    for node, read in found.items():
-        if "why" in read:
-            fields.setdefault("unread", {})[node] = read["why"]
+    for node, reading in readings.items():
+        if "why" in reading:
+            fields.setdefault("unread", {})[node] = reading["why"]
             continue
         # Bound the agent's offset from us. The same boot id means the same clock. Otherwise the agent read its clock at
         # some moment of the round trip.
-        low, high = (0, 0) if read["boot"] == boot else (read["now"] - back, read["now"] - sent)
-        fields["nodes"][node] = [round((read["low"] + low) / 1e6, 3), round((read["high"] + high) / 1e6, 3)]
+        low, high = (0, 0) if reading["boot"] == our_boot_id else (reading["now"] - received_ns, reading["now"] - sent_ns)
+        fields["nodes"][node] = [round((reading["low"] + low) / 1e6, 3), round((reading["high"] + high) / 1e6, 3)]
     return fields

@@ -21,8 +21,8 @@ def announce_commands(setup: Setup, allowed: bool) -> None:
     commands = setup.schedule(setup.nodes).commands if setup.plan.schedule else []
     if not commands:
         return
-    shown = "\n".join(line for command in commands for line in _describe_command(command, list_secrets(setup.target)))
-    print(f"the schedule runs commands, and nothing undoes them:\n{shown}", file=sys.stderr, flush=True)
+    listing = "\n".join(line for command in commands for line in _describe_command(command, list_secrets(setup.target)))
+    print(f"the schedule runs commands, and nothing undoes them:\n{listing}", file=sys.stderr, flush=True)
     if any(MASK_IN_COMMAND in command["run"] for command in commands):
         message = f"a command of {setup.plan.schedule} was stored without its password"
         raise UsageError(message, "nothing was started", "give the original schedule: --schedule FILE")

@@ -34,23 +34,23 @@ class EarlyViolation(msgspec.Struct):
     at_s: float = 0.0
 
 
-async def wait_for_violation(folder: Path, hint: Callable[[], bool]) -> EarlyViolation:
+async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool]) -> EarlyViolation:
     """Check the run periodically, and return its first confirmed violation.
 
     The callback is a cheap test for a suspected violation, and is polled between checks. The first time that it returns True, the next
     check starts immediately.
     """
-    hinted = False
+    was_suspected = False
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_CheckerProcess(folder, Path(copy))) as checker:
         while True:
             begun = time.monotonic()
             violation = await checker.ask()
             if violation.type:
                 return violation
-            until = time.monotonic() + max(MIN_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - begun))
-            while time.monotonic() < until and (hinted or not hint()):
+            next_check_at = time.monotonic() + max(MIN_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - begun))
+            while time.monotonic() < next_check_at and (was_suspected or not is_suspected()):
                 await asyncio.sleep(POLL_INTERVAL_S)
-            hinted = hinted or hint()
+            was_suspected = was_suspected or is_suspected()
 
 
 class _CheckerProcess:
@@ -94,26 +94,26 @@ def check_so_far(folder: Path, copy: Path) -> EarlyViolation:
     shutil.copy(folder / "events.jsonl", copy)
     if not _add_lines(folder / "history.jsonl", copy / "history.jsonl"):
         return EarlyViolation()
-    question = CheckRequest(budget=Budget(timeout_s=CHECK_TIMEOUT_S / 2), allow_code=True)  # the copy is of our own run
-    case = read_case(copy, question)
-    clients = case.clients_only()  # nodes that are down and faults not yet injected mean nothing before the end
+    request = CheckRequest(budget=Budget(timeout_s=CHECK_TIMEOUT_S / 2), allow_code=True)  # the copy is of our own run
+    case = read_case(copy, request)
+    client_case = case.clients_only()  # nodes that are down and faults not yet injected mean nothing before the end
     if not any(op.is_client for op in case.history.ops):
         return EarlyViolation()
-    results = check_case(clients, question)
+    results = check_case(client_case, request)
     if results.valid is not False:
         return EarlyViolation()
-    worst = next((one for one in results.anomalies if one.type in results.broken), None)
+    worst = next((anomaly for anomaly in results.anomalies if anomaly.type in results.broken), None)
     at_s = results.example.between_s[1] if results.example is not None else case.history.ops[-1].time / 1e9
     return EarlyViolation(worst.type if worst else results.broken[0], worst.message if worst else "", at_s)
 
 
 def _add_lines(source: Path, copy: Path) -> bool:
     """Append the complete lines that the copy lacks. Return False if it is still empty."""
-    have = copy.stat().st_size if copy.exists() else 0
-    with contextlib.suppress(FileNotFoundError), source.open("rb") as read, copy.open("ab") as write:
-        read.seek(have)
-        new = read.read()
-        write.write(new[: new.rfind(b"\n") + 1])
+    copied_bytes = copy.stat().st_size if copy.exists() else 0
+    with contextlib.suppress(FileNotFoundError), source.open("rb") as reader, copy.open("ab") as writer:
+        reader.seek(copied_bytes)
+        new_bytes = reader.read()
+        writer.write(new_bytes[: new_bytes.rfind(b"\n") + 1])
     return copy.exists() and copy.stat().st_size > 0
 
 

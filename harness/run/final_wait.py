@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.check.final_wait import IN_SYNC, LIMIT, MIN_REPORTED_WAIT_S, STANDSTILL, FinalWaitResult
-from splitbrain.harness.clusters.replicas.convergence import Convergence
+from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import format_missing_elements
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import UsageError, summarize_error
@@ -54,37 +54,39 @@ async def wait_until_in_sync(target: Target, accesses: Sequence[Access], limit_s
             raise UsageError(message, way_out="return None if the node has caught up, else what it lacks")
         return answer
 
-    begun, behind, announced = time.monotonic(), dict[str, str](), False
+    begun, last_lagging, announced = time.monotonic(), dict[str, str](), False
     while True:
         answers = await asyncio.gather(*map(ask, accesses))
         lagging = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
         waited_s = time.monotonic() - begun
         if not lagging or waited_s >= limit_s:
-            return FinalWaitResult("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or behind)
-        behind = lagging
+            return FinalWaitResult("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or last_lagging)
+        last_lagging = lagging
         if not announced and waited_s > MIN_REPORTED_WAIT_S:
             announced = True
             say(f"final reads wait {limit_s:g} s at most for {', '.join(f'{node} ({why})' for node, why in lagging.items())}")
         await asyncio.sleep(min(ASK_EVERY_S, max(0.0, limit_s - waited_s)))
 
 
-async def wait_until_replicas_equal(looks: Convergence, limit_s: float) -> FinalWaitResult | None:
+async def wait_until_replicas_equal(convergence: ConvergenceMonitor, limit_s: float) -> FinalWaitResult | None:
     """Wait until all replicas are equal, stop making progress, or the time is up. Return None if some node gave no dump."""
-    begun, before = time.monotonic(), looks.looks
-    looks.waited_for = True
-    looks.healed_event.set()
+    begun, comparisons_before = time.monotonic(), convergence.comparison_count
+    convergence.waited_for = True
+    convergence.healed_event.set()
     while True:
         waited_s = time.monotonic() - begun
         # `.looks` counts the comparisons, and only one made since this wait began is trusted. `silent` has the nodes that
         # gave no dump, `apart` the differences, and `still_s` the time without progress.
-        if looks.looks > before and looks.silent:
+        if convergence.comparison_count > comparisons_before and convergence.silent:
             return None
-        equal = looks.looks > before and not looks.apart
-        stalled = looks.looks > before and looks.still_s >= REPLICAS_STALL_S
+        equal = convergence.comparison_count > comparisons_before and not convergence.apart
+        stalled = convergence.comparison_count > comparisons_before and convergence.still_s >= REPLICAS_STALL_S
         if equal or stalled or waited_s >= limit_s:
             ended = IN_SYNC if equal else STANDSTILL if stalled else LIMIT
-            behind = {node: format_missing_elements(one, node) for one in reversed(looks.apart) for node in one.lacks}
-            return FinalWaitResult("replicas", round(waited_s, 2), limit_s, ended, behind)
+            lagging = {
+                node: format_missing_elements(difference, node) for difference in reversed(convergence.apart) for node in difference.lacks
+            }
+            return FinalWaitResult("replicas", round(waited_s, 2), limit_s, ended, lagging)
         await asyncio.sleep(0.05)
 
 
@@ -101,30 +103,32 @@ class FinalAnswers:
         """Record an op of the final phase."""
         if op.type == INVOKE:
             if op.node is not None and (op.f in self.read_only or _is_read_only_txn(op.value)):
-                question = _canonical_json([op.f, op.value])
-                self._fields[question] = {"f": op.f, "value": op.value}
-                self._open[op.process] = question, op.node
-                self.given.setdefault(question, {}).setdefault(op.node, None)
+                read_id = _canonical_json([op.f, op.value])
+                self._fields[read_id] = {"f": op.f, "value": op.value}
+                self._open[op.process] = read_id, op.node
+                self.given.setdefault(read_id, {}).setdefault(op.node, None)
         elif (pending := self._open.pop(op.process, None)) is not None and op.type == OK:
             self.given[pending[0]][pending[1]] = hash(_canonical_json(_sort_lists(op.value)))
 
     def find_disagreements(self) -> dict[Hashable, dict[str, Hashable]]:
         """Return the reads that nodes answered differently, or that only some of them answered."""
-        return {question: dict(by_node) for question, by_node in self.given.items() if len(set(by_node.values())) > 1}
+        return {read_id: dict(by_node) for read_id, by_node in self.given.items() if len(set(by_node.values())) > 1}
 
-    def build_retries(self, questions: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
+    def build_retries(self, disputed_reads: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
         """Return a generator that repeats these reads on each node, distributed over the threads."""
-        nodes = sorted({node for by_node in questions.values() for node in by_node})
-        work: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
+        nodes = sorted({node for by_node in disputed_reads.values() for node in by_node})
+        reads_by_thread: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
         # Deal the nodes out to the threads in turn. All reads of one node go to one thread.
         for number, node in enumerate(nodes):
-            fields = [{**self._fields[question], "node": node} for question, by_node in questions.items() if node in by_node]
-            work[number % len(work)] += [gen.until_ok(gen.limit(MAX_READ_ATTEMPTS, gen.repeat(each))) for each in fields]
-        return gen.any_of(*(gen.on_threads(_match_thread(thread), gen.lift(ops)) for thread, ops in enumerate(work)))
+            fields = [{**self._fields[read_id], "node": node} for read_id, by_node in disputed_reads.items() if node in by_node]
+            reads_by_thread[number % len(reads_by_thread)] += [
+                gen.until_ok(gen.limit(MAX_READ_ATTEMPTS, gen.repeat(op_fields))) for op_fields in fields
+            ]
+        return gen.any_of(*(gen.on_threads(_match_thread(thread), gen.lift(ops)) for thread, ops in enumerate(reads_by_thread)))
 
 
 async def repeat_final_reads(
-    answers: FinalAnswers, read: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float
+    answers: FinalAnswers, run_reads: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float
 ) -> FinalWaitResult:
     """Repeat the final reads on which nodes disagree, until they agree, nothing changes any more, or the time is up.
 
@@ -138,9 +142,9 @@ async def repeat_final_reads(
             ended = LIMIT if now - begun >= limit_s else STANDSTILL
             return FinalWaitResult("reads", round(now - begun, 2), limit_s, ended)
         await asyncio.sleep(min(pause_s, max(0.0, limit_s - (now - begun))))
-        await read(answers.build_retries(disputed, threads), max(1.0, limit_s - (time.monotonic() - begun)))
-        before, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, MAX_PAUSE_S)
-        if disputed != before:
+        await run_reads(answers.build_retries(disputed, threads), max(1.0, limit_s - (time.monotonic() - begun)))
+        previously_disputed, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, MAX_PAUSE_S)
+        if disputed != previously_disputed:
             last_progress = time.monotonic()
     return FinalWaitResult("reads", round(time.monotonic() - begun, 2), limit_s, IN_SYNC)
 
@@ -153,7 +157,7 @@ def _is_read_only_txn(value: Any) -> bool:
 def _sort_lists(value: Any) -> Any:
     """Return the value with every list sorted, since nodes may list the same elements in any order."""
     if isinstance(value, dict):
-        return {key: _sort_lists(each) for key, each in value.items()}
+        return {key: _sort_lists(item) for key, item in value.items()}
     if not isinstance(value, list | tuple):
         return value
     if set(map(type, value)) <= {int} or set(map(type, value)) <= {str}:

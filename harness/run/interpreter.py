@@ -110,9 +110,9 @@ class Interpreter:
 
     def summary(self) -> InterpreterStats:
         """Return the statistics so far."""
-        ordered = sorted(self.lags)
-        if ordered:
-            self.totals.lag_p99_ns = ordered[len(ordered) * 99 // 100]
+        sorted_lags = sorted(self.lags)
+        if sorted_lags:
+            self.totals.lag_p99_ns = sorted_lags[len(sorted_lags) * 99 // 100]
         return self.totals
 
     async def run(self, generator: Any, deadline_s: float, stop: asyncio.Event | None = None) -> InterpreterStats:
@@ -125,7 +125,7 @@ class Interpreter:
         if stopping is not None:
             stopping.add_done_callback(lambda _: self.wake.set())
         # Garbage collection pauses cause lag. Exclude the existing objects from collection, and collect less often.
-        before = gc.get_threshold()
+        gc_thresholds = gc.get_threshold()
         gc.collect()
         gc.freeze()
         gc.set_threshold(50_000, 50, 1000)
@@ -134,7 +134,7 @@ class Interpreter:
         finally:
             if stopping is not None:
                 stopping.cancel()
-            gc.set_threshold(*before)
+            gc.set_threshold(*gc_thresholds)
             gc.unfreeze()
             self.journal.flush()
         return self.summary()
@@ -155,49 +155,49 @@ class Interpreter:
         self.notifications.append(Op(-1, self.clock(), FACT, INVOKE, f, value))
         self.wake.set()
 
-    async def _run(self, current: Generator, end: int) -> None:
+    async def _run(self, generator: Generator, end_ns: int) -> None:
         """Run the scheduling loop until the generator is exhausted, `stop` is set, or the clock reaches the deadline."""
-        ctx, stop, burst, due = self.ctx, self.stop, 0, 0  # due: when the next op should be dispatched
+        ctx, stop, dispatched_in_a_row, due_ns = self.ctx, self.stop, 0, 0  # due: when the next op should be dispatched
         while True:
             # Completions come first, so that the generator sees every free thread when it chooses the next operation.
-            current = self._complete_all(current)
+            generator = self._complete_all(generator)
             now = ctx.time = self.clock()
-            if now >= end or (stop is not None and stop.is_set()):
+            if now >= end_ns or (stop is not None and stop.is_set()):
                 self.totals.stopped = stop is not None and stop.is_set()
-                self.totals.out_of_time = now >= end
-                self._abandon_all(current)
+                self.totals.out_of_time = now >= end_ns
+                self._abandon_all(generator)
                 return
-            op, successor = current.op(ctx)
+            op, successor = generator.op(ctx)
             # Exhausted. Operations in flight must still complete or time out.
             if op is None:
                 if not self.in_flight:
                     return
-                due = 0
-                await self._wait(self._next_deadline(end, now))
+                due_ns = 0
+                await self._wait(self._next_deadline(end_ns, now))
             elif op is PENDING:
-                current, due = (successor if successor is not None else current), 0
+                generator, due_ns = (successor if successor is not None else generator), 0
                 # The generator cannot choose yet. It may be waiting for the clock rather than for a completion, so poll.
-                await self._wait(min(PENDING_WAIT_NS, self._next_deadline(end, now)))
+                await self._wait(min(PENDING_WAIT_NS, self._next_deadline(end_ns, now)))
             elif op.time > now:
                 # Discard the successor: generators are pure, and a completion in the meantime may change the next operation.
-                due = op.time
-                await self._wait(min(op.time - now, self._next_deadline(end, now)))
+                due_ns = op.time
+                await self._wait(min(op.time - now, self._next_deadline(end_ns, now)))
             else:
                 # A generator that is asked late may return the current time, so measure against the time it first announced.
-                self._note_lag(now - (min(due, op.time) or op.time))
-                current = self._dispatch(op, successor if successor is not None else EXHAUSTED, now)
-                due = 0
-                burst += 1
+                self._note_lag(now - (min(due_ns, op.time) or op.time))
+                generator = self._dispatch(op, successor if successor is not None else EXHAUSTED, now)
+                due_ns = 0
+                dispatched_in_a_row += 1
                 # This branch has no other await. Without one, the tasks just dispatched would not get to run while operations
                 # are due.
-                if burst >= MAX_BURST:
-                    burst = 0
+                if dispatched_in_a_row >= MAX_BURST:
+                    dispatched_in_a_row = 0
                     await asyncio.sleep(0)
 
-    def _next_deadline(self, end: int, now: int) -> int:
+    def _next_deadline(self, end_ns: int, now: int) -> int:
         """Return the nanoseconds until the next operation times out or the run ends."""
-        heads = [queue[0].deadline for queue in self.timeout_queues if queue]
-        return max(0, min([end, *heads]) - now)
+        deadlines = [queue[0].deadline for queue in self.timeout_queues if queue]
+        return max(0, min([end_ns, *deadlines]) - now)
 
     async def _wait(self, ns: int) -> None:
         """Sleep until something completes or is notified, for at most `ns` nanoseconds."""
@@ -216,18 +216,18 @@ class Interpreter:
         if lag > self.totals.lag_max_ns:
             self.totals.lag_max_ns = lag
 
-    def _dispatch(self, op: Op, current: Generator, now: int) -> Generator:
+    def _dispatch(self, op: Op, generator: Generator, now: int) -> Generator:
         """Record an invocation and start it on its worker. Return the updated generator."""
         ctx = self.ctx
         thread = ctx.thread_of(op)
         assert thread in ctx.free, f"{op} is for a thread that is busy"
         assert op.process == self.process_of[thread], f"{op} is for a process that is retired: {thread} runs {self.process_of[thread]}"
         # Mark the thread as busy.
-        at = ctx.free.index(thread)
-        ctx.free = ctx.free[:at] + ctx.free[at + 1 :]
+        position = ctx.free.index(thread)
+        ctx.free = ctx.free[:position] + ctx.free[position + 1 :]
         if op.type in (SLEEP, LOG):
             self._run_pseudo_op(op, thread)
-            return current
+            return generator
         assert op.type == INVOKE, f"{op} is not an invocation"
         worker = self.workers[thread]
         if op.node is None:
@@ -238,16 +238,16 @@ class Interpreter:
         self.journal.flush()
         if self.observe is not None:
             self.observe(op)
-        current = current.update(ctx, op)
-        nemesis = isinstance(thread, str)
-        limit_ns = round(getattr(worker, "limit_s", NEMESIS_TIMEOUT_S) * SECOND) if nemesis else self.timeout_ns
+        generator = generator.update(ctx, op)
+        is_nemesis = isinstance(thread, str)
+        limit_ns = round(getattr(worker, "limit_s", NEMESIS_TIMEOUT_S) * SECOND) if is_nemesis else self.timeout_ns
         # Only the final heal has a longer limit, and it is the last operation, so the timeout queue stays sorted.
         flight = _InFlight(op, thread, now + limit_ns)
         self.in_flight[thread] = flight
         if worker.blocking:
-            self.timeout_queues[nemesis].append(flight)
+            self.timeout_queues[is_nemesis].append(flight)
             self._get_blocking_thread(thread).put(flight)
-            return current
+            return generator
         try:
             answer = worker.invoke(op)
         except Exception as error:  # workers should not raise; the outcome is unknown
@@ -256,11 +256,11 @@ class Interpreter:
         if isinstance(answer, Op):
             self.done.append((flight, answer))
         else:
-            self.timeout_queues[nemesis].append(flight)
+            self.timeout_queues[is_nemesis].append(flight)
             assert self.loop is not None
             flight.task = self.loop.create_task(answer) if isinstance(answer, CoroutineType) else asyncio.ensure_future(answer)
             flight.task.add_done_callback(partial(self._on_task_done, flight))
-        return current
+        return generator
 
     def _run_pseudo_op(self, op: Op, thread: Thread) -> None:
         """Execute a sleep or log operation. These occupy their thread but are not recorded."""
@@ -289,26 +289,26 @@ class Interpreter:
         self.done.append((flight, op))
         self.wake.set()
 
-    def _complete_all(self, current: Generator) -> Generator:
+    def _complete_all(self, generator: Generator) -> Generator:
         """Process queued completions, notifications and timeouts. Return the updated generator."""
         while self.done:
             flight, op = self.done.popleft()
             if self.in_flight.get(flight.thread) is flight:  # else it was abandoned, and the late answer is dropped
-                current = self._complete(flight, op, current)
+                generator = self._complete(flight, op, generator)
         while self.notifications:
-            current = current.update(self.ctx, self.notifications.popleft())
+            generator = generator.update(self.ctx, self.notifications.popleft())
         if self.timeout_queues[0] or self.timeout_queues[1]:
-            current = self._expire(current)
-        return current
+            generator = self._expire(generator)
+        return generator
 
-    def _complete(self, flight: _InFlight, op: Op, current: Generator) -> Generator:
+    def _complete(self, flight: _InFlight, op: Op, generator: Generator) -> Generator:
         """Record a completion and free its thread. Return the updated generator."""
         ctx, thread = self.ctx, flight.thread
         del self.in_flight[thread]
         ctx.free = (*ctx.free, thread)
         if flight.op.type in (SLEEP, LOG):
             ctx.idled += 1
-            return current
+            return generator
         if op.type not in COMPLETIONS or op.f != flight.op.f:
             op = _make_unknown_completion(
                 self.workers[flight.thread], flight.op, f"the client's answer is not a completion: type {op.type!r}, f {op.f!r}"
@@ -324,15 +324,15 @@ class Interpreter:
             self.journal.record(op)
         if self.observe is not None:
             self.observe(op)
-        current = current.update(ctx, op)
+        generator = generator.update(ctx, op)
         # Change the process only now, so that the generator saw the completion under the old one. Adding the number of
         # clients keeps process numbers unique across threads.
         if op.type == INFO and isinstance(thread, int):
             self.process_of[thread] = int(op.process) + ctx.clients
             self.workers[thread].retire()
-        return current
+        return generator
 
-    def _expire(self, current: Generator) -> Generator:
+    def _expire(self, generator: Generator) -> Generator:
         """Abandon the operations that are past their deadline. Return the updated generator."""
         now = self.clock()
         for queue in self.timeout_queues:
@@ -341,8 +341,8 @@ class Interpreter:
                 flight = queue.popleft()
                 if self.in_flight.get(flight.thread) is flight:
                     self.totals.abandoned += 1
-                    current = self._complete(flight, self._abandon(flight, "timeout"), current)
-        return current
+                    generator = self._complete(flight, self._abandon(flight, "timeout"), generator)
+        return generator
 
     def _abandon(self, flight: _InFlight, why: str) -> Op:
         """Give up on a call and return its completion: `fail` if it was never sent or is read-only, otherwise `info`."""
@@ -357,7 +357,7 @@ class Interpreter:
             return _make_completion(flight.op, FAIL, f"no-client: {why}")
         return _make_unknown_completion(self.workers[flight.thread], flight.op, why)
 
-    def _abandon_all(self, current: Generator) -> None:
+    def _abandon_all(self, generator: Generator) -> None:
         """Give up on every operation in flight, and record its completion."""
         for flight in list(self.in_flight.values()):
             if flight.op.type in (SLEEP, LOG):
@@ -365,14 +365,14 @@ class Interpreter:
                 self.ctx.idled += 1
                 self.ctx.free = (*self.ctx.free, flight.thread)
             else:
-                current = self._complete(flight, self._abandon(flight, "the run was stopped"), current)
+                generator = self._complete(flight, self._abandon(flight, "the run was stopped"), generator)
 
     def _get_blocking_thread(self, thread: Thread) -> _BlockingThread:
-        found = self.blocking_threads.get(thread)
-        if found is None:
+        blocking_thread = self.blocking_threads.get(thread)
+        if blocking_thread is None:
             assert self.loop is not None
-            found = self.blocking_threads[thread] = _BlockingThread(self.workers[thread], self.loop, self._queue_completion)
-        return found
+            blocking_thread = self.blocking_threads[thread] = _BlockingThread(self.workers[thread], self.loop, self._queue_completion)
+        return blocking_thread
 
     async def close(self) -> None:
         """Close all workers, waiting at most two seconds."""

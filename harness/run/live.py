@@ -74,11 +74,11 @@ class LiveView:
             return
         index = self.opened.pop(op.process, -1)
         if op.f == "heal":
-            of = op.value.get("of") if isinstance(op.value, dict) else None
-            if of == "all":
+            healed_index = op.value.get("of") if isinstance(op.value, dict) else None
+            if healed_index == "all":
                 self.faults.clear()
             else:
-                self.faults.pop(of, None)  # type: ignore[arg-type]
+                self.faults.pop(healed_index, None)  # type: ignore[arg-type]
         elif op.type == OK:
             self.injected[op.f] += 1
             self.faults[index] = f"{op.f} {describe_value(op.value)}".strip()
@@ -180,10 +180,10 @@ class LiveView:
         from rich.padding import Padding
         from rich.progress_bar import ProgressBar
 
-        lasts = {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
-        if not lasts:
+        phase_length_s = {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
+        if not phase_length_s:
             return []
-        bar = ProgressBar(total=lasts, completed=min(lasts, (self.now - self.phase_since) / 1e9), width=60)
+        bar = ProgressBar(total=phase_length_s, completed=min(phase_length_s, (self.now - self.phase_since) / 1e9), width=60)
         return [Padding(bar, 0)]  # a bar alone does not end its line
 
     def _render_nodes(self) -> list[Any]:
@@ -193,8 +193,8 @@ class LiveView:
         if not self.recent or self.now - self.recent[-1][0] > SILENT_NS:  # no requests are completing, so silence means nothing
             return []
         silent = {node: self.now - last for node, last in sorted(self.last_ok.items()) if self.now - last > SILENT_NS}
-        up = [node for node in sorted(self.last_ok) if node not in silent]
-        parts = [f"answering: {', '.join(up) or 'none'}"] if self.last_ok else []
+        answering = [node for node in sorted(self.last_ok) if node not in silent]
+        parts = [f"answering: {', '.join(answering) or 'none'}"] if self.last_ok else []
         parts += [f"silent: {', '.join(f'{node} ({ns / 1e9:.0f} s)' for node, ns in silent.items())}"] if silent else []
         return [Text(label_nodes("   ".join(parts), self.names), style="yellow" if silent else "")] if parts else []
 
@@ -206,8 +206,8 @@ class LiveView:
         rate = len(self.recent) / span_s
         if not latencies:
             return f"{rate:.0f} ops/s, none of them ok in the last 5 s"
-        median, high = latencies[len(latencies) // 2], latencies[min(len(latencies) - 1, len(latencies) * 99 // 100)]
+        median, p99 = latencies[len(latencies) // 2], latencies[min(len(latencies) - 1, len(latencies) * 99 // 100)]
         return (
-            f"{rate:.0f} ops/s; latency of ok ops: median {median / 1e6:.1f} ms, 99 % {high / 1e6:.1f} ms, worst "
+            f"{rate:.0f} ops/s; latency of ok ops: median {median / 1e6:.1f} ms, 99 % {p99 / 1e6:.1f} ms, worst "
             f"{latencies[-1] / 1e6:.1f} ms"
         )

@@ -21,7 +21,7 @@ import msgspec
 
 from splitbrain.harness.check.final_wait import FinalWaitResult
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
-from splitbrain.harness.clusters.replicas.convergence import Convergence
+from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.aliases import list_node_aliases
@@ -89,28 +89,28 @@ class LoadDriver:
         self.start_ns = self.stored_ns = 0  # when the fault phase begins; when schedule.toml was last written
         self.nemesis_ops: list[Op] = []
         self.answers: FinalAnswers | None = None  # of the final reads, if they may have to be repeated
-        self.convergence: Convergence | None = None
+        self.convergence: ConvergenceMonitor | None = None
         self.plane = ClientFaultBackend(self.cluster.plane, events.emit)
         if can_dump_replicas(self.target):
-            holders = [self.access(name) for name in list_data_nodes(self.cluster)]
-            self.convergence = Convergence(self.target, holders, workload.context.prefix, events.now)
+            data_nodes = [self.access(name) for name in list_data_nodes(self.cluster)]
+            self.convergence = ConvergenceMonitor(self.target, data_nodes, workload.context.prefix, events.now)
 
     async def run(self, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> None:
         """Run all phases. An interruption skips to the heal. `recover` waits for the nodes and returns those that do not serve again."""
         # Build the schedule driver for the fault mechanisms that this cluster really has.
         mechanisms = await self.plane.mechanisms()
-        elections, known = self.setup.has_elections(len(list_data_nodes(self.cluster))), list_node_aliases(self.cluster.nodes)
-        members = len(make_target_site(self.cluster).nodes)
+        elections, aliases = self.setup.has_elections(len(list_data_nodes(self.cluster))), list_node_aliases(self.cluster.nodes)
+        member_count = len(make_target_site(self.cluster).nodes)
         driver = self.driver = self.setup.schedule(
-            self.running.names, mechanisms=mechanisms, known=known, members=members, elections=elections
+            self.running.names, mechanisms=mechanisms, known=aliases, members=member_count, elections=elections
         )
         if driver.cuts_clients:
             await self.plane.start_relay()
         # Record what the run is meant to exercise. The checkers later compare that with what happened.
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
         self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s})
-        workload = None if self.conditions is None else list(self.conditions)
-        declared = DeclaredConditions(workload, driver.provokes, elections, driver.failover_hint, self.target.network is None)
+        workload_conditions = None if self.conditions is None else list(self.conditions)
+        declared = DeclaredConditions(workload_conditions, driver.provokes, elections, driver.failover_hint, self.target.network is None)
         self.events.emit(CONDITIONS, msgspec.to_builtins(declared))
         if self.fixed_load:
             self.events.emit("fixed-load", {})
@@ -125,17 +125,17 @@ class LoadDriver:
         watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
         if self.plan.stop_on_anomaly:
             watchers.append(asyncio.create_task(self._stop_on_violation()))
-        comparing = asyncio.create_task(self.convergence.watch()) if self.convergence is not None else None
+        replica_watcher = asyncio.create_task(self.convergence.watch()) if self.convergence is not None else None
         try:
             await self._run_load(interpreter, driver)
-            waited = await self._wait_for_replicas()
-            if comparing is not None:
-                comparing.cancel()
+            wait_result = await self._wait_for_replicas()
+            if replica_watcher is not None:
+                replica_watcher.cancel()
                 await self._compare_replicas()
-            await self._run_final_reads(interpreter, waited)
+            await self._run_final_reads(interpreter, wait_result)
             self.events.emit("lag", msgspec.to_builtins(interpreter.summary()))
         finally:
-            for watcher in [*watchers, *([comparing] if comparing is not None else [])]:
+            for watcher in [*watchers, *([replica_watcher] if replica_watcher is not None else [])]:
                 watcher.cancel()
             await interpreter.close()
             await self.plane.stop_relay()
@@ -166,9 +166,9 @@ class LoadDriver:
         view = View(running.names, running.roles, self._ask_primaries, Random(self.plan.seed), failover_s, running=running).of(self.cluster)
         view = view._replace(backends=lambda: self.backends)
         blocking = is_blocking(self.target.client_class())
-        runs = self._note_client_activity if driver.cuts_clients else lambda node: None
+        on_client_op = self._note_client_activity if driver.cuts_clients else lambda node: None
         workers: dict[Thread, Any] = {
-            i: ClientWorker(self.workload, make_opener({}), self.serving[i % len(self.serving)], blocking, runs)
+            i: ClientWorker(self.workload, make_opener({}), self.serving[i % len(self.serving)], blocking, on_client_op)
             for i in range(self.threads)
         }
         workers.update(driver.workers(self.plane, view))
@@ -190,30 +190,32 @@ class LoadDriver:
         self.start_ns = now + round(plan.healthy * SECOND)
         end_ns = self.start_ns + round(plan.time_limit * SECOND)
         self._enter_phase("healthy")
-        struck = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
+        fault_phase_timer = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
         disk_sync = asyncio.create_task(self._settle_disks(plan.healthy / 2))
         load = pace_load(self.workload, plan.rate, plan.seed, self.fixed_load) if plan.rate else None
         if load is not None and self.fixed_load:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
         # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the
         # settling.
-        wait = gen.sleep(plan.healthy + plan.time_limit)
-        loaded_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
+        wait_for_faults = gen.sleep(plan.healthy + plan.time_limit)
+        settle_under_load_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
         settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last
-        faults = gen.any_of(_on_nemesis([wait, HEAL_ALL, gen.sleep(loaded_s), settled]), driver.generator(self.start_ns, end_ns))
+        faults = gen.any_of(
+            _on_nemesis([wait_for_faults, HEAL_ALL, gen.sleep(settle_under_load_s), settled]), driver.generator(self.start_ns, end_ns)
+        )
         # A backstop in case something hangs.
         limit_s = plan.healthy + plan.time_limit + self.settle_s + self.healer.limit_s + SLACK_S
         # Normally the load is endless, and `shortest_any` ends it with the faults. A fixed load has its own time limit and
         # ends first, which must not cut the heal short.
-        both = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)
-        await interpreter.run(both, limit_s, self.stop_load)
-        struck.cancel()
+        load_and_faults = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)
+        await interpreter.run(load_and_faults, limit_s, self.stop_load)
+        fault_phase_timer.cancel()
         disk_sync.cancel()
         if self.healer.healed_s is None:  # the run was interrupted, perhaps during the heal, or the load ended first
             await interpreter.run(_on_nemesis([HEAL_ALL]), self.healer.limit_s + SLACK_S)
         # An interruption does not shorten the settling, because the final reads depend on it.
-        settled_s = (self.healer.healed_s or time.monotonic()) + self.settle_s
-        await asyncio.sleep(max(self.settle_s * QUIET_SHARE, settled_s - time.monotonic()))
+        settled_at = (self.healer.healed_s or time.monotonic()) + self.settle_s
+        await asyncio.sleep(max(self.settle_s * QUIET_SHARE, settled_at - time.monotonic()))
 
     async def _compare_replicas(self) -> None:
         """Compare replicas before the final reads, because these may repair differences."""
@@ -236,24 +238,24 @@ class LoadDriver:
                 self.events.emit("hook-failed", {"says": f"{error.seen}; the final reads did not use it"})
         return await wait_until_replicas_equal(self.convergence, limit_s) if limit_s and self.convergence is not None else None
 
-    async def _run_final_reads(self, interpreter: Interpreter, waited: FinalWaitResult | None) -> None:
+    async def _run_final_reads(self, interpreter: Interpreter, wait_result: FinalWaitResult | None) -> None:
         """Do the final reads. If it is unknown whether the replicas had caught up, repeat reads on which nodes disagree."""
         self._enter_phase("final")
         final = self.workload.final()
         if final is None:
             return
-        if waited is None and self.plan.final_wait:
+        if wait_result is None and self.plan.final_wait:
             self.answers = FinalAnswers(self.workload.read_only - getattr(self.workload, "streams", frozenset()))
         if getattr(self.workload, "grows", False):
             self.extended_timeout_s = scale_limit(LARGE_READ_TIMEOUT_S)
             interpreter.extend_timeout(self.extended_timeout_s)
         await interpreter.run(gen.clients(final), scale_limit(FINAL_LIMIT_S))
         if self.answers is not None and self.answers.find_disagreements():
-            waited = await repeat_final_reads(
+            wait_result = await repeat_final_reads(
                 self.answers, lambda reads, limit_s: interpreter.run(gen.clients(reads), limit_s), self.threads, self.plan.final_wait
             )
-        if waited is not None:
-            self.events.emit("final-reads", msgspec.to_builtins(waited))
+        if wait_result is not None:
+            self.events.emit("final-reads", msgspec.to_builtins(wait_result))
 
     async def _settle_disks(self, after_s: float) -> None:
         """Sync the disks, so that the first power cut does not lose what the set-up wrote."""
@@ -312,16 +314,16 @@ class LoadDriver:
 
     async def _watch_ready(self, node: str, interpreter: Interpreter) -> None:
         """Notify the schedule whenever a node serves again."""
-        served = True
+        was_serving = True
         while True:
             try:
-                serves = await asyncio.wait_for(call_hook(self.target.ready, self.access(node)), scale_limit(PRIMARIES_LIMIT_S)) is None
+                is_serving = await asyncio.wait_for(call_hook(self.target.ready, self.access(node)), scale_limit(PRIMARIES_LIMIT_S)) is None
             except Exception as error:  # the target's code may fail while its nodes are broken
                 log.info("ready: %s: %s: %s", node, type(error).__name__, error)
-                serves = False
-            if serves and not served:
+                is_serving = False
+            if is_serving and not was_serving:
                 interpreter.notify("ready", node)
-            served = serves
+            was_serving = is_serving
             await asyncio.sleep(FACTS_EVERY_S)
 
     async def _watch_primaries(self, interpreter: Interpreter) -> None:
@@ -329,26 +331,29 @@ class LoadDriver:
         if type(self.target).primaries is Target.primaries:
             return
         every_s = FACTS_EVERY_S if ("primary-changed", "") in self.driver.facts() else PRIMARIES_EVERY_S
-        known: Sequence[str] = ()
-        seen_ns = 0
+        last_primaries: Sequence[str] = ()
+        last_seen_ns = 0
         while True:
-            found = sorted(await self._ask_primaries())
+            primaries = sorted(await self._ask_primaries())
             now = self.events.now()
-            if found and found != known:
+            if primaries and primaries != last_primaries:
                 self.events.emit(
-                    "primary-changed", {"primaries": found, "before": known, "unseen_s": round((now - (seen_ns or now)) / SECOND, 2)}
+                    "primary-changed",
+                    {"primaries": primaries, "before": last_primaries, "unseen_s": round((now - (last_seen_ns or now)) / SECOND, 2)},
                 )
-                if known and set(found) - set(known):  # the first answer is not a change, nor is an old primary that steps down late
+                if last_primaries and set(primaries) - set(
+                    last_primaries
+                ):  # the first answer is not a change, nor is an old primary that steps down late
                     interpreter.notify("primary-changed")
-                known = found
-            if found:
-                seen_ns = now
+                last_primaries = primaries
+            if primaries:
+                last_seen_ns = now
             await asyncio.sleep(every_s)
 
 
 def pace_load(workload: Workload, rate: float, seed: int, fixed_load: bool = False) -> gen.Generator:
     """Return the workload's operations at this rate, partly in bursts if it needs overlap. A fixed load has bursts only if essential."""
-    if any(isinstance(each, Overlap) and (each.essential or not fixed_load) for each in workload.conditions() or ()):
+    if any(isinstance(condition, Overlap) and (condition.essential or not fixed_load) for condition in workload.conditions() or ()):
         return gen.clients(stagger_in_bursts(1 / rate, workload.load(), workload.context.concurrency, seed))
     return gen.clients(gen.stagger(1 / rate, workload.load(), seed))
 
@@ -383,10 +388,10 @@ class _HealWorker:
             evidence = _make_failed_heal_evidence(error.seen)
         except (SplitbrainError, OSError, TimeoutError) as error:  # a node cannot be started: still check whether it serves
             evidence = _make_failed_heal_evidence(str(error).partition("\n")[0] or type(error).__name__)
-        lost = await self.recover()
-        self.unrecovered = frozenset(str(each["node"]) for each in lost)
+        unrecovered = await self.recover()
+        self.unrecovered = frozenset(str(entry["node"]) for entry in unrecovered)
         self.healed_s = time.monotonic()
-        value = {**op.value, "result": "healed" if evidence["healed"] else "failed", "evidence": evidence, "not_recovered": lost}
+        value = {**op.value, "result": "healed" if evidence["healed"] else "failed", "evidence": evidence, "not_recovered": unrecovered}
         why = "; ".join(evidence["left"]) or None
         return Op(-1, 0, op.process, OK if evidence["healed"] else FAIL, op.f, value, why)
 

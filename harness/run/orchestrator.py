@@ -96,10 +96,10 @@ class _Orchestrator:
     async def run(self) -> int:
         """Run all phases and return the exit code. The cluster is healed and taken down whatever happens."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._interrupt, number)
+        for signal_number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(signal_number, self._interrupt, signal_number)
         code = 0
-        failed: SetupError | None = None
+        setup_error: SetupError | None = None
         try:
             async with self.view.display():
                 await self._run_phases()
@@ -110,12 +110,12 @@ class _Orchestrator:
             print(label_nodes_in_error(error, self.view.names), file=sys.stderr, flush=True)
             code = EXIT_UNKNOWN
         except SetupError as error:
-            failed = label_nodes_in_error(error, self.view.names)
+            setup_error = label_nodes_in_error(error, self.view.names)
             raise
         finally:
             outcome = await self._tear_down()
-            if failed is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
-                failed.left = "; ".join(words for words in (failed.left, outcome) if words)
+            if setup_error is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
+                setup_error.left = "; ".join(part for part in (setup_error.left, outcome) if part)
         return EXIT_INTERRUPTED if self.interrupted else code
 
     async def _hold(self) -> None:
@@ -131,7 +131,7 @@ class _Orchestrator:
         )
         await self.stop.wait()
 
-    def _interrupt(self, number: int) -> None:
+    def _interrupt(self, signal_number: int) -> None:
         if self.holding:
             self.stop.set()
             return
@@ -141,7 +141,7 @@ class _Orchestrator:
             print(f"what was recorded is judged by: splitbrain check {self.folder}", file=sys.stderr, flush=True)
             os._exit(EXIT_INTERRUPTED)
         self.interrupted = True
-        self.events.emit("interrupted", {"signal": int(number)})
+        self.events.emit("interrupted", {"signal": int(signal_number)})
         self.view.say("interrupted: healing, final reads, then the verdict on what was recorded; interrupt again to stop at once")
         self.stop.set()
 
@@ -193,10 +193,10 @@ class _Orchestrator:
         if plan.steps:
             await self._run_directed(serving, workload)
             return
-        drive = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop)
+        load_driver = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop)
         clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
         try:
-            await drive.run(self._await_recovery)
+            await load_driver.run(self._await_recovery)
         finally:
             clock_task.cancel()
         await self._record_metrics()
@@ -221,11 +221,11 @@ class _Orchestrator:
     async def _run_directed(self, names: Sequence[str], workload: Workload) -> None:
         from splitbrain.harness.run.step_runner import StepRunner
 
-        def client(node: str) -> Any:
+        def open_client(node: str) -> Any:
             return self.setup.client(self.access(node))
 
         steps = read_steps(self.plan.steps, names)
-        await StepRunner(steps, names, workload, client, self.events, self.folder, self.view.on_op).run(self.stop)
+        await StepRunner(steps, names, workload, open_client, self.events, self.folder, self.view.on_op).run(self.stop)
 
     async def _record_metrics(self) -> None:
         """Record each node's metrics as an event, skipping nodes that do not answer."""
@@ -233,15 +233,15 @@ class _Orchestrator:
             return
         for node in self.cluster.nodes:
             with contextlib.suppress(Exception):  # only for the report, not for the verdict
-                found = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
-                self.events.emit("figures", {"node": node.name, "figures": dict(found)})
+                metrics = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
+                self.events.emit("figures", {"node": node.name, "figures": dict(metrics)})
 
     async def _record_versions(self, names: Sequence[str]) -> None:
         """Record the version that each node reports, skipping nodes that do not answer."""
         if type(self.target).version is Target.version:
             return
-        found = await asyncio.gather(*(self._query_version(name) for name in names))
-        self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, found, strict=True) if version}})
+        versions = await asyncio.gather(*(self._query_version(name) for name in names))
+        self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, versions, strict=True) if version}})
 
     async def _query_version(self, node: str) -> str:
         with contextlib.suppress(Exception):  # only for the report, not for the verdict
@@ -249,9 +249,9 @@ class _Orchestrator:
         return ""
 
     async def _await_recovery(self) -> list[dict[str, Any]]:
-        lost = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
-        self.not_recovered = [each["node"] for each in lost]
-        return lost
+        unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
+        self.not_recovered = [entry["node"] for entry in unrecovered]
+        return unrecovered
 
     async def _record_serving_nodes(self) -> None:
         """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""
@@ -263,8 +263,8 @@ class _Orchestrator:
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""
-        found = next(n for n in self.cluster.nodes if n.name == node)
-        return Access(found, make_target_site(self.cluster), self.target.opt, self.plan.op_timeout)
+        node_info = next(n for n in self.cluster.nodes if n.name == node)
+        return Access(node_info, make_target_site(self.cluster), self.target.opt, self.plan.op_timeout)
 
     async def _run_with_deadline(self, limit_s: float, step: Awaitable[T], message: str) -> T:
         """Await a step. On timeout raise SetupError, starting with `message`; on an interruption raise KeyboardInterrupt."""
@@ -300,8 +300,8 @@ class _Orchestrator:
         try:
             await deadline.run(self.cluster.down(keep))
         except TimeoutError:
-            what = "what the run had made was not removed" if is_attached else "the cluster was not removed"
-            outcome = f"{what} within {deadline.limit_s:g} s"
+            problem = "what the run had made was not removed" if is_attached else "the cluster was not removed"
+            outcome = f"{problem} within {deadline.limit_s:g} s"
             self.events.emit("not-removed", {"says": outcome})
             self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal`"})
             print(f"{outcome}.\nWay out: splitbrain heal", file=sys.stderr, flush=True)
@@ -312,8 +312,8 @@ class _Orchestrator:
             print(error, file=sys.stderr, flush=True)
         self.events.phase("end")
         # What the cluster reported about single nodes is more precise than the general outcome.
-        left = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
-        return "; ".join(left) or outcome
+        leftovers = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
+        return "; ".join(leftovers) or outcome
 
 
 def _list_effects(setup: Setup) -> frozenset[str]:

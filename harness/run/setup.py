@@ -62,8 +62,10 @@ class Setup(NamedTuple):
         plan = self.plan
         arguments = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
         arguments["own"] = plan.own_faults
-        if not plan.schedule and (draw := getattr(self.target, "draw_faults", None)) is not None:
-            arguments["lines"], arguments["nemesis"] = draw(plan, nodes)  # the target samples some faults itself, and leaves the rest
+        if not plan.schedule and (sample_faults := getattr(self.target, "draw_faults", None)) is not None:
+            arguments["lines"], arguments["nemesis"] = sample_faults(
+                plan, nodes
+            )  # the target samples some faults itself, and leaves the rest
         known.setdefault("elections", self.has_elections(len(nodes)))
         return find("schedules", "driver")(**arguments, failover_s=self.failover_s, time_limit_s=plan.time_limit, nodes=nodes, **known)
 

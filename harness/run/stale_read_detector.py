@@ -43,47 +43,47 @@ class StaleReadDetector:
         key, value = (op.value["key"], op.value.get("value")) if has_named_key(op.value) else (None, op.value)
         if not isinstance(key, Hashable):
             return
-        watched = self._get_key_state(key)
+        state = self._get_key_state(key)
         if op.f in UNSUPPORTED_OPS:
-            watched.given_up = True
-        if watched.given_up:
+            state.given_up = True
+        if state.given_up:
             return
         if op.type == INVOKE:
             # Remember what a read that begins now must reflect: for a set, the number of acknowledged adds; for a register,
             # the newest acknowledged write.
-            known = watched.added or watched.newest
-            self._open[op.process] = (op.index, known if op.f == "read" else 0)
-        elif (begun := self._open.pop(op.process, None)) is not None and op.type == OK:
-            self._on_ok(op, key, value, watched, *begun)
+            read_floor = state.added or state.newest
+            self._open[op.process] = (op.index, read_floor if op.f == "read" else 0)
+        elif (pending := self._open.pop(op.process, None)) is not None and op.type == OK:
+            self._on_ok(op, key, value, state, *pending)
 
     def _get_key_state(self, key: Hashable) -> _KeyState:
         """Return the key's state, creating it if necessary, and mark the key as most recently used."""
-        watched = self._keys[key] = self._keys.pop(key) if key in self._keys else _KeyState()
+        state = self._keys[key] = self._keys.pop(key) if key in self._keys else _KeyState()
         if len(self._keys) > MAX_KEYS:
             _forget_half(self._keys)
-        return watched
+        return state
 
-    def _on_ok(self, op: Op, key: Hashable, value: Any, watched: _KeyState, begun: int, known: int) -> None:
-        what = f" of {key}" if key is not None else ""
+    def _on_ok(self, op: Op, key: Hashable, value: Any, state: _KeyState, invoke_index: int, read_floor: int) -> None:
+        key_suffix = f" of {key}" if key is not None else ""
         if op.f == "add":
-            watched.added += 1
+            state.added += 1
         elif op.f == "write" and isinstance(value, Hashable):
-            watched.done[value] = op.index
-            watched.newest = max(watched.newest, begun)
-            if len(watched.done) > MAX_VALUES:
-                _forget_half(watched.done)
-        elif op.f == "read" and isinstance(value, list) and watched.added:
-            if len(value) < known:
-                self.first = f"{op.time / 1e9:.1f} s: a read{what} missed {known - len(value)} acknowledged elements at least"
-        elif op.f == "read" and isinstance(value, Hashable) and watched.done:
+            state.done[value] = op.index
+            state.newest = max(state.newest, invoke_index)
+            if len(state.done) > MAX_VALUES:
+                _forget_half(state.done)
+        elif op.f == "read" and isinstance(value, list) and state.added:
+            if len(value) < read_floor:
+                self.first = f"{op.time / 1e9:.1f} s: a read{key_suffix} missed {read_floor - len(value)} acknowledged elements at least"
+        elif op.f == "read" and isinstance(value, Hashable) and state.done:
             # The read is stale if its value's write was acknowledged before a later write was invoked, and that one was
             # acknowledged before the read began. None is the initial value; an unknown value gets the benefit of the doubt.
-            written = watched.done.get(value, -1 if value is None else op.index)
-            if written < known:
-                self.first = f"{op.time / 1e9:.1f} s: a read{what} returned {value!r}, which had been overwritten"
+            acknowledged_index = state.done.get(value, -1 if value is None else op.index)
+            if acknowledged_index < read_floor:
+                self.first = f"{op.time / 1e9:.1f} s: a read{key_suffix} returned {value!r}, which had been overwritten"
 
 
-def _forget_half(known: dict[Hashable, Any]) -> None:
+def _forget_half(entries: dict[Hashable, Any]) -> None:
     """Remove the older half of the entries in one go, because removing only the oldest would take as long."""
-    for each in list(known)[: len(known) // 2]:
-        del known[each]
+    for key in list(entries)[: len(entries) // 2]:
+        del entries[key]

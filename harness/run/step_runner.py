@@ -56,9 +56,9 @@ class StepRunner:
         self.control_clients: dict[str, Any] = {}  # node -> the connection that sends it directives
         self.requests_received = dict.fromkeys(nodes, 0)  # number of client requests that each node received
         # Reversed, so that each client maps to the node of its first call.
-        calls = {step.client: step.node for step in reversed(steps) if isinstance(step, Call)}
-        names = dict.fromkeys(step.client for step in steps if isinstance(step, Call))
-        self.clients = {name: _Client(i, ClientWorker(workload, open_client, calls[name])) for i, name in enumerate(names)}
+        first_node_of = {step.client: step.node for step in reversed(steps) if isinstance(step, Call)}
+        client_names = dict.fromkeys(step.client for step in steps if isinstance(step, Call))
+        self.clients = {name: _Client(i, ClientWorker(workload, open_client, first_node_of[name])) for i, name in enumerate(client_names)}
         self.held: list[str] = []  # message types that wait until a step delivers them
         self.isolated: set[str] = set()
 
@@ -90,8 +90,8 @@ class StepRunner:
                 if client.call is not None:
                     client.call.cancel()
                 await client.worker.close()
-            for director in self.control_clients.values():
-                await director.close()
+            for control_client in self.control_clients.values():
+                await control_client.close()
             self.journal.close()
 
     async def _execute(self, step: Step) -> str:
@@ -108,8 +108,8 @@ class StepRunner:
                 self._give_up(self.clients[step.client])
             case Round():
                 reach = self.nodes if step.reach is None else step.reach
-                counted = await self.control_clients[step.node].direct("round", what=step.what, reach=reach)
-                problem = f"{step.node} counted no {step.counts}" if step.counts and not counted.get(step.counts) else ""
+                counters = await self.control_clients[step.node].direct("round", what=step.what, reach=reach)
+                problem = f"{step.node} counted no {step.counts}" if step.counts and not counters.get(step.counts) else ""
             case Advance():
                 for node in self.nodes if step.nodes is None else step.nodes:
                     await self.control_clients[node].direct("advance", seconds=step.seconds)
@@ -163,9 +163,9 @@ class StepRunner:
         client.call.cancel()
         client.call = None
         client.worker.retire()
-        kind = FAIL if invocation.f in self.workload.read_only else INFO
-        self._record(Op(-1, self.events.now(), client.process, kind, invocation.f, invocation.value, "given up", invocation.node))
-        if kind == INFO:
+        outcome = FAIL if invocation.f in self.workload.read_only else INFO
+        self._record(Op(-1, self.events.now(), client.process, outcome, invocation.f, invocation.value, "given up", invocation.node))
+        if outcome == INFO:
             client.process += len(self.clients)
 
     async def _update_delivery_rules(self, step: Hold | Away | Back | Final) -> None:
@@ -179,14 +179,14 @@ class StepRunner:
                 self.isolated -= set(step.nodes)
             case Final():
                 self.held, self.isolated = [], set()
-        for node, director in self.control_clients.items():
+        for node, control_client in self.control_clients.items():
             others = [name for name in self.nodes if name != node]
-            await director.direct("hold", ops=self.held, away=others if node in self.isolated else sorted(self.isolated))
+            await control_client.direct("hold", ops=self.held, away=others if node in self.isolated else sorted(self.isolated))
 
     async def _settle(self) -> None:
         """Wait until every node is idle, and record the answers that they sent."""
-        for node, director in self.control_clients.items():
-            unanswered = (await director.direct("settle"))["unanswered"]
+        for node, control_client in self.control_clients.items():
+            unanswered = (await control_client.direct("settle"))["unanswered"]
             for client in self.clients.values():
                 # The node has sent the answer, so waiting for it cannot block.
                 if client.node == node and client.number not in unanswered:
@@ -196,11 +196,11 @@ class StepRunner:
         """Wait for the client's answer and record it."""
         if client.call is None:
             return
-        done = await asyncio.wait_for(client.call, ANSWER_TIMEOUT_S)
+        completion = await asyncio.wait_for(client.call, ANSWER_TIMEOUT_S)
         client.call = None
-        done.time = self.events.now()
-        self._record(done)
-        if done.type == INFO:
+        completion.time = self.events.now()
+        self._record(completion)
+        if completion.type == INFO:
             client.process += len(self.clients)
 
     def _record(self, op: Op) -> None:

@@ -97,8 +97,8 @@ def read_steps(tables: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> lis
             step = msgspec.convert(dict(table), Step)
         except msgspec.ValidationError as error:
             raise UsageError(f"step {number}: {error}", way_out="docs/specs.md has a table of the steps and their fields") from error
-        named = [getattr(step, "node", None), getattr(step, "to", None) or None, *(getattr(step, "nodes", None) or [])]
-        if unknown := [name for name in named if name is not None and name not in nodes]:
+        named_nodes = [getattr(step, "node", None), getattr(step, "to", None) or None, *(getattr(step, "nodes", None) or [])]
+        if unknown := [name for name in named_nodes if name is not None and name not in nodes]:
             raise UsageError(f"step {number} names {unknown[0]}, and the nodes are {', '.join(nodes)}", way_out="give more --nodes")
         steps.append(step)
     return steps

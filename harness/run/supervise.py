@@ -51,16 +51,16 @@ def supervise(enclose: Callable[[Main], int], main: Main) -> ProcessExit:
     """
     with tempfile.TemporaryFile() as stacks, mmap.mmap(-1, 2) as record:  # `record` is shared with the child: (has returned, exit code)
 
-        def recorded() -> int:
+        def run_and_record() -> int:
             faulthandler.enable(stacks)
             run_pid, code = os.getpid(), main()
             if os.getpid() == run_pid:  # not a fork that a client library made
                 record[:] = bytes((1, code & 0xFF))
             return code
 
-        def enclosed() -> int:
+        def run_enclosed() -> int:
             try:
-                return enclose(recorded)
+                return enclose(run_and_record)
             except SplitbrainError as error:
                 print(error, file=sys.stderr, flush=True)
                 code = error.exit_code
@@ -71,7 +71,7 @@ def supervise(enclose: Callable[[Main], int], main: Main) -> ProcessExit:
             record[:] = bytes((1, code))
             return code
 
-        status, interrupted = _fork_and_wait(enclosed)
+        status, interrupted = _fork_and_wait(run_enclosed)
         # Without the record the process died before it could return, whatever its exit code says.
         if record[0]:
             return ProcessExit(record[1], interrupted=interrupted)
@@ -87,16 +87,16 @@ def _fork_and_wait(main: Main) -> tuple[int, bool]:
     sys.stdout.flush()
     sys.stderr.flush()
     parent, forwarded = os.getpid(), list[int]()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)  # until each process has its handlers
+    old_mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)  # until each process has its handlers
     try:
         child = os.fork()
         if child == 0:
             _run_child(main, parent)
 
-        def forward(number: int, _frame: object) -> None:
-            forwarded.append(number)
+        def forward(signal_number: int, _frame: object) -> None:
+            forwarded.append(signal_number)
             with contextlib.suppress(ProcessLookupError):
-                os.kill(child, number)
+                os.kill(child, signal_number)
 
         def suspend(_number: int, _frame: object) -> None:
             """Ctrl-Z stops the child too, which is in another process group; `fg` continues both."""
@@ -105,15 +105,15 @@ def _fork_and_wait(main: Main) -> tuple[int, bool]:
                 os.kill(parent, signal.SIGSTOP)
                 os.kill(child, signal.SIGCONT)
 
-        before = {number: signal.signal(number, forward) for number in FORWARDED}
-        before[signal.SIGTSTP] = signal.signal(signal.SIGTSTP, suspend)
+        old_handlers = {signal_number: signal.signal(signal_number, forward) for signal_number in FORWARDED}
+        old_handlers[signal.SIGTSTP] = signal.signal(signal.SIGTSTP, suspend)
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        signal.pthread_sigmask(signal.SIG_SETMASK, old_mask)
     try:
         code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+        for signal_number, handler in old_handlers.items():
+            signal.signal(signal_number, handler)
     return code if code >= 0 else 128 - code, bool(forwarded)
 
 
@@ -123,8 +123,8 @@ def _run_child(main: Main, parent: int) -> NoReturn:
     try:
         os.setpgid(0, 0)  # Ctrl-C reaches only the command, which forwards it
         exit_with_parent(parent)
-        for number in FORWARDED:
-            signal.signal(number, signal.default_int_handler)
+        for signal_number in FORWARDED:
+            signal.signal(signal_number, signal.default_int_handler)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED)
         code = main()
     except KeyboardInterrupt:
@@ -144,6 +144,6 @@ def _describe_crash(status: int, traceback: str) -> str:
     if status - 128 == signal.SIGKILL:
         return f"{message}, as when memory runs out"
     # faulthandler lists the crashing thread under "Current thread", innermost frame first.
-    _, found, current = traceback.partition("Current thread")
-    frame = _FRAME.search(current.partition("\n\n")[0]) if found else None
+    _, marker, current_stack = traceback.partition("Current thread")
+    frame = _FRAME.search(current_stack.partition("\n\n")[0]) if marker else None
     return f"{message} in {frame[3]} ({'/'.join(frame[1].split('/')[-2:])}, line {frame[2]})" if frame else message

@@ -71,23 +71,23 @@ class ServiceLines:
 
     def __init__(self, folder: Path, events: Sequence[Mapping[str, Any]]) -> None:
         start = next((event for event in events if event["event"] == "start" and isinstance(event.get("wall_ns"), int)), None)
-        known = start is not None and events[-1]["time"] < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
+        times_are_unambiguous = start is not None and events[-1]["time"] < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
         self._start_time_of_day = (start["wall_ns"] - start["time"]) % DAY_NS if start is not None else 0
         files = (node / SERVICE_LOG for node in _list_node_folders(folder))
-        self._budgets = dict.fromkeys(filter(is_regular_file, files), MAX_READ_BYTES) if known else {}
+        self._budgets = dict.fromkeys(filter(is_regular_file, files), MAX_READ_BYTES) if times_are_unambiguous else {}
 
     def between(self, begin: int, end: int) -> Iterator[LogLine]:
         """Yield each node's lines between two times (ns since the start of the run)."""
-        for path, left in self._budgets.items():
+        for path, budget in self._budgets.items():
             with path.open("rb") as file:
                 start = self._seek(file, path.stat().st_size, begin)
-                while raw := file.readline(BLOCK_BYTES):
-                    time = self._parse_time(raw)
-                    if file.tell() - start > left or (time is not None and time > end):
+                while line := file.readline(BLOCK_BYTES):
+                    time = self._parse_time(line)
+                    if file.tell() - start > budget or (time is not None and time > end):
                         break
                     if time is not None and time >= begin:
-                        yield LogLine(time, path.parent.name, raw[STAMP_LENGTH:].decode(errors="replace").strip())
-                self._budgets[path] = left - (file.tell() - start)
+                        yield LogLine(time, path.parent.name, line[STAMP_LENGTH:].decode(errors="replace").strip())
+                self._budgets[path] = budget - (file.tell() - start)
 
     def _seek(self, file: BinaryIO, size: int, begin: int) -> int:
         """Seek, by binary search, to the start of a line shortly before the time `begin`, and return that offset."""
@@ -110,7 +110,7 @@ class ServiceLines:
             hours, minutes, seconds, thousandths = int(line[:2]), int(line[3:5]), int(line[6:8]), int(line[9:12])
         except ValueError:
             return None
-        of_day = ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000 + thousandths * 1_000_000
+        time_of_day = ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000 + thousandths * 1_000_000
         # The modulo handles midnight. Shifting by MAX_EARLY_NS gives a line from just before the start a negative time,
         # instead of one on the next day.
-        return (of_day - self._start_time_of_day + MAX_EARLY_NS) % DAY_NS - MAX_EARLY_NS
+        return (time_of_day - self._start_time_of_day + MAX_EARLY_NS) % DAY_NS - MAX_EARLY_NS

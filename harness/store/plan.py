@@ -175,10 +175,10 @@ def list_code_names(plan: Plan) -> list[str]:
     return [name for name in (plan.target, plan.workload, plan.cluster, *plan.nemesis, *plan.own_faults) if is_code(name)]
 
 
-def map_file_names(plan: Plan, change: Callable[[str], str]) -> None:
+def map_file_names(plan: Plan, transform: Callable[[str], str]) -> None:
     """Apply a function to every name in the plan that may be a file."""
-    plan.target, plan.workload, plan.cluster, plan.schedule = map(change, (plan.target, plan.workload, plan.cluster, plan.schedule))
-    plan.nemesis, plan.own_faults = list(map(change, plan.nemesis)), list(map(change, plan.own_faults))
+    plan.target, plan.workload, plan.cluster, plan.schedule = map(transform, (plan.target, plan.workload, plan.cluster, plan.schedule))
+    plan.nemesis, plan.own_faults = list(map(transform, plan.nemesis)), list(map(transform, plan.own_faults))
 
 
 def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: bool) -> None:
@@ -204,8 +204,8 @@ def _mark_foreign(plan: Plan, run: Path, allow_code: bool) -> None:
     def mark(name: str) -> str:
         if not is_code(name) or (split_file(name) and is_own_file(_strip_class(name), run, plan.store)):
             return name
-        found = locate_name(_relocate(name), run)
-        return found if allow_code else Untrusted(found)
+        located = locate_name(_relocate(name), run)
+        return located if allow_code else Untrusted(located)
 
     schedule, plan.schedule = plan.schedule, ""  # a schedule is data, not code
     map_file_names(plan, mark)
@@ -225,30 +225,30 @@ def _relocate(name: str) -> str:
     if not os.path.isabs(file) or os.path.exists(file):
         return name
     parts = Path(file).parts[-20:]
-    ends = (os.path.join(".", *parts[start:]) for start in range(1, len(parts)))
-    return next((end + name[len(file) :] for end in ends if os.path.isfile(end)), name)
+    suffixes = (os.path.join(".", *parts[start:]) for start in range(1, len(parts)))
+    return next((end + name[len(file) :] for end in suffixes if os.path.isfile(end)), name)
 
 
-def locate_name(name: str, beside: Path) -> str:
+def locate_name(name: str, plan_folder: Path) -> str:
     """Return one name as `locate_files` would resolve it."""
-    return _locate(name, _list_search_folders(beside))
+    return _locate(name, _list_search_folders(plan_folder))
 
 
-def _list_search_folders(beside: Path | None) -> list[Path]:
-    return [Path.cwd(), *((folder := beside.absolute()), *folder.parents)] if beside is not None else [Path.cwd()]
+def _list_search_folders(plan_folder: Path | None) -> list[Path]:
+    return [Path.cwd(), *((folder := plan_folder.absolute()), *folder.parents)] if plan_folder is not None else [Path.cwd()]
 
 
-def locate_files(plan: Plan, beside: Path | None = None) -> None:
+def locate_files(plan: Plan, plan_folder: Path | None = None) -> None:
     """Make the plan's file names absolute, so that it works from every folder.
 
     Relative names are searched in the current folder, then next to the plan and in its parent folders (a run's plan is in store/RUN/). A
     link to the folder is resolved, since `latest` points to the new run before store/latest/schedule.toml is read.
     """
-    folders = _list_search_folders(beside)
+    folders = _list_search_folders(plan_folder)
     plan.target, plan.workload, plan.schedule = (_locate(name, folders) for name in (plan.target, plan.workload, plan.schedule))
     plan.nemesis = [_locate(name, folders) for name in plan.nemesis]
-    own = [*(_locate(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
-    plan.own_faults = list(dict.fromkeys(own))
+    fault_files = [*(_locate(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
+    plan.own_faults = list(dict.fromkeys(fault_files))
     plan.target_options = {name: _locate_option(value, folders) for name, value in plan.target_options.items()}
 
 
@@ -256,8 +256,8 @@ def _locate_option(value: Any, folders: Sequence[Path]) -> Any:
     """Make an option's value absolute if it begins with ./ or ../ and names a file in one of the folders."""
     if not isinstance(value, str) or not value.startswith(("./", "../")):
         return value
-    found = next((base / value for base in folders if os.path.isfile(base / value)), None)
-    return os.path.normpath(found) if found is not None else value
+    located = next((base / value for base in folders if os.path.isfile(base / value)), None)
+    return os.path.normpath(located) if located is not None else value
 
 
 def _locate(name: str, folders: Sequence[Path]) -> str:
@@ -267,8 +267,8 @@ def _locate(name: str, folders: Sequence[Path]) -> str:
     stem, ending, class_suffix = next((parts for ending in (".py", ".toml") if (parts := name.rpartition(ending))[1]), ("", "", ""))
     if class_suffix[:1] not in ("", ":"):
         return name
-    found = next((base / (stem + ending) for base in folders if ending and os.path.isfile(base / (stem + ending))), None)
-    return f"{os.path.realpath(found.parent)}/{found.name}{class_suffix}" if found is not None else name
+    located = next((base / (stem + ending) for base in folders if ending and os.path.isfile(base / (stem + ending))), None)
+    return f"{os.path.realpath(located.parent)}/{located.name}{class_suffix}" if located is not None else name
 
 
 def format_plan(plan: Plan) -> str:

@@ -34,8 +34,8 @@ def store_plan(plan: Plan, path: Path) -> None:
 
     def shorten_option(value: Any) -> Any:
         """Make only the project's files relative: other absolute paths, such as /bin/sh, are the same on every machine."""
-        inside = isinstance(value, str) and value.startswith(os.path.join(os.getcwd(), "")) and os.path.isfile(value)
-        return shorten(value) if inside else mask_option(value)
+        is_project_file = isinstance(value, str) and value.startswith(os.path.join(os.getcwd(), "")) and os.path.isfile(value)
+        return shorten(value) if is_project_file else mask_option(value)
 
     stored = msgspec.structs.replace(plan, store=shorten(plan.store), workload_options=mask_option(plan.workload_options))
     map_file_names(stored, shorten)
@@ -61,9 +61,9 @@ def adopt_run(folder: Path, sent: Mapping[str, str]) -> None:
     """
     try:
         plan = read_plan(folder / "plan.toml", locate=False)
-        local = {os.path.normpath(remote): local_name for remote, local_name in sent.items()}
-        if all(os.path.normpath(name) in local for name in list_code_names(plan)):
-            map_file_names(plan, lambda name: _make_absolute(local.get(os.path.normpath(name), name)))
+        local_by_remote = {os.path.normpath(remote): local_name for remote, local_name in sent.items()}
+        if all(os.path.normpath(name) in local_by_remote for name in list_code_names(plan)):
+            map_file_names(plan, lambda name: _make_absolute(local_by_remote.get(os.path.normpath(name), name)))
             plan.store = str(folder.parent)
             store_plan(plan, folder / "plan.toml")
     except (SplitbrainError, OSError):

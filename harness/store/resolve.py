@@ -58,13 +58,13 @@ def load_workload_class(plan: Plan, target: type[Target] | Target) -> type[Workl
     name = plan.workload or next(iter(target.workloads), "")
     if not name:
         client = target.client_class() if isinstance(target, Target) else None
-        fitting = [each for each in list_registered("workloads") if client is None or supports_workload(client, each)]
+        fitting = [workload for workload in list_registered("workloads") if client is None or supports_workload(client, workload)]
         message = f"target {target.name} names no workload of its own"
         raise UsageError(
             message, way_out=f"choose one that its client can serve: --workload {'|'.join(fitting)}" if fitting else NO_CAPABILITY_HINT
         )
-    found: type[Workload] = find("workloads", name)
-    return found
+    cls: type[Workload] = find("workloads", name)
+    return cls
 
 
 def make_workload(plan: Plan, nodes: Sequence[str], run_id: str) -> Workload:
@@ -81,35 +81,36 @@ def create_workload(nodes: Sequence[str], plan: Plan, cls: type[Workload], optio
 
 def check_fit(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> None:
     """Raise UsageError, listing the workloads that would fit, if the target's client lacks what the workload needs."""
-    needs = cls.needs(options)
+    capability = cls.needs(options)
     client = target.client_class()
-    if missing_methods := missing(client, needs):
+    if missing_methods := missing(client, capability):
         raise UsageError(
-            f"workload {cls.name} needs the capability {needs.__name__}, but {target.name}'s client has no {', '.join(missing_methods)}",
+            f"workload {cls.name} needs the capability {capability.__name__}, but {target.name}'s client has no "
+            f"{', '.join(missing_methods)}",
             way_out=f"workloads that it can serve: {', '.join(list_supported_workloads(client)) or 'none'}",
         )
 
 
 def get_promised_model(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> str:
     """Return the model that the target promises for this workload, or "" if the workload's own is expected."""
-    if (own := target.promise(cls.name)) is not None:
-        return own.model
+    if (workload_promise := target.promise(cls.name)) is not None:
+        return workload_promise.model
     if cls.needs(options) in TRANSACTIONAL:
         return target.model()
-    objects = target.promise(OBJECTS)
-    return objects.model if objects is not None and objects.model != Workload.model else ""
+    objects_promise = target.promise(OBJECTS)
+    return objects_promise.model if objects_promise is not None and objects_promise.model != Workload.model else ""
 
 
 def list_supported_workloads(client: type) -> list[str]:
     """Return the workloads that the client supports, with an option if one is needed: `bank -w interactive=true`."""
-    found = []
+    supported = []
     for name in list_registered("workloads"):
         cls: type[Workload] = find("workloads", name)
         defaults = {key: option.default for key, option in cls.options.items()}
         # Try the defaults, and then each switch that is off by default. List only the first variant that fits.
         variants = {"": defaults, **{f" -w {key}=true": {**defaults, key: True} for key, default in defaults.items() if default is False}}
-        found += [name + option for option, options in variants.items() if _has_capability(client, cls.needs(options))][:1]
-    return found
+        supported += [name + option for option, options in variants.items() if _has_capability(client, cls.needs(options))][:1]
+    return supported
 
 
 def supports_workload(client: type, name: str) -> bool:
@@ -119,16 +120,16 @@ def supports_workload(client: type, name: str) -> bool:
     return _has_capability(client, cls.needs(defaults))
 
 
-def _has_capability(client: type, needs: type) -> bool:
+def _has_capability(client: type, capability: type) -> bool:
     """Return whether the client has the capability.
 
     A `LeasedLock` has the methods of a `Lock`, but does not promise that it is released before somebody else gets it. So it counts as a
     `Lock` only if the client has a separate method for each.
     """
-    if missing(client, needs):
+    if missing(client, capability):
         return False
     return (
-        needs is not Lock
+        capability is not Lock
         or bool(missing(client, LeasedLock))
         or own_name(client, Lock, "acquire") != own_name(client, LeasedLock, "acquire")
     )
@@ -136,5 +137,5 @@ def _has_capability(client: type, needs: type) -> bool:
 
 def load_cluster_class(name: str) -> type[Cluster]:
     """Return the cluster's class, given its registered name."""
-    found: type[Cluster] = find("clusters", name)
-    return found
+    cls: type[Cluster] = find("clusters", name)
+    return cls

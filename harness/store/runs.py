@@ -52,10 +52,10 @@ def find_stored_run(store: Path, name: str) -> Path:
     for folder in (Path(name), store / name):
         if os.path.isfile(folder / "plan.toml"):
             return folder.parent / os.readlink(folder) if folder.is_symlink() else folder
-    found = [path.name for path in list_stored_runs(store)]
-    if name and (matching := [run for run in found if name in run]) and len(matching) == 1:
+    run_names = [path.name for path in list_stored_runs(store)]
+    if name and (matching := [run for run in run_names if name in run]) and len(matching) == 1:
         return store / matching[0]
-    latest = ", ".join(found[-5:]) or "none"
+    latest = ", ".join(run_names[-5:]) or "none"
     raise UsageError(f"no run {name!r} is stored in {store}", way_out=f"the latest runs are: {latest}; see `splitbrain list runs`")
 
 

@@ -57,10 +57,10 @@ def load_target_checkers(folder: Path, plan: Plan, others: Sequence[CheckerSpec]
         if not isinstance(error, UntrustedCodeError) and (file is None or Path(file[0]).is_file()):
             raise
         # A run of an earlier release: its stored verdict names the checkers that it had. If all are among `others`, the target added none.
-        recorded = _read_checker_names(folder)
-        if recorded is not None and not recorded <= {spec.name for spec in others}:
+        recorded_names = _read_checker_names(folder)
+        if recorded_names is not None and not recorded_names <= {spec.name for spec in others}:
             raise
-        return None if recorded is None else []
+        return None if recorded_names is None else []
 
 
 def _read_checkers(folder: Path, allow_code: bool) -> list[CheckerSpec] | None:
@@ -106,14 +106,14 @@ def _iter_code_names(spec: CheckerSpec) -> Iterator[str]:
 def _iter_strings(value: Any) -> Iterator[str]:
     stack = [value]
     while stack:
-        each = stack.pop()
-        if isinstance(each, str):
-            yield each
-        elif isinstance(each, dict | list | tuple):
-            stack += each.values() if isinstance(each, dict) else each
+        item = stack.pop()
+        if isinstance(item, str):
+            yield item
+        elif isinstance(item, dict | list | tuple):
+            stack += item.values() if isinstance(item, dict) else item
 
 
-def _map_paths(spec: CheckerSpec, change: Any) -> CheckerSpec:
+def _map_paths(spec: CheckerSpec, transform: Any) -> CheckerSpec:
     """Return the spec with `transform` applied to the paths of its Python files."""
-    options = {name: change(value) if isinstance(value, str) and split_file(value) else value for name, value in spec.options.items()}
-    return CheckerSpec(change(spec.name) if split_file(spec.name) else spec.name, options, spec.informs)
+    options = {name: transform(value) if isinstance(value, str) and split_file(value) else value for name, value in spec.options.items()}
+    return CheckerSpec(transform(spec.name) if split_file(spec.name) else spec.name, options, spec.informs)

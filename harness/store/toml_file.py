@@ -19,7 +19,7 @@ def is_too_deep(value: Any) -> bool:
     """Return whether lists and mappings are nested more than MAX_NESTING levels deep."""
     level = [value]
     for _ in range(MAX_NESTING):
-        containers = (each.values() if isinstance(each, dict) else each for each in level if isinstance(each, dict | list))
+        containers = (item.values() if isinstance(item, dict) else item for item in level if isinstance(item, dict | list))
         level = [inner for container in containers for inner in container]
         if not level:
             return False
@@ -34,8 +34,8 @@ def load_toml(path: Path) -> dict[str, Any]:
     except RecursionError:
         tables = None
     except UnicodeDecodeError as error:
-        where, what, hint = describe_encoding_error(path, data, error)
-        raise UsageError(f"{where}: {what}", way_out=hint) from error
+        location, problem, hint = describe_encoding_error(path, data, error)
+        raise UsageError(f"{location}: {problem}", way_out=hint) from error
     except tomllib.TOMLDecodeError:
         raise
     except ValueError as error:  # a number with thousands of digits

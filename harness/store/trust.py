@@ -24,15 +24,15 @@ INSTALLED_FOLDERS = frozenset({"site-packages", "dist-packages", "node_modules"}
 _written: dict[str, bytes] = {}  # this process's entries, in case no folder can be written
 
 
-def record_run(name: str, plan: Mapping[str, Any], paths: Mapping[str, str]) -> None:
+def record_run(plan_id: str, plan: Mapping[str, Any], paths: Mapping[str, str]) -> None:
     """Record a stored plan as the user's own. `paths` maps each relative name in it to the absolute one."""
-    _write(_run_key(name, plan), json.dumps(paths).encode())
+    _write(_run_key(plan_id, plan), json.dumps(paths).encode())
 
 
-def get_recorded_paths(name: str, plan: Mapping[str, Any]) -> dict[str, str] | None:
+def get_recorded_paths(plan_id: str, plan: Mapping[str, Any]) -> dict[str, str] | None:
     """Return the paths that were recorded with this plan, or None if the user did not make it."""
     try:
-        paths = json.loads(_read(_run_key(name, plan)))
+        paths = json.loads(_read(_run_key(plan_id, plan)))
     except ValueError:
         return None
     return paths if isinstance(paths, dict) else None
@@ -55,10 +55,10 @@ def _page_key(page: bytes) -> str:
     return f"pages/{hashlib.sha256(page).hexdigest()}"
 
 
-def _run_key(name: str, plan: Mapping[str, Any]) -> str:
+def _run_key(plan_id: str, plan: Mapping[str, Any]) -> str:
     """Return a plan's key in the record. Numbers, switches and the consistency model name no code, so the user may edit them."""
-    fixed = {key: value for key, value in plan.items() if not isinstance(value, int | float) and key != "consistency"}
-    return "runs/" + hashlib.sha256(json.dumps([name, fixed], sort_keys=True, default=str).encode()).hexdigest()
+    hashed_fields = {key: value for key, value in plan.items() if not isinstance(value, int | float) and key != "consistency"}
+    return "runs/" + hashlib.sha256(json.dumps([plan_id, hashed_fields], sort_keys=True, default=str).encode()).hexdigest()
 
 
 def _write(key: str, content: bytes) -> None:
@@ -73,8 +73,8 @@ def _write(key: str, content: bytes) -> None:
 
 
 def _read(key: str) -> bytes:
-    found = (read_regular_file(root / key) for root in _iter_record_folders() if _is_private(root))
-    return _written.get(key) or next(filter(None, found), b"")
+    contents = (read_regular_file(root / key) for root in _iter_record_folders() if _is_private(root))
+    return _written.get(key) or next(filter(None, contents), b"")
 
 
 def _iter_record_folders() -> Iterator[Path]:
@@ -90,7 +90,7 @@ def _iter_record_folders() -> Iterator[Path]:
 def _is_private(folder: Path) -> bool:
     """Return whether nobody but the user can add an entry to the folder."""
     try:
-        return all(found.st_uid == os.geteuid() for found in (folder.lstat(), folder.stat())) and not folder.stat().st_mode & 0o022
+        return all(status.st_uid == os.geteuid() for status in (folder.lstat(), folder.stat())) and not folder.stat().st_mode & 0o022
     except OSError:
         return False
 
@@ -104,8 +104,8 @@ def find_project(run: Path, store: str) -> Path | None:
     # Inside the store, a run could bring its own project marks. So start the search above the store.
     if _is_store(run.parent, store) and here.is_relative_to(run.parent):
         here = run.parent.parent
-    marked = (folder for folder in (here, *here.parents) if any(os.path.exists(folder / mark) for mark in PROJECT_MARKS))
-    project = next((folder for folder in marked if not _is_too_broad(folder)), here)
+    project_folders = (folder for folder in (here, *here.parents) if any(os.path.exists(folder / mark) for mark in PROJECT_MARKS))
+    project = next((folder for folder in project_folders if not _is_too_broad(folder)), here)
     if project.stat().st_mode & stat.S_ISVTX or (_is_too_broad(project) and not is_in_store_of(project, run, store)):
         return None
     return project
@@ -122,8 +122,8 @@ def _is_store(folder: Path, store: str) -> bool:
 
 def is_in_store_of(project: Path, run: Path, store: str) -> bool:
     """Return whether a run is in the store that its plan names, relative to this project or to the current folder."""
-    stores = (Path(os.path.realpath(place / store)) for place in (project, Path.cwd()))
-    return any(each == run.resolve().parent and each != project and each.is_relative_to(project) for each in stores)
+    stores = (Path(os.path.realpath(base / store)) for base in (project, Path.cwd()))
+    return any(store_path == run.resolve().parent and store_path != project and store_path.is_relative_to(project) for store_path in stores)
 
 
 def is_own_file(path: str, run: Path, store: str) -> bool:
@@ -132,7 +132,11 @@ def is_own_file(path: str, run: Path, store: str) -> bool:
         file, project = Path(path), find_project(run, store)
         # No parent folder may be a link (/proc/self/cwd is one). The file itself may be, if its destination also qualifies.
         real = os.path.join(os.path.realpath(file.parent), file.name)
-        return project is not None and path == real and all(_is_project_file(project, each, run, store) for each in (file, file.resolve()))
+        return (
+            project is not None
+            and path == real
+            and all(_is_project_file(project, candidate, run, store) for candidate in (file, file.resolve()))
+        )
     except (OSError, ValueError, RuntimeError):  # a name that is too long, has a zero byte, or is a loop of links
         return False
 
@@ -143,11 +147,11 @@ def _is_project_file(project: Path, file: Path, run: Path, store: str) -> bool:
         return False
     if file.stat().st_uid not in (os.geteuid(), project.stat().st_uid):
         return False
-    between = [folder for folder in file.parents if folder != project and folder.is_relative_to(project)]
+    folders_between = [folder for folder in file.parents if folder != project and folder.is_relative_to(project)]
     stores = (run.resolve().parent, project / "store", Path.cwd() / "store", project / store)
     return not any(
         folder in stores or folder.name in INSTALLED_FOLDERS or (folder / "pyvenv.cfg").exists() or is_run_folder(folder)
-        for folder in between
+        for folder in folders_between
     )
 
 

@@ -106,14 +106,14 @@ def check(
     from splitbrain.harness.check.case import CheckRequest
     from splitbrain.harness.check.checking import check_path
 
-    question = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
+    request = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
     if isinstance(history, str | os.PathLike):
-        results = check_path(Path(history), question)
+        results = check_path(Path(history), request)
     else:
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
             path.write_bytes(b"".join(msgspec.json.encode(op, enc_hook=str) + b"\n" for op in history))
-            results = check_path(path, question)
+            results = check_path(path, request)
             results.path = "the history"
             results.error = results.error.replace(str(path), results.path)
     if results.error:

@@ -36,8 +36,8 @@ class ComposeProjects:
         """Build and start this file's project, unless it is already up, and return its name for `compose=`. Raise SetupError on failure."""
         __tracebackhide__ = True  # pytest shows the caller's line
         path = Path(file).absolute()
-        for name, known in self._up.items():
-            if known == path:
+        for name, known_path in self._up.items():
+            if known_path == path:
                 return name
         if not path.is_file():
             raise SetupError(
@@ -45,10 +45,10 @@ class ComposeProjects:
             )
         name = re.sub(r"[^-_a-z0-9]", "", f"{path.parent.name.lower()}-{secrets.token_hex(3)}").lstrip("-_")
         self._up[name] = path
-        done = self._compose(name, "up", "--detach", "--build")
+        process = self._compose(name, "up", "--detach", "--build")
         if (
-            problem := (done.stdout.strip()[-MAX_OUTPUT_CHARS:] or f"exit code {done.returncode}")
-            if done.returncode
+            problem := (process.stdout.strip()[-MAX_OUTPUT_CHARS:] or f"exit code {process.returncode}")
+            if process.returncode
             else _await_project(name)
         ):
             self._compose(name, "down", "--volumes", "--timeout", "1")
@@ -59,26 +59,26 @@ class ComposeProjects:
 
     def down(self) -> None:
         """Remove all projects with their volumes. Raise SetupError if something is left."""
-        left, files = {}, {name: str(path) for name, path in self._up.items()}
+        errors, files = {}, {name: str(path) for name, path in self._up.items()}
         while self._up:
             name = next(iter(self._up))
-            done = self._compose(name, "down", "--volumes", "--timeout", "1")
-            if done.returncode:
-                left[name] = done.stdout.strip()[-MAX_OUTPUT_CHARS:]
+            process = self._compose(name, "down", "--volumes", "--timeout", "1")
+            if process.returncode:
+                errors[name] = process.stdout.strip()[-MAX_OUTPUT_CHARS:]
             del self._up[name]
-        if left:
-            message = "; ".join(f"the compose project {name} was not taken down: {output}" for name, output in left.items())
+        if errors:
+            message = "; ".join(f"the compose project {name} was not taken down: {output}" for name, output in errors.items())
             raise SetupError(
                 message,
-                way_out="; ".join(shlex.join([*_choose_program(), "-p", name, "-f", files[name], "down", "--volumes"]) for name in left),
+                way_out="; ".join(shlex.join([*_choose_program(), "-p", name, "-f", files[name], "down", "--volumes"]) for name in errors),
             )
 
     def _compose(self, name: str, *words: str) -> subprocess.CompletedProcess[str]:
         path = self._up[name]
         command = [*_choose_program(), "--project-name", name, "--file", str(path), *words]
-        out = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL}
+        streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL}
         try:
-            return subprocess.run(command, cwd=path.parent, text=True, **out)  # type: ignore[call-overload, no-any-return]
+            return subprocess.run(command, cwd=path.parent, text=True, **streams)  # type: ignore[call-overload, no-any-return]
         except FileNotFoundError as error:
             message = "neither `docker compose` nor `docker-compose` is there"
             raise SetupError(message, "nothing was started", "install Docker Compose") from error
@@ -89,19 +89,21 @@ def _await_project(name: str) -> str:
     from splitbrain.harness.clusters.docker.engine import Engine
     from splitbrain.harness.clusters.docker.watch import read_last_line
 
-    wanted, deadline = {"label": [f"com.docker.compose.project={name}"]}, Deadline(READY_TIMEOUT_S)
+    filters, deadline = {"label": [f"com.docker.compose.project={name}"]}, Deadline(READY_TIMEOUT_S)
     with contextlib.closing(Engine()) as engine, engine.translate_errors(f"waiting for the compose project {name}"):
         while True:
-            containers = [engine.api.inspect_container(each["Id"]) for each in engine.api.containers(all=True, filters=wanted)]
-            waiting = [(each, problem) for each in containers if (problem := _find_problem(each["State"]))]
-            failed = [(each, problem) for each, problem in waiting if problem != STARTING]
+            containers = [engine.api.inspect_container(container["Id"]) for container in engine.api.containers(all=True, filters=filters)]
+            waiting = [(container, problem) for container in containers if (problem := _find_problem(container["State"]))]
+            failed = [(container, problem) for container, problem in waiting if problem != STARTING]
             if not waiting:
                 return ""
             if failed or not deadline.left():
-                each, problem = (failed or waiting)[0]
-                late = "" if failed else f" after {deadline.limit_s:g} s"
-                last = read_last_line(engine, each)
-                return f"{each['Name'].lstrip('/')} {problem}{late}" + (f'; its last log line: "{last}"' if last else "")
+                container, problem = (failed or waiting)[0]
+                timeout_note = "" if failed else f" after {deadline.limit_s:g} s"
+                last_line = read_last_line(engine, container)
+                return f"{container['Name'].lstrip('/')} {problem}{timeout_note}" + (
+                    f'; its last log line: "{last_line}"' if last_line else ""
+                )
             time.sleep(POLL_INTERVAL_S)
 
 

@@ -17,6 +17,6 @@ def set_slowdown(factor: float) -> None:
     _slowdown = min(MAX_SLOWDOWN, max(1.0, factor))
 
 
-def scale_timeout(limit_s: float) -> float:
+def scale_timeout(timeout_s: float) -> float:
     """Return the timeout multiplied by the slowdown factor."""
-    return limit_s * _slowdown
+    return timeout_s * _slowdown

@@ -101,27 +101,27 @@ class Effects:
             "cut": self._cut,
             "shape": self._shape,
             "flap": self._flap,
-            "dns": lambda ask: self.dns.block(ask["token"], ask["nodes"]),
+            "dns": lambda request: self.dns.block(request["token"], request["nodes"]),
             "reset": self._reset,
-            "pause": lambda ask: self.pauses.pause(ask["token"], ask["nodes"]),
-            "skew": lambda ask: self.clocks.skew(ask["token"], ask["clocks"], ask["nodes"]),
-            "limit": lambda ask: self.limits.limit(ask["token"], ask["limits"], ask["nodes"]),
+            "pause": lambda request: self.pauses.pause(request["token"], request["nodes"]),
+            "skew": lambda request: self.clocks.skew(request["token"], request["clocks"], request["nodes"]),
+            "limit": lambda request: self.limits.limit(request["token"], request["limits"], request["nodes"]),
             "renew": self._reapply,
             "down": self._announce_down,
-            "others": lambda ask: {"others": describe_interference(ledger.claims, ask["nodes"])},
-            "offsets": lambda ask: measure_offsets(ask["nodes"]),
+            "others": lambda request: {"others": describe_interference(ledger.claims, request["nodes"])},
+            "offsets": lambda request: measure_offsets(request["nodes"]),
             **self.disks.commands,
-            "listen": lambda ask: self.host_probes.listen(ask["addresses"]),
-            "speak": lambda ask: self.host_probes.send(ask["nonce"], ask["paths"]),
+            "listen": lambda request: self.host_probes.listen(request["addresses"]),
+            "speak": lambda request: self.host_probes.send(request["nonce"], request["paths"]),
             "heard": self._collect_probes,
             "keep": self._protect_connections,
-            "shape-proved": lambda ask: self.shapes.start_counting(ask["token"]) if isinstance(self.shapes, HostLinks) else {},
+            "shape-proved": lambda request: self.shapes.start_counting(request["token"]) if isinstance(self.shapes, HostLinks) else {},
             **HostBursts().commands,
             **HostResets(self.protected_connections).commands,
-            "set-clock": lambda ask: self.real_clock.bump(ask["token"], ask["clocks"]),
+            "set-clock": lambda request: self.real_clock.bump(request["token"], request["clocks"]),
         }
 
-    def open(self, run: str, lease_s: float, ask: dict[str, Any]) -> dict[str, dict[str, Any]]:
+    def open(self, run: str, lease_s: float, request: dict[str, Any]) -> dict[str, dict[str, Any]]:
         """Detect which effects work on this machine. Return effect -> {"name" of its mechanism, "works", "why", "mend"}.
 
         Optional keys of the request:
@@ -130,58 +130,62 @@ class Effects:
             keep      the harness's own ssh connections, which no fault may affect
             volumes   the result of creating the nodes' volumes
         """
-        found: dict[str, dict[str, Any]] = {"pause": pause_mechanism(), "process": {"name": "signals, by the cluster", "works": True}}
-        found["command"] = {"name": "a shell, by the cluster", "works": True}
-        if ask.get("links", True):
+        mechanisms: dict[str, dict[str, Any]] = {"pause": pause_mechanism(), "process": {"name": "signals, by the cluster", "works": True}}
+        mechanisms["command"] = {"name": "a shell, by the cluster", "works": True}
+        if request.get("links", True):
             backend: BlockingMechanism | None
-            if ask.get("links") == "receiver":
-                backend, reason = choose_at_receiver(run, lease_s, self.ledger, ask.get("keep", ()))
+            if request.get("links") == "receiver":
+                backend, reason = choose_at_receiver(run, lease_s, self.ledger, request.get("keep", ()))
             else:
                 backend, reason = choose_blocking_mechanism(run, lease_s, self.ledger)
             if backend is not None:
                 self.cuts = Cuts(self.ledger, backend)
                 self.flaps = Flaps(self.cuts)
                 self.managers[:0] = [self.flaps, self.cuts]  # first, because flapping must stop before its links are unblocked
-                self._open_shapes(run, lease_s, ask, found)
-            found["flap"] = {"name": f"{backend.mechanism}, on and off" if backend else "", "works": backend is not None, "why": reason}
-            found["links"] = {"name": backend.mechanism if backend else "", "works": backend is not None, "why": reason}
+                self._open_shapes(run, lease_s, request, mechanisms)
+            mechanisms["flap"] = {
+                "name": f"{backend.mechanism}, on and off" if backend else "",
+                "works": backend is not None,
+                "why": reason,
+            }
+            mechanisms["links"] = {"name": backend.mechanism if backend else "", "works": backend is not None, "why": reason}
         self.ledger.send_heartbeat()  # on a busy machine these checks may take longer than a lease
-        found["dns"] = dns_mechanism()
-        found["clock"] = clock_mechanism()
+        mechanisms["dns"] = dns_mechanism()
+        mechanisms["clock"] = clock_mechanism()
         self.ledger.send_heartbeat()
-        if ask.get("links") == "receiver":  # an ssh host; elsewhere the nodes share the machine's clock
-            found["clock:real"] = real_clock_mechanism()
-        found.update(self.limits.open())
+        if request.get("links") == "receiver":  # an ssh host; elsewhere the nodes share the machine's clock
+            mechanisms["clock:real"] = real_clock_mechanism()
+        mechanisms.update(self.limits.open())
         self.ledger.send_heartbeat()
-        return {**found, **self.disks.mechanisms(ask.get("volumes"))}
+        return {**mechanisms, **self.disks.mechanisms(request.get("volumes"))}
 
-    def _cut(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _cut(self, request: dict[str, Any]) -> dict[str, Any]:
         assert self.cuts is not None, "the plane asks for no cut where links cannot be cut"
-        return dict(self.cuts.block(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"]))
+        return dict(self.cuts.block(request["token"], [(a, b) for a, b in request["pairs"]], request["nodes"]))
 
-    def _announce_down(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _announce_down(self, request: dict[str, Any]) -> dict[str, Any]:
         """Announce the containers that this run keeps down, and return those that other runs keep down (name -> run id)."""
-        self.ledger.claims.announce(DOWN_TOPIC, ask["names"])
+        self.ledger.claims.announce(DOWN_TOPIC, request["names"])
         return {"others": {name: run for run, names in self.ledger.claims.announced(DOWN_TOPIC).items() for name in names}}
 
-    def _reset(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _reset(self, request: dict[str, Any]) -> dict[str, Any]:
         others = OtherHarnesses(self.ledger.claims)
         degraded = others.degraded | (self.shapes.degraded_pairs if self.shapes is not None else set())
         return Resets(degraded, lambda pairs: others.runs_affecting(pairs, BLOCKED_TOPIC)).reset(
-            [(a, b) for a, b in ask["pairs"]], ask["nodes"]
+            [(a, b) for a, b in request["pairs"]], request["nodes"]
         )
 
-    def _open_shapes(self, run: str, lease_s: float, ask: dict[str, Any], found: dict[str, dict[str, Any]]) -> None:
+    def _open_shapes(self, run: str, lease_s: float, request: dict[str, Any], all_mechanisms: dict[str, dict[str, Any]]) -> None:
         """Choose a mechanism for degrading links, and let the managers of blocked and degraded links see each other's state."""
         cuts = self.cuts
         assert cuts is not None
-        if ask.get("links") == "receiver":
+        if request.get("links") == "receiver":
             self.dns.own_host = True
-            self.protected_connections += [*ask.get("keep", ()), *([connection] if (connection := own_ssh_connection()) else [])]
+            self.protected_connections += [*request.get("keep", ()), *([connection] if (connection := own_ssh_connection()) else [])]
             self.shapes, mechanisms = choose_host_links(run, lease_s, self.ledger, self.protected_connections)
         else:
             self.shapes, mechanisms = choose_shapes(run, lease_s, self.ledger, cuts.on_bridge, lambda: cuts.blocked_pairs)
-        found.update(mechanisms, reset=reset_mechanism())
+        all_mechanisms.update(mechanisms, reset=reset_mechanism())
         if self.shapes is not None:
             shapes = self.shapes
             cuts.degraded = lambda: shapes.degraded_pairs
@@ -189,28 +193,30 @@ class Effects:
                 cuts.on_change = shapes.set_blocked
             self.managers.insert(0, shapes)
 
-    def _flap(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _flap(self, request: dict[str, Any]) -> dict[str, Any]:
         assert self.flaps is not None, "the plane asks for no flapping where links cannot be cut"
-        return self.flaps.flap(ask)
+        return self.flaps.flap(request)
 
-    def _shape(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _shape(self, request: dict[str, Any]) -> dict[str, Any]:
         assert self.shapes is not None, "the plane asks for no shape where links cannot be degraded"
-        return self.shapes.shape(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["quality"], ask["nodes"])
+        return self.shapes.shape(request["token"], [(a, b) for a, b in request["pairs"]], request["quality"], request["nodes"])
 
-    def _protect_connections(self, ask: dict[str, Any]) -> dict[str, Any]:
-        self.protected_connections += ask["connections"]
+    def _protect_connections(self, request: dict[str, Any]) -> dict[str, Any]:
+        self.protected_connections += request["connections"]
         if self.cuts is not None:
-            self.cuts.protect(ask["connections"])
+            self.cuts.protect(request["connections"])
         return {}
 
-    def _collect_probes(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _collect_probes(self, request: dict[str, Any]) -> dict[str, Any]:
         if self.cuts is not None:
-            self.cuts.note_probes({(source, destination): number for source, destination, number in ask["sent"]})
-        return self.host_probes.collect(ask["nonce"], [(source, destination) for source, destination, _ in ask["sent"]], ask["wait_s"])
+            self.cuts.note_probes({(source, destination): number for source, destination, number in request["sent"]})
+        return self.host_probes.collect(
+            request["nonce"], [(source, destination) for source, destination, _ in request["sent"]], request["wait_s"]
+        )
 
-    def _reapply(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _reapply(self, request: dict[str, Any]) -> dict[str, Any]:
         for manager in self.managers:
-            self._run_guarded(manager, partial(manager.reapply, ask["nodes"]))
+            self._run_guarded(manager, partial(manager.reapply, request["nodes"]))
         return {}
 
     def _run_guarded(self, manager: EffectManager, action: Callable[[], None]) -> None:
@@ -272,7 +278,7 @@ class Effects:
 
     def describe_active(self) -> list[str]:
         """Return a description of each active effect."""
-        return [trace for manager in self.managers for trace in manager.describe_active()]
+        return [description for manager in self.managers for description in manager.describe_active()]
 
     def tick(self) -> None:
         """Let every manager renew its leases and check its effects. Called every second."""

@@ -18,5 +18,5 @@ def format_error(error: BaseException) -> str:
     if isinstance(error, (OSError, Refused)):
         return str(error) or type(error).__name__
     frames = traceback.extract_tb(error.__traceback__)
-    where = f" ({os.path.basename(frames[-1].filename)}, line {frames[-1].lineno})" if frames else ""
-    return f"the fault agent has a bug: {type(error).__name__}: {error}{where}"
+    location = f" ({os.path.basename(frames[-1].filename)}, line {frames[-1].lineno})" if frames else ""
+    return f"the fault agent has a bug: {type(error).__name__}: {error}{location}"

@@ -29,11 +29,11 @@ def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> 
     sentences: dict[str, None] = {}
     links = OtherHarnesses(claims)
     for node, place in places.items():
-        processes = {f"{process.pid}:{process.started}": process.pid for process in node_processes(place["pids"], place["netns"])}
-        for kind, where, runs in claims.foreign_claims():
+        pid_by_key = {f"{process.pid}:{process.started}": process.pid for process in node_processes(place["pids"], place["netns"])}
+        for kind, key, runs in claims.foreign_claims():
             # A key names a process or a control group. A limited group holds all of the node's processes, so checking one is
             # enough.
-            if where in processes or any(_is_in_group(pid, where) for pid in list(processes.values())[:1]):
+            if key in pid_by_key or any(_is_in_group(pid, key) for pid in list(pid_by_key.values())[:1]):
                 sentences.update(
                     dict.fromkeys(f"another harness (run {run}) {VERB_BY_KIND.get(kind, DEFAULT_VERB)} {node}" for run in runs)
                 )
@@ -47,14 +47,14 @@ def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> 
     return list(sentences)
 
 
-def _is_in_group(pid: int, where: str) -> bool:
+def _is_in_group(pid: int, key: str) -> bool:
     """Return True if the claim key names the control group of this process."""
     # A group's key is "CONTROLLER:PATH#INODE", and a process's is "PID:START".
-    controller, colon, rest = where.partition(":")
-    found = find_hierarchy(controller) if colon and not controller.isdigit() else None
-    if found is None:
+    controller, colon, rest = key.partition(":")
+    hierarchy = find_hierarchy(controller) if colon and not controller.isdigit() else None
+    if hierarchy is None:
         return False
     try:
-        return group_of(pid, controller, found)[len(found.mount) :] == rest.rpartition("#")[0]
+        return group_of(pid, controller, hierarchy)[len(hierarchy.mount) :] == rest.rpartition("#")[0]
     except OSError:
         return False

@@ -35,7 +35,7 @@ def heal(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     return done + removed, failures + failed
 
 
-def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str], list[str]]:
+def undo_effects(run: str, pids: list[int], record_folder: str = "") -> tuple[list[str], list[str]]:
     """Like `heal`, but keep the nodes' volumes, for a run that is still alive.
 
     `record_folder` is the folder of the shared record; "" selects the default ones.
@@ -54,8 +54,8 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
     done += removed
     failures += failed
     # We do not know whether the run used the machine's record or that of an ssh host, so look in both.
-    all_claims = [_open_claims(run, each) for each in ((place,) if place else ("", HOST))]
-    removed, failed = _remove_routing_rules(run, pids, place)
+    all_claims = [_open_claims(run, each) for each in ((record_folder,) if record_folder else ("", HOST))]
+    removed, failed = _remove_routing_rules(run, pids, record_folder)
     done += removed
     failures += failed
     for claims in all_claims:
@@ -63,27 +63,27 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
         done += restored
         failures += failed
     done += [message for process in map(identify_process, pids) if process is not None for message in _undo_unclaimed(process, all_claims)]
-    for what, why in (*legacy_marks.restore_legacy_limits(run), *cgroups.remove_leftover_groups(run)):
+    for description, why in (*legacy_marks.restore_legacy_limits(run), *cgroups.remove_leftover_groups(run)):
         if why:
-            failures.append(f"{what}: {why}")
+            failures.append(f"{description}: {why}")
         else:
-            done.append(what)
+            done.append(description)
     return done, failures
 
 
-def _open_claims(run: str, place: str) -> Claims:
+def _open_claims(run: str, record_folder: str) -> Claims:
     claims = Claims()
-    claims.configure(run, 0.0, place)
+    claims.configure(run, 0.0, record_folder)
     return claims
 
 
-def _remove_routing_rules(run: str, pids: list[int], place: str) -> tuple[list[str], list[str]]:
+def _remove_routing_rules(run: str, pids: list[int], record_folder: str) -> tuple[list[str], list[str]]:
     """Remove the routing rules that block links where nft is unavailable, from our network namespace and those of the nodes."""
     done: list[str] = []
     failures: list[str] = []
-    blocked_by_others = {pair for each in {place, "", HOST} for pair in OtherHarnesses(_open_claims(run, each)).blocked}
+    blocked_by_others = {pair for each in {record_folder, "", HOST} for pair in OtherHarnesses(_open_claims(run, each)).blocked}
     namespaces = {namespace(pid, "net"): f"/proc/{pid}/ns/net" for pid in pids}
-    for netns in ("", *(path for space, path in namespaces.items() if space not in ("", namespace(os.getpid(), "net")))):
+    for netns in ("", *(path for namespace_id, path in namespaces.items() if namespace_id not in ("", namespace(os.getpid(), "net")))):
         try:
             done += [f"the rule against {source}" for source in remove_leftover_rules(netns, blocked_by_others)]
         except OSError as error:
@@ -94,12 +94,12 @@ def _remove_routing_rules(run: str, pids: list[int], place: str) -> tuple[list[s
 def _undo_unclaimed(process: Process, all_claims: list[Claims]) -> list[str]:
     """Resume a process and unpatch its clock unless another run claims that state. This covers entries that the record has lost."""
     done = []
-    where = process_key(process)
-    if is_stopped_by_signal(process.pid) and not any(claims.other_claimants("stop", where) for claims in all_claims):
+    key = process_key(process)
+    if is_stopped_by_signal(process.pid) and not any(claims.other_claimants("stop", key) for claims in all_claims):
         with contextlib.suppress(ProcessLookupError):  # a process that has just exited also counts as halted
             os.kill(process.pid, signal.SIGCONT)
             done.append(f"process {process.pid} was stopped")
     with contextlib.suppress(OSError, vdso.Unpatchable):  # we may not read the process, or it has exited
-        if not any(claims.other_claimants("clock", where) for claims in all_claims) and vdso.remove_patch(process.pid):
+        if not any(claims.other_claimants("clock", key) for claims in all_claims) and vdso.remove_patch(process.pid):
             done.append(f"the clock of process {process.pid} was wrong")
     return done

@@ -42,12 +42,12 @@ class Agent:
         self.commands: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
             **self.effects.commands,
             "open": self.open,
-            "undo": lambda ask: self.effects.undo(ask["token"]),
+            "undo": lambda request: self.effects.undo(request["token"]),
             "heal": self.heal,
-            "traces": lambda ask: {"traces": self.effects.describe_active()},
+            "traces": lambda request: {"traces": self.effects.describe_active()},
         }
 
-    def open(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def open(self, request: dict[str, Any]) -> dict[str, Any]:
         """Begin a run, and report which fault mechanisms work on this machine.
 
         Optional keys of the request:
@@ -55,17 +55,17 @@ class Agent:
             record     a private location for the record of claims, if no other harness injects faults into these nodes
             slowdown   the factor for timeouts on a busy machine
         """
-        set_slowdown(float(ask.get("slowdown", 1.0)))
-        lease_s = float(ask.get("lease_s", scale_timeout(LEASE_S)))
-        place = str(ask.get("record") or "")
-        self.ledger.record("run", ask["run"], lease_s, place)
-        self.silence_s = float(ask.get("silence_s", scale_timeout(MAX_SILENCE_S)))
-        if ask.get("sweep"):  # the previous watchdog may have died too, leaving processes stopped
-            undo_effects(ask["run"], [pid for pids in ask["sweep"].values() for pid in pids], place)
-        mechanisms = self.effects.open(ask["run"], lease_s, ask)
+        set_slowdown(float(request.get("slowdown", 1.0)))
+        lease_s = float(request.get("lease_s", scale_timeout(LEASE_S)))
+        record_folder = str(request.get("record") or "")
+        self.ledger.record("run", request["run"], lease_s, record_folder)
+        self.silence_s = float(request.get("silence_s", scale_timeout(MAX_SILENCE_S)))
+        if request.get("sweep"):  # the previous watchdog may have died too, leaving processes stopped
+            undo_effects(request["run"], [pid for pids in request["sweep"].values() for pid in pids], record_folder)
+        mechanisms = self.effects.open(request["run"], lease_s, request)
         return {"mechanisms": mechanisms, "pid": os.getpid(), "watchdog": os.getppid(), "ssh": own_ssh_connection()}
 
-    def heal(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def heal(self, request: dict[str, Any]) -> dict[str, Any]:
         """Undo all faults. Return the evidence for each, and any effects that remain."""
         evidence = {token: self.effects.undo(token) for token in self.effects.fault_ids}
         remaining = self.effects.describe_active()
@@ -92,7 +92,7 @@ class Agent:
         self.effects.tick()
 
 
-def serve(agent: Agent, life: int) -> str:
+def serve(agent: Agent, watchdog_pipe: int) -> str:
     """Handle commands until stdin closes or goes silent, or the watchdog dies. Return the reason.
 
     `watchdog_pipe` becomes readable only when the watchdog's end closes, that is, when it has died.
@@ -101,9 +101,9 @@ def serve(agent: Agent, life: int) -> str:
     last_input, next_tick, next_sweep, partial_line = now, now, now, b""
     while True:
         # Sleep until there is input or the next periodic work is due: a tick, a sweep, or the toggle of a flapping link.
-        wait = min(next_tick, next_sweep if agent.effects.needs_sweep else next_tick, agent.effects.next_due) - time.monotonic()
-        ready = select.select([STDIN, life], [], [], max(0.0, wait))[0]
-        if life in ready:
+        timeout_s = min(next_tick, next_sweep if agent.effects.needs_sweep else next_tick, agent.effects.next_due) - time.monotonic()
+        ready = select.select([STDIN, watchdog_pipe], [], [], max(0.0, timeout_s))[0]
+        if watchdog_pipe in ready:
             return "its watchdog is gone"
         if STDIN in ready:
             data = os.read(STDIN, 65536)

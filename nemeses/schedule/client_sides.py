@@ -20,8 +20,8 @@ CLIENT_SIDES = (EVERYWHERE, TARGET, OTHERS, OWN)  # values of `clients_with`: wh
 def may_block_clients(params: Mapping[str, Any]) -> bool:
     """Return True if a fault with these parameters may block clients."""
     pairs = params.get("pairs") or ()
-    given = alternatives(params.get("clients_with", EVERYWHERE))
-    return any(value != EVERYWHERE for value in given) or (not isinstance(pairs, OneOf) and involves_clients(pairs))
+    sides = alternatives(params.get("clients_with", EVERYWHERE))
+    return any(value != EVERYWHERE for value in sides) or (not isinstance(pairs, OneOf) and involves_clients(pairs))
 
 
 def add_clients(side: Sequence[str], others: Sequence[str], clients_with: str) -> tuple[list[str], list[str]]:
@@ -29,11 +29,11 @@ def add_clients(side: Sequence[str], others: Sequence[str], clients_with: str) -
     return [*side, *([ALL_CLIENTS] if clients_with == TARGET else [])], [*others, *([ALL_CLIENTS] if clients_with == OTHERS else [])]
 
 
-def mirror_for_clients(cut: Iterable[Pair], without: Collection[str] = ()) -> list[Pair]:
+def mirror_for_clients(blocked: Iterable[Pair], without_clients: Collection[str] = ()) -> list[Pair]:
     """Return the pairs to block so that each node's clients reach only what that node reaches.
 
     `blocked` are the blocked pairs of nodes. The nodes in `without_clients` have no clients of their own.
     """
-    pairs = list(cut)
-    sent = {(clients_of(a), b) for a, b in pairs if a not in without}
-    return sorted(sent | {(a, clients_of(b)) for a, b in pairs if b not in without})
+    pairs = list(blocked)
+    requests = {(clients_of(a), b) for a, b in pairs if a not in without_clients}
+    return sorted(requests | {(a, clients_of(b)) for a, b in pairs if b not in without_clients})

@@ -70,7 +70,7 @@ class Condition(NamedTuple):
 
 
 def parse_condition(
-    text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Aliases] = ()
+    text: str, location: str, line_indexes: Mapping[str, int], line_count: int, nodes: Sequence[str], node_aliases: Sequence[Aliases] = ()
 ) -> Condition:
     """Parse a condition, or raise a UsageError that names `location` and lists the valid forms.
 
@@ -79,43 +79,43 @@ def parse_condition(
     """
     normalized = " ".join(text.split())
     # Replace the user's name for a node by its canonical one (n1, n2, ...), also after "since".
-    if (found := _READY.search(normalized)) and len(named := resolve_name(found[1], known)) == 1:
-        normalized = f"{normalized[: found.start(1)]}{named[0].key}{normalized[found.end(1) :]}"
-    if found := _COUNT.fullmatch(normalized):
-        f, outcome, relation, number, since = found.groups()
-        base = _parse_event(since, where, lines, total, nodes) if since else None
+    if (match := _READY.search(normalized)) and len(named := resolve_name(match[1], node_aliases)) == 1:
+        normalized = f"{normalized[: match.start(1)]}{named[0].key}{normalized[match.end(1) :]}"
+    if match := _COUNT.fullmatch(normalized):
+        f, outcome, relation, number, since = match.groups()
+        since_event = _parse_event(since, location, line_indexes, line_count, nodes) if since else None
         # "> n" means at least n + 1.
-        return Condition(normalized, CountCondition(f, OUTCOMES[outcome], int(number) + (relation == ">"), base))
-    return Condition(normalized, _parse_event(normalized, where, lines, total, nodes))
+        return Condition(normalized, CountCondition(f, OUTCOMES[outcome], int(number) + (relation == ">"), since_event))
+    return Condition(normalized, _parse_event(normalized, location, line_indexes, line_count, nodes))
 
 
-def _parse_event(normalized: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str]) -> ScheduleEvent:
+def _parse_event(normalized: str, location: str, line_indexes: Mapping[str, int], line_count: int, nodes: Sequence[str]) -> ScheduleEvent:
     if normalized in ("primary-changed", "primary changed"):
         return ScheduleEvent("primary-changed")
     if normalized == "heal":
         return ScheduleEvent("heal")
-    if found := _READY.fullmatch(normalized):
-        if nodes and found[1] not in nodes:
-            raise UsageError(f"{where}: {found[1]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
-        return ScheduleEvent("ready", found[1])
-    if found := _LINE.fullmatch(normalized):
-        number, name, what = found.groups()
-        if number is not None and 1 <= int(number) <= total:
-            return ScheduleEvent(what, int(number) - 1)
-        if name in lines:
-            return ScheduleEvent(what, lines[name])
-        available = ", ".join([*lines, f"line 1 to line {total}"])
+    if match := _READY.fullmatch(normalized):
+        if nodes and match[1] not in nodes:
+            raise UsageError(f"{location}: {match[1]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
+        return ScheduleEvent("ready", match[1])
+    if match := _LINE.fullmatch(normalized):
+        number, name, event_type = match.groups()
+        if number is not None and 1 <= int(number) <= line_count:
+            return ScheduleEvent(event_type, int(number) - 1)
+        if name in line_indexes:
+            return ScheduleEvent(event_type, line_indexes[name])
+        available = ", ".join([*line_indexes, f"line 1 to line {line_count}"])
         raise UsageError(
-            f"{where}: no line is called {name or f'line {number}'!r}", way_out=f'lines have name = "..."; there are: {available}'
+            f"{location}: no line is called {name or f'line {number}'!r}", way_out=f'lines have name = "..."; there are: {available}'
         )
-    raise UsageError(f"{where}: {normalized!r} is no condition", way_out=CONDITION_HINT)
+    raise UsageError(f"{location}: {normalized!r} is no condition", way_out=CONDITION_HINT)
 
 
 def required_facts(conditions: Sequence[Condition]) -> set[ScheduleEvent]:
     """Return the facts that a run must poll for these conditions."""
-    found = set()
+    facts = set()
     for each in conditions:
-        base = each.means.since if isinstance(each.means, CountCondition) else each.means
-        if base is not None and base.what in FACTS:
-            found.add(base)
-    return found
+        event = each.means.since if isinstance(each.means, CountCondition) else each.means
+        if event is not None and event.what in FACTS:
+            facts.add(event)
+    return facts

@@ -71,36 +71,36 @@ class ScheduleDriver:
         elections: bool = False,
     ) -> None:
         self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
-        mixed = any(name in DEFAULT_MIX_NAMES for name in nemesis)
+        uses_default_mix = any(name in DEFAULT_MIX_NAMES for name in nemesis)
         nemesis = [name for name in nemesis if name not in DEFAULT_MIX_NAMES]
         instances = {
             name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *(own if schedule else ()), *nemesis])
         }
         self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
-        kinds = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
+        fault_names = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         availability = {name: _availability((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
-        impossible = frozenset(name for name, found in availability.items() if mechanisms is not None and not found["possible"])
-        frame = ScheduleContext(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
+        impossible = frozenset(name for name, status in availability.items() if mechanisms is not None and not status["possible"])
+        context = ScheduleContext(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
         # Start from a schedule file, lines given as data, or the default mix.
         self.lines: list[Line] = []
         if schedule:
-            self.lines = read_schedule(schedule_path(schedule), frame)
+            self.lines = read_schedule(schedule_path(schedule), context)
         elif lines:
-            self.lines = read_lines(lines, "", frame)
-        if mixed and not schedule:
-            self.lines = read_schedule(SHIPPED_FOLDER / "default.toml", frame)
+            self.lines = read_lines(lines, "", context)
+        if uses_default_mix and not schedule:
+            self.lines = read_schedule(SHIPPED_FOLDER / "default.toml", context)
         # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
-        if kinds and not schedule:
-            opens_with = [kind for kind in kinds if kind not in impossible] if elections and not self.lines else []
-            generated = generate_schedule(kinds, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
+        if fault_names and not schedule:
+            opens_with = [kind for kind in fault_names if kind not in impossible] if elections and not self.lines else []
+            generated = generate_schedule(fault_names, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
             generated = serialize_faults(generated, self.faults, time_limit_s) if (members or len(nodes)) == 1 else generated
             self.lines += [_ensure_selection(line, members or len(nodes)) for line in generated]
-        self.lines = [_ensure_selection(line, members or len(nodes)) if line.loose and mixed else line for line in self.lines]
+        self.lines = [_ensure_selection(line, members or len(nodes)) if line.loose and uses_default_mix else line for line in self.lines]
         too_short = not schedule and not lines and time_limit_s < min_time_limit(failover_s)
         self.failover_hint = f"--time-limit {math.ceil(min_time_limit(failover_s))} leaves time for one" if too_short else ""
         explicit = [line.fault for line in self.lines if not line.loose]
-        self.asked: list[str] = list(dict.fromkeys([*kinds, *explicit, *(line.fault for line in self.lines)]))
-        self.loose = set(self.asked) - {*kinds, *explicit}
+        self.asked: list[str] = list(dict.fromkeys([*fault_names, *explicit, *(line.fault for line in self.lines)]))
+        self.loose = set(self.asked) - {*fault_names, *explicit}
 
     @property
     def effects(self) -> frozenset[str]:
@@ -116,8 +116,8 @@ class ScheduleDriver:
     def commands(self) -> list[dict[str, Any]]:
         """The lines that run an operator's command: {"line" (from 1), "name", "target", and the command's parameters}."""
         return [
-            {"line": number + 1, "name": line.name, "target": "|".join(map(_format_selector, alternatives(line.target))), **line.params}
-            for number, line in enumerate(self.lines)
+            {"line": index + 1, "name": line.name, "target": "|".join(map(_format_selector, alternatives(line.target))), **line.params}
+            for index, line in enumerate(self.lines)
             if self.faults[line.fault].effect == "command"
         ]
 
@@ -126,14 +126,14 @@ class ScheduleDriver:
 
         Selectors that mean the same number of nodes get the same name. Faults that are impossible with this many nodes are omitted.
         """
-        found = []
+        injections = []
         for line in self.lines:
             fault, injection = self.faults[line.fault], line.injection(0)
             target = simplify_selector(injection.target, len(self.nodes))
             if target is not None and (len(self.nodes) > 1 or fault.effect != "links"):
                 params = {key: value for key, value in injection.params.items() if value != fault.params[key]}
-                found.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
-        return found
+                injections.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
+        return injections
 
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
         """Return, for each fault, whether this cluster can inject it and if not, why. "drawn" marks faults that only a mix chose."""
@@ -151,13 +151,13 @@ class ScheduleDriver:
 
     def threads(self) -> list[str]:
         """Return the names of the nemesis threads, one for each line."""
-        return [thread_name(number) for number in range(len(self.lines))]
+        return [thread_name(index) for index in range(len(self.lines))]
 
     def workers(self, plane: FaultPlane, view: View) -> dict[str, NemesisWorker]:
         """Return a worker for each thread."""
-        held: dict[int, Fault] = {}
-        injected: dict[str, list[str]] = {}
-        return {thread: NemesisWorker(plane, self.faults, view, held, self.seed, injected) for thread in self.threads()}
+        active_faults: dict[int, Fault] = {}
+        nodes_by_line: dict[str, list[str]] = {}
+        return {thread: NemesisWorker(plane, self.faults, view, active_faults, self.seed, nodes_by_line) for thread in self.threads()}
 
     def generator(self, start_ns: int, end_ns: int) -> Any:
         """Return the generator of the schedule's operations for the fault phase (in nanoseconds since the run's start)."""
@@ -172,26 +172,26 @@ class ScheduleDriver:
         """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix."""
         injected = {op.value["line"] for op in ops if op.type == INVOKE and isinstance(op.value, dict) and "line" in op.value}
         return [
-            {"line": number + 1, "fault": line.fault, "says": self._idle_reason(number, line)}
-            for number, line in enumerate(self.lines)
-            if number not in injected and not line.loose
+            {"line": index + 1, "fault": line.fault, "says": self._idle_reason(index, line)}
+            for index, line in enumerate(self.lines)
+            if index not in injected and not line.loose
         ]
 
-    def _idle_reason(self, number: int, line: Line) -> str:
-        what = f"line {number + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
+    def _idle_reason(self, index: int, line: Line) -> str:
+        description = f"line {index + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
         if line.when:
             first, last = line.window
             window_text = f" between {first:g} s and {last:g} s" if first > 0 or last < self.time_limit_s else ""
-            return f"{what} waited for {' or '.join(each.text for each in line.when)}, which did not happen{window_text}"
+            return f"{description} waited for {' or '.join(each.text for each in line.when)}, which did not happen{window_text}"
         if line.at and min(line.at) < self.time_limit_s:
-            return f"{what} was due at {min(line.at):g} s, but the fault phase had already ended"
+            return f"{description} was due at {min(line.at):g} s, but the fault phase had already ended"
         at = f" at {min(line.at):g} s" if line.at else ""
-        return f"{what} was due{at}, after the time limit of {self.time_limit_s:g} s"
+        return f"{description} was due{at}, after the time limit of {self.time_limit_s:g} s"
 
 
-def _ensure_selection(line: Line, nodes: int) -> Line:
+def _ensure_selection(line: Line, node_count: int) -> Line:
     """Replace a generated line's selector by "one" if it would select nothing, such as a minority of two nodes."""
-    targets = tuple("one" if nodes and simplify_selector(each, nodes) is None else each for each in alternatives(line.target))
+    targets = tuple("one" if node_count and simplify_selector(each, node_count) is None else each for each in alternatives(line.target))
     return msgspec.structs.replace(line, target=OneOf(targets) if isinstance(line.target, OneOf) else targets[0])
 
 
@@ -200,9 +200,9 @@ def _format_selector(target: Any) -> str:
 
 
 def _availability(mechanism: Mechanism | None, generated: bool = False) -> dict[str, Any]:
-    loose = {"drawn": True} if generated else {}
+    marker = {"drawn": True} if generated else {}
     if mechanism is None:
-        return {"possible": False, "why": "this cluster has no way to make it", **loose}
+        return {"possible": False, "why": "this cluster has no way to make it", **marker}
     if not mechanism.works:
-        return {"possible": False, "why": mechanism.why + (f"; {mechanism.mend}" if mechanism.mend else ""), **loose}
-    return {"possible": True, "why": "", "mechanism": mechanism.name, **loose}
+        return {"possible": False, "why": mechanism.why + (f"; {mechanism.mend}" if mechanism.mend else ""), **marker}
+    return {"possible": True, "why": "", "mechanism": mechanism.name, **marker}

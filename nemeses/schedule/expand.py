@@ -32,7 +32,7 @@ MIN_OCCURRENCES = 2  # of each fault, if time allows
 
 
 def generate_schedule(
-    kinds: Sequence[str],
+    fault_names: Sequence[str],
     faults: Mapping[str, Fault],
     interval_s: float,
     seed: int,
@@ -46,16 +46,16 @@ def generate_schedule(
     opening = choose_opening(faults[kind] for kind in opens_with)
     if opening is not None and time_limit_s >= min_time_limit(failover_s):
         duration = opening_length(failover_s)
-        first = Line(opening.name, (OPENING_AT_S,), OPENING_SELECTOR, parse_parameters(opening, {}, "drawn", failover_s), duration)
+        opening_line = Line(opening.name, (OPENING_AT_S,), OPENING_SELECTOR, parse_parameters(opening, {}, "drawn", failover_s), duration)
         end = OPENING_AT_S + duration
-        rest = generate_schedule(kinds, faults, interval_s, seed, failover_s, time_limit_s - end, nodes)
-        return [first, *(msgspec.structs.replace(line, at=(round(end + line.at[0], 3),)) for line in rest)]
+        rest = generate_schedule(fault_names, faults, interval_s, seed, failover_s, time_limit_s - end, nodes)
+        return [opening_line, *(msgspec.structs.replace(line, at=(round(end + line.at[0], 3),)) for line in rest)]
     # Stagger the faults: of n faults, in random order, the k-th is shifted by k/n of its spacing.
-    wanted = list(dict.fromkeys(kinds))
-    order = Random(seed).sample(range(len(wanted)), len(wanted))
+    unique_names = list(dict.fromkeys(fault_names))
+    order = Random(seed).sample(range(len(unique_names)), len(unique_names))
     lines = []
-    for kind, position in zip(wanted, order, strict=True):
-        lines += _lines_for_fault(faults[kind], position / len(wanted), interval_s, seed, failover_s, time_limit_s, nodes)
+    for kind, position in zip(unique_names, order, strict=True):
+        lines += _lines_for_fault(faults[kind], position / len(unique_names), interval_s, seed, failover_s, time_limit_s, nodes)
     return sorted(lines, key=lambda line: (line.at, line.fault))
 
 
@@ -64,24 +64,24 @@ def serialize_faults(lines: Sequence[Line], faults: Mapping[str, Fault], time_li
 
     Faults marked `long` are meant to overlap others, and stay as they are.
     """
-    lasting = [line for line in lines if getattr(faults[line.fault], "long", False)]
-    others = [line for line in lines if not getattr(faults[line.fault], "long", False)]
-    if len({line.fault for line in others}) < 2:
+    long_lines = [line for line in lines if getattr(faults[line.fault], "long", False)]
+    short_lines = [line for line in lines if not getattr(faults[line.fault], "long", False)]
+    if len({line.fault for line in short_lines}) < 2:
         return list(lines)
     occurrences: Counter[str] = Counter()
     order = []
-    for number, line in enumerate(others):  # in rounds; within each, the faults that end the process come last
+    for index, line in enumerate(short_lines):  # in rounds; within each, the faults that end the process come last
         occurrences[line.fault] += 1
-        order.append((occurrences[line.fault], faults[line.fault].effect in PROCESS_ENDING_EFFECTS, number))
+        order.append((occurrences[line.fault], faults[line.fault].effect in PROCESS_ENDING_EFFECTS, index))
     # Divide the remaining time into equal slots, one for each line, and shorten each fault to fit its slot.
-    first = others[0].at[0]
-    turn_s = (time_limit_s - first) / len(others)
+    first_start_s = short_lines[0].at[0]
+    slot_s = (time_limit_s - first_start_s) / len(short_lines)
     moved = []
-    for position, (*_, number) in enumerate(sorted(order)):
-        line = others[number]
-        duration = round(min(line.lasts, ACTIVE_FRACTION * turn_s), 3) if isinstance(line.lasts, float) else line.lasts
-        moved.append(msgspec.structs.replace(line, at=(round(first + position * turn_s, 3),), lasts=duration))
-    return sorted([*lasting, *moved], key=lambda line: (line.at, line.fault))
+    for position, (*_, index) in enumerate(sorted(order)):
+        line = short_lines[index]
+        duration = round(min(line.lasts, ACTIVE_FRACTION * slot_s), 3) if isinstance(line.lasts, float) else line.lasts
+        moved.append(msgspec.structs.replace(line, at=(round(first_start_s + position * slot_s, 3),), lasts=duration))
+    return sorted([*long_lines, *moved], key=lambda line: (line.at, line.fault))
 
 
 def _lines_for_fault(
@@ -92,20 +92,20 @@ def _lines_for_fault(
     first_s = min(FIRST_START_S, limit_s / 4)
     # Shorten the interval if the fault would otherwise not occur MIN_OCCURRENCES times.
     spacing = min(interval_s, (limit_s - first_s) / (MIN_OCCURRENCES + offset))
-    at = rng.uniform(0.1, 1.0) * first_s + offset * spacing
+    start_s = rng.uniform(0.1, 1.0) * first_s + offset * spacing
     lines = []
-    while at < limit_s - min(MIN_DURATION_S, limit_s / 4):
-        target, given = fault.draw(rng, nodes, failover_s)
+    while start_s < limit_s - min(MIN_DURATION_S, limit_s / 4):
+        target, params = fault.draw(rng, nodes, failover_s)
         # A fault must not overlap itself, so leave a gap before its next start.
-        max_duration = min(0.75 * spacing, limit_s - at)
+        max_duration = min(0.75 * spacing, limit_s - start_s)
         length = (
             max(MIN_DURATION_S, rng.uniform(0.5, 1.0) * max_duration)
             if getattr(fault, "long", False)
             else _sample_duration(rng, failover_s)
         )
         duration = None if getattr(fault, "instant", False) else round(min(max_duration, length), 3)
-        lines.append(Line(fault.name, (round(at, 3),), target, parse_parameters(fault, given, "drawn", failover_s), duration))
-        at += spacing * rng.uniform(0.8, 1.2)
+        lines.append(Line(fault.name, (round(start_s, 3),), target, parse_parameters(fault, params, "drawn", failover_s), duration))
+        start_s += spacing * rng.uniform(0.8, 1.2)
     return lines
 
 

@@ -29,9 +29,9 @@ WAITING, INJECTING, HOLDING, HEALING = range(4)
 NEVER = 1 << 62  # the due time of a line that waits for a condition
 
 
-def thread_name(number: int) -> str:
+def thread_name(line_index: int) -> str:
     """Return the name of the thread (and process) for the line with this index."""
-    return f"{NEMESIS}:{number}"
+    return f"{NEMESIS}:{line_index}"
 
 
 class _LineState(NamedTuple):
@@ -64,10 +64,12 @@ class ScheduleGenerator(Generator):
 
     def __init__(self, lines: Sequence[Line], instant: frozenset[str], start: int, end: int, states: tuple[_LineState | None, ...]) -> None:
         self.lines, self.instant, self.start, self.end, self.states = lines, instant, start, end, states
-        due_times = [(state.due, number) for number, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)]
+        due_times = [
+            (state.due, line_index) for line_index, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)
+        ]
         self.head = min(due_times, default=None)  # (due time, line index) of the next operation
         # the lines that are counting client completions
-        self.counting = [number for number, state in enumerate(states) if state is not None and state.seen >= 0]
+        self.counting = [line_index for line_index, state in enumerate(states) if state is not None and state.seen >= 0]
         self.changing: bool | None = None  # cached result of `_may_change`, which is needed for every client operation
         self.answer: Answer | None = None  # cached until it is due, because `op` is called for every client operation
 
@@ -76,15 +78,15 @@ class ScheduleGenerator(Generator):
         # Without a due time, each line is either finished or has an operation in flight.
         if self.head is None:
             return (PENDING, self) if any(state is not None for state in self.states) else (None, None)
-        due, number = self.head
+        due, line_index = self.head
         if self.answer is not None and ctx.time <= due:
             return self.answer
         time = max(due, ctx.time)
         if time >= self.end:  # the final heal ends any faults that are still active
             return (PENDING, self) if ctx.time < self.end and self._may_change() else (None, None)
-        if thread_name(number) not in ctx.free:  # the final heal may be using the thread
+        if thread_name(line_index) not in ctx.free:  # the final heal may be using the thread
             return PENDING, self
-        self.answer = self._next_op(number, time)
+        self.answer = self._next_op(line_index, time)
         return self.answer
 
     def _may_change(self) -> bool:
@@ -95,17 +97,22 @@ class ScheduleGenerator(Generator):
             self.changing = busy or any(line.until if state.mode == HOLDING else state.due == NEVER for line, state in alive)
         return self.changing
 
-    def _next_op(self, number: int, time: int) -> Answer:
+    def _next_op(self, line_index: int, time: int) -> Answer:
         """Return a line's next invocation (its heal if it is holding, otherwise its injection) and the generator that follows it."""
-        state, line = self.states[number], self.lines[number]
+        state, line = self.states[line_index], self.lines[line_index]
         assert state is not None
         if state.mode == HOLDING:
-            op = Op(-1, time, thread_name(number), INVOKE, "heal", {"of": state.of})
-            return op, self._with_state(number, state._replace(mode=HEALING, seen=-1))
+            op = Op(-1, time, thread_name(line_index), INVOKE, "heal", {"of": state.of})
+            return op, self._with_state(line_index, state._replace(mode=HEALING, seen=-1))
         injection = line.injection(state.turn)
-        value = {"line": number, "target": injection.target, "params": dict(injection.params), **({"name": line.name} if line.name else {})}
-        return Op(-1, time, thread_name(number), INVOKE, line.fault, value), self._with_state(
-            number, state._replace(mode=INJECTING, seen=-1)
+        value = {
+            "line": line_index,
+            "target": injection.target,
+            "params": dict(injection.params),
+            **({"name": line.name} if line.name else {}),
+        }
+        return Op(-1, time, thread_name(line_index), INVOKE, line.fault, value), self._with_state(
+            line_index, state._replace(mode=INJECTING, seen=-1)
         )
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -116,118 +123,121 @@ class ScheduleGenerator(Generator):
             return self._on_events([ScheduleEvent(event.f, event.value or "")], event.time)
         if not event.process.startswith(NEMESIS + ":"):
             return self
-        number = int(event.process.partition(":")[2])
-        if not 0 <= number < len(self.states) or (state := self.states[number]) is None:
+        line_index = int(event.process.partition(":")[2])
+        if not 0 <= line_index < len(self.states) or (state := self.states[line_index]) is None:
             return self
         if event.type == INVOKE:
-            return self._on_invoke(number, state, event)
+            return self._on_invoke(line_index, state, event)
         # Advance this line first, and then tell all lines that its fault has begun or ended.
-        moved = self._on_completion(number, state, event)
-        return moved._on_events(self._events_of(number, state, event), event.time)
+        advanced = self._on_completion(line_index, state, event)
+        return advanced._on_events(self._events_of(line_index, state, event), event.time)
 
-    def _on_invoke(self, number: int, state: _LineState, event: Op) -> ScheduleGenerator:
+    def _on_invoke(self, line_index: int, state: _LineState, event: Op) -> ScheduleGenerator:
         """Handle the invocation of a line's operation. A heal triggers events, and an injection fixes when its heal is due."""
         if state.mode == HEALING:
-            return self._on_events([ScheduleEvent("heals", number), ScheduleEvent("heal")], event.time)
+            return self._on_events([ScheduleEvent("heals", line_index), ScheduleEvent("heal")], event.time)
         if state.mode != INJECTING:
             return self
-        line = self.lines[number]
+        line = self.lines[line_index]
         lasts = line.injection(state.turn).lasts
         # The duration counts from the invocation. A fault without one is due at the end, and so is left to the final heal.
         due = self.end if lasts is None else event.time + round(lasts * 1e9)
-        return self._with_state(number, state._replace(of=event.index, due=due, seen=_initial_count(line.until)))
+        return self._with_state(line_index, state._replace(of=event.index, due=due, seen=_initial_count(line.until)))
 
-    def _on_completion(self, number: int, state: _LineState, event: Op) -> ScheduleGenerator:
+    def _on_completion(self, line_index: int, state: _LineState, event: Op) -> ScheduleGenerator:
         """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
-        line = self.lines[number]
+        line = self.lines[line_index]
         # The fault is in effect, or may be (info), so it needs a heal. That is due at once if `until` has already come
         # true.
         if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
-            return self._with_state(number, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
+            return self._with_state(line_index, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
         # This repetition is over. Wait for the condition again or for the next start time, if any repetition is left.
         turn = state.turn + 1
         if line.when:
-            return self._with_state(number, _LineState(NEVER, turn=turn) if not line.times or turn < line.times else None)
-        following = _LineState(self.start + round(line.at[turn] * 1e9), WAITING, turn) if turn < len(line.at) else None
-        return self._with_state(number, following)
+            return self._with_state(line_index, _LineState(NEVER, turn=turn) if not line.times or turn < line.times else None)
+        next_state = _LineState(self.start + round(line.at[turn] * 1e9), WAITING, turn) if turn < len(line.at) else None
+        return self._with_state(line_index, next_state)
 
-    def _events_of(self, number: int, state: _LineState, event: Op) -> list[ScheduleEvent]:
+    def _events_of(self, line_index: int, state: _LineState, event: Op) -> list[ScheduleEvent]:
         """Return the events that the completion of a line's operation triggers."""
         if state.mode == HEALING:
-            return [ScheduleEvent("ends", number)]
+            return [ScheduleEvent("ends", line_index)]
         if state.mode != INJECTING or event.type == FAIL:
             return []
-        return [ScheduleEvent("begins", number), *([ScheduleEvent("ends", number)] if self.lines[number].fault in self.instant else [])]
+        return [
+            ScheduleEvent("begins", line_index),
+            *([ScheduleEvent("ends", line_index)] if self.lines[line_index].fault in self.instant else []),
+        ]
 
     def _on_events(self, events: Collection[ScheduleEvent], time: int) -> ScheduleGenerator:
         """Advance the lines that wait for one of these events."""
         generator = self
-        for number, state in enumerate(self.states):
+        for line_index, state in enumerate(self.states):
             if state is None or not events:
                 continue
-            line = self.lines[number]
-            waits = state.mode == WAITING
+            line = self.lines[line_index]
+            is_waiting = state.mode == WAITING
             # A waiting line listens to `when`, unless its start is already scheduled. A line with a fault listens to `until`,
             # unless it is already healing.
-            ignores_events = state.due != NEVER if waits else state.mode == HEALING
-            asked = () if ignores_events else line.when if waits else line.until
-            if any(each.means in events for each in asked):
-                generator = generator._start_line(number, state, time) if waits else generator._end_line(number, state, time)
-            elif any(isinstance(each.means, CountCondition) and each.means.since in events for each in asked):
+            ignores_events = state.due != NEVER if is_waiting else state.mode == HEALING
+            conditions = () if ignores_events else line.when if is_waiting else line.until
+            if any(each.means in events for each in conditions):
+                generator = generator._start_line(line_index, state, time) if is_waiting else generator._end_line(line_index, state, time)
+            elif any(isinstance(each.means, CountCondition) and each.means.since in events for each in conditions):
                 # This event is the "since" of a count, so count from zero.
-                generator = generator._with_state(number, state._replace(seen=0))
+                generator = generator._with_state(line_index, state._replace(seen=0))
         return generator
 
     def _on_client_completion(self, event: Op) -> ScheduleGenerator:
         """Count a client's completion for the lines that wait for a number of completions."""
         generator = self
-        for number in self.counting if event.time >= self.start else ():
-            line, state = self.lines[number], self.states[number]
+        for line_index in self.counting if event.time >= self.start else ():
+            line, state = self.lines[line_index], self.states[line_index]
             assert state is not None
-            waits = state.mode == WAITING
-            counts = [each.means for each in (line.when if waits else line.until) if isinstance(each.means, CountCondition)]
-            is_repeat = waits and state.turn > 0  # a count from the start of the fault phase comes true only once
+            is_waiting = state.mode == WAITING
+            counts = [each.means for each in (line.when if is_waiting else line.until) if isinstance(each.means, CountCondition)]
+            is_repeat = is_waiting and state.turn > 0  # a count from the start of the fault phase comes true only once
             counts = [count for count in counts if count.matches(event) and not (is_repeat and count.since is None)]
             if not counts:
                 continue
             # A line has a single counter, which all its count conditions share.
             seen = state.seen + 1
             if all(seen < count.least for count in counts):
-                generator = generator._with_count(number, state._replace(seen=seen))
-            elif waits:
-                generator = generator._start_line(number, state, event.time)
+                generator = generator._with_count(line_index, state._replace(seen=seen))
+            elif is_waiting:
+                generator = generator._start_line(line_index, state, event.time)
             else:
-                generator = generator._end_line(number, state, event.time)
+                generator = generator._end_line(line_index, state, event.time)
         return generator
 
-    def _start_line(self, number: int, state: _LineState, time: int) -> ScheduleGenerator:
+    def _start_line(self, line_index: int, state: _LineState, time: int) -> ScheduleGenerator:
         """Schedule a line whose `when` came true. It begins after its `after` delay, if that is within its window."""
-        line = self.lines[number]
+        line = self.lines[line_index]
         due = time + round(line.injection(state.turn).after * 1e9)
         # The window may be infinite, so cap it before converting to nanoseconds.
-        first, last = (self.start + round(min(limit, 1e6) * 1e9) for limit in line.window)
+        window_start, window_end = (self.start + round(min(limit, 1e6) * 1e9) for limit in line.window)
         if state.seen >= 0:  # a count that was reached before the window still holds
-            due = max(due, first)
-        elif time < first:
+            due = max(due, window_start)
+        elif time < window_start:
             due = NEVER  # an event before the window is ignored
-        return self._with_state(number, state._replace(due=due if due <= last else NEVER, seen=-1))
+        return self._with_state(line_index, state._replace(due=due if due <= window_end else NEVER, seen=-1))
 
-    def _end_line(self, number: int, state: _LineState, time: int) -> ScheduleGenerator:
+    def _end_line(self, line_index: int, state: _LineState, time: int) -> ScheduleGenerator:
         """End the fault of a line whose `until` came true."""
         if state.mode == INJECTING:
-            return self._with_state(number, state._replace(ended=True, seen=-1))
-        return self._with_state(number, state._replace(due=min(state.due, time), seen=-1))
+            return self._with_state(line_index, state._replace(ended=True, seen=-1))
+        return self._with_state(line_index, state._replace(due=min(state.due, time), seen=-1))
 
-    def _with_count(self, number: int, state: _LineState) -> ScheduleGenerator:
+    def _with_count(self, line_index: int, state: _LineState) -> ScheduleGenerator:
         """Return a copy with one line's count updated. That makes nothing due, so the constructor's work is skipped."""
         updated: ScheduleGenerator = object.__new__(ScheduleGenerator)
         updated.lines, updated.instant, updated.start, updated.end = self.lines, self.instant, self.start, self.end
-        updated.states = (*self.states[:number], state, *self.states[number + 1 :])
+        updated.states = (*self.states[:line_index], state, *self.states[line_index + 1 :])
         updated.head, updated.counting, updated.changing, updated.answer = self.head, self.counting, self.changing, None
         return updated
 
-    def _with_state(self, number: int, state: _LineState | None) -> ScheduleGenerator:
-        states = (*self.states[:number], state, *self.states[number + 1 :])
+    def _with_state(self, line_index: int, state: _LineState | None) -> ScheduleGenerator:
+        states = (*self.states[:line_index], state, *self.states[line_index + 1 :])
         return ScheduleGenerator(self.lines, self.instant, self.start, self.end, states)
 
 

@@ -58,11 +58,11 @@ class Line(msgspec.Struct, frozen=True):
     seed: str = ""
     loose: bool = False
 
-    def injection(self, turn: int) -> Injection:
+    def injection(self, repetition: int) -> Injection:
         """Return the injection for the given repetition, with all random values sampled."""
         if not self.seed:
             return Injection(self.target, self.params, _fixed_value(self.lasts), _fixed_value(self.after) or 0.0)
-        rng = Random(f"{self.seed} {turn}")
+        rng = Random(f"{self.seed} {repetition}")
         params = {key: sample_value(value, rng) for key, value in self.params.items()}
         return Injection(sample_value(self.target, rng), params, sample_value(self.lasts, rng), sample_value(self.after, rng))
 
@@ -93,57 +93,59 @@ class ScheduleContext(NamedTuple):
     elections: bool = False
 
 
-def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[str, int], total: int, frame: ScheduleContext) -> Line:
+def read_line(
+    raw: Mapping[str, Any], location: str, line_index: int, line_indexes: Mapping[str, int], line_count: int, context: ScheduleContext
+) -> Line:
     """Parse one line from its TOML table `raw`. Raise a UsageError that names `location` and the key if the line is invalid.
 
     `line_index` is its position among `line_count` lines. It may refer to other lines by the names in `line_indexes` (name -> index).
     """
     requested = str(raw.get("fault", ""))
-    name = requested if requested in frame.faults else requested.replace("-", "_")
-    if name not in frame.faults:
-        raise UsageError(f"{where}: no fault is called {requested!r}", way_out=f"there are: {', '.join(sorted(frame.faults))}")
-    fault = frame.faults[name]
+    name = requested if requested in context.faults else requested.replace("-", "_")
+    if name not in context.faults:
+        raise UsageError(f"{location}: no fault is called {requested!r}", way_out=f"there are: {', '.join(sorted(context.faults))}")
+    fault = context.faults[name]
     # Every key that is not common to all lines is a parameter of the fault.
-    given = {key: canonicalize_parameter(key, value, frame.known) for key, value in raw.items() if key not in COMMON_KEYS}
+    given_params = {key: canonicalize_parameter(key, value, context.known) for key, value in raw.items() if key not in COMMON_KEYS}
     if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
-        given["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
-    unknown = sorted(set(given) - set(fault.params))
+        given_params["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
+    unknown = sorted(set(given_params) - set(fault.params))
     if unknown:
         allowed = ", ".join((*COMMON_KEYS, *fault.params))
-        raise UsageError(f"{where}: {name} has no parameter {unknown[0]!r}", way_out=f"a line of {name} may have: {allowed}")
+        raise UsageError(f"{location}: {name} has no parameter {unknown[0]!r}", way_out=f"a line of {name} may have: {allowed}")
 
     def canonical(spec: Any) -> Any:
-        return node_selectors.canonicalize_selector(spec, frame.known, names)
+        return node_selectors.canonicalize_selector(spec, context.known, line_indexes)
 
     # The selector defaults to "one", unless the pairs or the shape already say which nodes are affected.
-    selected_by_shape = "pairs" in given or ("shape" in given and "pairs" in fault.params)
+    selected_by_shape = "pairs" in given_params or ("shape" in given_params and "pairs" in fault.params)
     target = parse_alternatives(raw.get("target", "" if selected_by_shape else "one"))
     target = OneOf(tuple(canonical(each) for each in target.of)) if isinstance(target, OneOf) else canonical(target)
     for each in alternatives(target):
-        node_selectors.check_selector(each, frame.nodes, where, names, frame.known)
-        check_selection(fault, given, each, where)
+        node_selectors.check_selector(each, context.nodes, location, line_indexes, context.known)
+        check_selection(fault, given_params, each, location)
 
     def parse(text: str, key: str) -> Condition:
-        return parse_condition(text, f"{where}: {key}", names, total, frame.nodes, frame.known)
+        return parse_condition(text, f"{location}: {key}", line_indexes, line_count, context.nodes, context.known)
 
-    ends, until = _parse_until(raw, where, frame)
-    waits = _has_when(raw, where)
-    lasts = parse_time_or_range(raw["for"], frame.failover_s, f"{where}: for") if "for" in raw else None
+    window_end, until = _parse_until(raw, location, context)
+    has_when = _has_when(raw, location)
+    lasts = parse_time_or_range(raw["for"], context.failover_s, f"{location}: for") if "for" in raw else None
     times = raw.get("times", 0)
     if isinstance(times, bool) or not isinstance(times, int) or times < 0 or ("times" in raw and times == 0):
-        raise UsageError(f"{where}: times = {times!r} is not how often", way_out="times = 1")
-    start = parse_seconds(raw.get("from", 0), frame.failover_s, f"{where}: from")
-    seed = f"{frame.seed} {number}"
+        raise UsageError(f"{location}: times = {times!r} is not how often", way_out="times = 1")
+    start = parse_seconds(raw.get("from", 0), context.failover_s, f"{location}: from")
+    seed = f"{context.seed} {line_index}"
     return Line(
         fault=name,
-        at=() if waits else _start_times(raw, where, start, ends, times, frame, Random(f"{seed} at")),
+        at=() if has_when else _start_times(raw, location, start, window_end, times, context, Random(f"{seed} at")),
         target=target,
-        params=parse_parameters(fault, given, where, frame.failover_s, frame.nodes),
+        params=parse_parameters(fault, given_params, location, context.failover_s, context.nodes),
         lasts=lasts,
         name=str(raw.get("name", "")),
-        when=tuple(parse(text, "when") for text in _as_list(raw["when"])) if waits else (),
-        after=parse_time_or_range(raw.get("after", 0), frame.failover_s, f"{where}: after"),
-        window=(start, ends) if waits else UNBOUNDED_WINDOW,
+        when=tuple(parse(text, "when") for text in _as_list(raw["when"])) if has_when else (),
+        after=parse_time_or_range(raw.get("after", 0), context.failover_s, f"{location}: after"),
+        window=(start, window_end) if has_when else UNBOUNDED_WINDOW,
         until=tuple(parse(text, "until") for text in until),
         times=times,
         seed=seed if _has_random_values(raw) else "",
@@ -155,19 +157,19 @@ def _has_random_values(raw: Mapping[str, Any]) -> bool:
     return any(isinstance(value, str) and (".." in value or "|" in value) for value in raw.values())
 
 
-def _has_when(raw: Mapping[str, Any], where: str) -> bool:
+def _has_when(raw: Mapping[str, Any], location: str) -> bool:
     """Return True if the line has `when`. Raise UsageError unless it has exactly one of `at`, `every` and `when`."""
     start_keys = [key for key in ("at", "every", "when") if key in raw]
     if len(start_keys) != 1:
         hint = 'give one of at = "5s", every = "10s", when = "primary-changed"'
-        raise UsageError(f"{where}: it has {' and '.join(start_keys) or 'no time'}", way_out=hint)
+        raise UsageError(f"{location}: it has {' and '.join(start_keys) or 'no time'}", way_out=hint)
     if start_keys != ["when"] and "after" in raw:
-        raise UsageError(f"{where}: `after` belongs to `when`", way_out=f"write the later time into {start_keys[0]}")
+        raise UsageError(f"{location}: `after` belongs to `when`", way_out=f"write the later time into {start_keys[0]}")
     if start_keys == ["at"] and {"from", "times"} & set(raw):
-        raise UsageError(f"{where}: a line with `at` begins once", way_out='for more: every = "10s" with from, until, times')
+        raise UsageError(f"{location}: a line with `at` begins once", way_out='for more: every = "10s" with from, until, times')
     if start_keys == ["when"] and not (_as_list(raw["when"]) and all(isinstance(text, str) for text in _as_list(raw["when"]))):
         hint = 'when = "primary-changed", or several, of which any will do: when = ["first ends", "next ends"]'
-        raise UsageError(f"{where}: when = {raw['when']!r} is no condition", way_out=hint)
+        raise UsageError(f"{location}: when = {raw['when']!r} is no condition", way_out=hint)
     return start_keys == ["when"]
 
 
@@ -175,40 +177,40 @@ def _as_list(given: Any) -> list[Any]:
     return given if isinstance(given, list) else [given]
 
 
-def _parse_until(raw: Mapping[str, Any], where: str, frame: ScheduleContext) -> tuple[float, list[str]]:
+def _parse_until(raw: Mapping[str, Any], location: str, context: ScheduleContext) -> tuple[float, list[str]]:
     """Split `until` into (the time after which the line no longer begins, the conditions that end its fault)."""
     given = raw.get("until", [])
     parts = _as_list(given)
-    times = [parse_seconds(part, frame.failover_s, f"{where}: until") for part in parts if is_time(part)]
+    times = [parse_seconds(part, context.failover_s, f"{location}: until") for part in parts if is_time(part)]
     texts = [part for part in parts if not is_time(part)]
     if not all(isinstance(text, str) for text in texts) or len(times) > 1:
         hint = 'until = "50s", until = "NAME begins", or both: until = ["50s", "NAME begins"]'
-        raise UsageError(f"{where}: until = {given!r} is neither a time nor a condition", way_out=hint)
+        raise UsageError(f"{location}: until = {given!r} is neither a time nor a condition", way_out=hint)
     if times and "at" in raw:
-        raise UsageError(f"{where}: `until` with a time bounds `every` and `when`", way_out='to end a fault, say how long: for = "8s"')
-    return min([frame.time_limit_s, *times]), texts
+        raise UsageError(f"{location}: `until` with a time bounds `every` and `when`", way_out='to end a fault, say how long: for = "8s"')
+    return min([context.time_limit_s, *times]), texts
 
 
 def _start_times(
-    raw: Mapping[str, Any], where: str, start: float, until: float, times: int, frame: ScheduleContext, rng: Random
+    raw: Mapping[str, Any], location: str, start: float, until: float, times: int, context: ScheduleContext, rng: Random
 ) -> tuple[float, ...]:
     """Return the start times of a line with `at` or `every`.
 
     A repeating line starts from `start` on and before `until`, at most `times` times (0 means no limit).
     """
     if "at" in raw:
-        return (float(sample_value(parse_time_or_range(raw["at"], frame.failover_s, f"{where}: at"), rng)),)
-    every = parse_time_or_range(raw["every"], frame.failover_s, f"{where}: every")
+        return (float(sample_value(parse_time_or_range(raw["at"], context.failover_s, f"{location}: at"), rng)),)
+    every = parse_time_or_range(raw["every"], context.failover_s, f"{location}: every")
     min_interval = every.low if isinstance(every, ValueRange) else every
     if min_interval <= 0 or (until - start) / min_interval > MAX_REPEATS:
-        raise UsageError(f"{where}: every = {raw['every']!r} is too often", way_out='write every = "1s" or more')
-    found: list[float] = []
+        raise UsageError(f"{location}: every = {raw['every']!r} is too often", way_out='write every = "1s" or more')
+    start_times: list[float] = []
     at = start
-    while at < until - 1e-9 and (not times or len(found) < times):
-        found.append(at)
+    while at < until - 1e-9 and (not times or len(start_times) < times):
+        start_times.append(at)
         # Multiply a fixed interval instead of adding it up, so that rounding errors do not accumulate.
-        at = start + every * len(found) if isinstance(every, float) else at + sample_value(every, rng)
-    return tuple(found)
+        at = start + every * len(start_times) if isinstance(every, float) else at + sample_value(every, rng)
+    return tuple(start_times)
 
 
 def _fixed_value(value: float | ValueRange | None) -> float | None:

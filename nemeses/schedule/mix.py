@@ -47,89 +47,95 @@ class _MixEntry(NamedTuple):
     raw: Mapping[str, Any]
 
 
-def generate_mix(data: Mapping[str, Any], where: str, frame: ScheduleContext, first: int) -> list[Line]:
+def generate_mix(data: Mapping[str, Any], location: str, context: ScheduleContext, first_index: int) -> list[Line]:
     """Return the mix's lines in order of time. The result is deterministic. Raise UsageError if the mix is invalid.
 
     `data` is the whole schedule file, and `first_index` is the index of the first generated line.
     """
     mix = data["mix"]
     if not isinstance(mix, dict) or set(mix) - {"failover"} != set(REQUIRED_KEYS):
-        raise UsageError(f"{where}: [mix] must have {', '.join(REQUIRED_KEYS)}", way_out="see docs/schedules.md")
-    lasts, gap = (_parse_range(mix[key], frame, f"{where}: {key}") for key in ("lasts", "gap"))
-    quiet = min(parse_seconds(mix["quiet"], frame.failover_s, f"{where}: quiet"), MAX_QUIET_FRACTION * frame.time_limit_s)
+        raise UsageError(f"{location}: [mix] must have {', '.join(REQUIRED_KEYS)}", way_out="see docs/schedules.md")
+    lasts, gap = (_parse_range(mix[key], context, f"{location}: {key}") for key in ("lasts", "gap"))
+    quiet = min(parse_seconds(mix["quiet"], context.failover_s, f"{location}: quiet"), MAX_QUIET_FRACTION * context.time_limit_s)
     if isinstance(mix["overlap"], bool) or not isinstance(mix["overlap"], int | float) or not 0 <= mix["overlap"] <= 100:
-        raise UsageError(f"{where}: overlap = {mix['overlap']!r} is no percentage", way_out="overlap = 40")
+        raise UsageError(f"{location}: overlap = {mix['overlap']!r} is no percentage", way_out="overlap = 40")
     if not isinstance(mix.get("failover", False), bool):
-        raise UsageError(f"{where}: failover = {mix['failover']!r} is neither true nor false", way_out="failover = true, or leave it out")
-    kinds = _parse_entries(data, where, frame)
-    rng = Random(f"{frame.seed} mix")
-    lines: list[Line] = []
-    at, pairs_from = quiet, quiet + (frame.time_limit_s - quiet) * SINGLE_FAULT_FRACTION
-    opening = choose_opening(frame.faults[kind.raw["fault"]] for kind in kinds) if mix.get("failover") and frame.elections else None
-    if opening is not None and frame.time_limit_s >= min_time_limit(frame.failover_s):
-        length = opening_length(frame.failover_s)
-        lines.append(
-            _make_line({"fault": opening.name, "target": OPENING_SELECTOR, "at": round(at, 3), "for": length}, where, first, frame)
+        raise UsageError(
+            f"{location}: failover = {mix['failover']!r} is neither true nor false", way_out="failover = true, or leave it out"
         )
-        at += length + gap.low
+    kinds = _parse_entries(data, location, context)
+    rng = Random(f"{context.seed} mix")
+    lines: list[Line] = []
+    start_s, pairs_from = quiet, quiet + (context.time_limit_s - quiet) * SINGLE_FAULT_FRACTION
+    opening = choose_opening(context.faults[kind.raw["fault"]] for kind in kinds) if mix.get("failover") and context.elections else None
+    if opening is not None and context.time_limit_s >= min_time_limit(context.failover_s):
+        length = opening_length(context.failover_s)
+        lines.append(
+            _make_line(
+                {"fault": opening.name, "target": OPENING_SELECTOR, "at": round(start_s, 3), "for": length}, location, first_index, context
+            )
+        )
+        start_s += length + gap.low
     # Lay out one fault after another, with a gap between them. From `pairs_from` on, some get a second fault that
     # overlaps them.
-    while kinds and at + MIN_DURATION_S <= frame.time_limit_s:
+    while kinds and start_s + MIN_DURATION_S <= context.time_limit_s:
         kind = _choose_entry(kinds, rng)
-        length = min(_sample_duration(lasts, rng), frame.time_limit_s - at)
-        lines.append(_make_line({**kind.raw, "at": round(at, 3), "for": round(length, 3)}, where, first + len(lines), frame))
+        length = min(_sample_duration(lasts, rng), context.time_limit_s - start_s)
+        lines.append(
+            _make_line({**kind.raw, "at": round(start_s, 3), "for": round(length, 3)}, location, first_index + len(lines), context)
+        )
         others = [each for each in kinds if each.of_class != kind.of_class]
-        if others and at >= pairs_from and rng.uniform(0, 100) < mix["overlap"]:
+        if others and start_s >= pairs_from and rng.uniform(0, 100) < mix["overlap"]:
             second = _choose_entry(others, rng)
-            moment = _overlap_timing(rng, at, length, first + len(lines) - 1)
-            second_length = min(_sample_duration(lasts, rng), frame.time_limit_s - at)
-            lines.append(_make_line({**second.raw, **moment, "for": round(second_length, 3)}, where, first + len(lines), frame))
-        at += length + rng.uniform(gap.low, gap.high)
+            moment = _overlap_timing(rng, start_s, length, first_index + len(lines) - 1)
+            second_length = min(_sample_duration(lasts, rng), context.time_limit_s - start_s)
+            lines.append(_make_line({**second.raw, **moment, "for": round(second_length, 3)}, location, first_index + len(lines), context))
+        start_s += length + rng.uniform(gap.low, gap.high)
     return lines
 
 
-def _parse_entries(data: Mapping[str, Any], where: str, frame: ScheduleContext) -> list[_MixEntry]:
+def _parse_entries(data: Mapping[str, Any], location: str, context: ScheduleContext) -> list[_MixEntry]:
     entries = data.get("kind")
     if not isinstance(entries, list) or not entries or not all(isinstance(entry, dict) for entry in entries):
-        raise UsageError(f"{where} has a [mix] and no [[kind]]", way_out="name what is mixed: [[kind]] with weight, fault, target")
+        raise UsageError(f"{location} has a [mix] and no [[kind]]", way_out="name what is mixed: [[kind]] with weight, fault, target")
     kinds = []
     for number, entry in enumerate(entries, 1):
         weight = entry.get("weight")
         if isinstance(weight, bool) or not isinstance(weight, int | float) or weight <= 0:
-            raise UsageError(f"{where}, kind {number}: weight = {weight!r} is no weight", way_out="weight = 10")
+            raise UsageError(f"{location}, kind {number}: weight = {weight!r} is no weight", way_out="weight = 10")
         raw = {key: value for key, value in entry.items() if key not in ("weight", "class")}
-        read_line({**raw, "at": 0}, f"{where}, kind {number}", 0, {}, 1, frame)  # check every entry, even one that is never chosen
-        effect = frame.faults[raw["fault"]].effect.partition(":")[0]
+        read_line({**raw, "at": 0}, f"{location}, kind {number}", 0, {}, 1, context)  # check every entry, even one that is never chosen
+        effect = context.faults[raw["fault"]].effect.partition(":")[0]
         kinds.append(_MixEntry(float(weight), str(entry.get("class") or ("links" if effect in LINKS else effect)), raw))
-    if len(frame.nodes) == 1:
-        kinds = _for_one_node(kinds, frame)
-    return [kind for kind in kinds if kind.raw["fault"] not in frame.impossible]
+    if len(context.nodes) == 1:
+        kinds = _for_one_node(kinds, context)
+    return [kind for kind in kinds if kind.raw["fault"] not in context.impossible]
 
 
-def _for_one_node(kinds: Sequence[_MixEntry], frame: ScheduleContext) -> list[_MixEntry]:
+def _for_one_node(kinds: Sequence[_MixEntry], context: ScheduleContext) -> list[_MixEntry]:
     """Return the entries that need no second node, plus a `clients` fault with the total weight of the partitions."""
-    single_node = [kind for kind in kinds if frame.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
+    single_node = [kind for kind in kinds if context.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
     weight = sum(kind.weight for kind in kinds if kind.raw["fault"] == "partition")
     return (
         [*single_node, _MixEntry(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else single_node
     )
 
 
-def _overlap_timing(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:
+def _overlap_timing(rng: Random, start_s: float, length: float, line_index: int) -> dict[str, Any]:
     """Return the timing keys of a second fault: a random time during the first, or an event, which may never happen.
 
     The first fault begins at `start_s`, lasts for `length` seconds, and is the line with the index `line_index`.
     """
     moment = rng.choice(OVERLAP_TRIGGERS)
     if moment == "heals":
-        return {"when": f"line {number + 1} heals", "times": 1}
+        return {"when": f"line {line_index + 1} heals", "times": 1}
     if moment == "primary-changed":
-        return {"when": moment, "times": 1, "from": round(at, 3), "until": round(at + length, 3)}
-    return {"at": round(at + rng.uniform(0.1, 0.8) * length, 3)}
+        return {"when": moment, "times": 1, "from": round(start_s, 3), "until": round(start_s + length, 3)}
+    return {"at": round(start_s + rng.uniform(0.1, 0.8) * length, 3)}
 
 
-def _make_line(raw: Mapping[str, Any], where: str, number: int, frame: ScheduleContext) -> Line:
-    return msgspec.structs.replace(read_line(raw, f"{where}, drawn", number, {}, number + 1, frame), loose=True)
+def _make_line(raw: Mapping[str, Any], location: str, line_index: int, context: ScheduleContext) -> Line:
+    return msgspec.structs.replace(read_line(raw, f"{location}, drawn", line_index, {}, line_index + 1, context), loose=True)
 
 
 def _choose_entry(kinds: Sequence[_MixEntry], rng: Random) -> _MixEntry:
@@ -142,6 +148,6 @@ def _sample_duration(lasts: ValueRange, rng: Random) -> float:
     return math.exp(rng.uniform(math.log(low), math.log(high)))
 
 
-def _parse_range(value: Any, frame: ScheduleContext, what: str) -> ValueRange:
-    found = parse_time_or_range(value, frame.failover_s, what)
-    return found if isinstance(found, ValueRange) else ValueRange(found, found)
+def _parse_range(value: Any, context: ScheduleContext, location: str) -> ValueRange:
+    parsed = parse_time_or_range(value, context.failover_s, location)
+    return parsed if isinstance(parsed, ValueRange) else ValueRange(parsed, parsed)

@@ -55,33 +55,35 @@ class NoNodesSelected(Exception):
     """The selector currently matches no node, so nothing is injected. The message says why."""
 
 
-def canonicalize_selector(spec: Any, known: Sequence[Aliases], lines: Collection[str] = ()) -> Any:
+def canonicalize_selector(spec: Any, node_aliases: Sequence[Aliases], line_names: Collection[str] = ()) -> Any:
     """Replace the user's own names of nodes and services by n1, n2, ..., leaving keywords and line names unchanged."""
     if isinstance(spec, list):
-        return [key for name in spec for key in _canonical_names(name, known)]
-    if not isinstance(spec, str) or not spec or not known:
+        return [key for name in spec for key in _canonical_names(name, node_aliases)]
+    if not isinstance(spec, str) or not spec or not node_aliases:
         return spec
-    *prefixes, last = _split_selector(spec)
-    named = [key for name in last for key in ([name] if is_keyword(name) or name in lines else _canonical_names(name, known))]
+    *prefixes, names = _split_selector(spec)
+    named = [key for name in names for key in ([name] if is_keyword(name) or name in line_names else _canonical_names(name, node_aliases))]
     return "".join(f"{prefix} of " for (prefix,) in prefixes) + " and ".join(dict.fromkeys(named))
 
 
-def _canonical_names(name: Any, known: Sequence[Aliases]) -> list[Any]:
+def _canonical_names(name: Any, node_aliases: Sequence[Aliases]) -> list[Any]:
     """Return the nodes that a name refers to, or the name itself if there are none."""
     if not isinstance(name, str):
         return [name]
     if name.startswith("role:"):
-        return [next((f"role:{each.group}" for each in known if normalize_name(each.group) == normalize_name(name[5:])), name)]
-    return [each.key for each in resolve_name(name, known)] or [name]
+        return [next((f"role:{each.group}" for each in node_aliases if normalize_name(each.group) == normalize_name(name[5:])), name)]
+    return [each.key for each in resolve_name(name, node_aliases)] or [name]
 
 
-def format_nodes(nodes: Sequence[str], known: Sequence[Aliases] = ()) -> str:
+def format_nodes(nodes: Sequence[str], node_aliases: Sequence[Aliases] = ()) -> str:
     """Format the nodes for a message, each with the user's own name for it."""
-    aliases = {each.key: each.name for each in known if each.name != each.key}
+    aliases = {each.key: each.name for each in node_aliases if each.name != each.key}
     return ", ".join(f"{node} ({aliases[node]})" if node in aliases else node for node in nodes) or "n1, n2, ..."
 
 
-def check_selector(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = (), known: Sequence[Aliases] = ()) -> None:
+def check_selector(
+    spec: Any, nodes: Sequence[str], location: str, line_names: Collection[str] = (), node_aliases: Sequence[Aliases] = ()
+) -> None:
     """Raise a UsageError that names `location` if a selector can never match one of these nodes.
 
     If `nodes` is empty, they are not known yet and any name is accepted. `line_names` are the names of the schedule's lines.
@@ -89,26 +91,28 @@ def check_selector(spec: Any, nodes: Sequence[str], where: str, lines: Collectio
     if isinstance(spec, str):
         if spec == "":
             return
-        *prefixes, last = _split_selector(spec)
-        unknown = [name for name in last if not _is_known(name, nodes, lines)]
+        *prefixes, names = _split_selector(spec)
+        unknown = [name for name in names if not _is_known(name, nodes, line_names)]
         if not unknown:
             return
-        spec = spec if len(last) == 1 and not prefixes else unknown[0]
+        spec = spec if len(names) == 1 and not prefixes else unknown[0]
     elif isinstance(spec, list) and spec and all(isinstance(name, str) and (not nodes or name in nodes) for name in spec):
         return
-    node_list = format_nodes(nodes, known)
-    named = f"; lines are called {', '.join(lines)}" if lines else ""
-    raise UsageError(f"{where}: target {spec!r} names no node", way_out=f"nodes are {node_list}{named}; specs: {', '.join(SELECTOR_FORMS)}")
+    node_list = format_nodes(nodes, node_aliases)
+    named = f"; lines are called {', '.join(line_names)}" if line_names else ""
+    raise UsageError(
+        f"{location}: target {spec!r} names no node", way_out=f"nodes are {node_list}{named}; specs: {', '.join(SELECTOR_FORMS)}"
+    )
 
 
-def simplify_selector(spec: Any, nodes: int) -> str | None:
+def simplify_selector(spec: Any, node_count: int) -> str | None:
     """Return a selector as canonical text, or None if it selects none of this many nodes. For three nodes, "minority" becomes "one"."""
     if not isinstance(spec, str):
         return " and ".join(spec)
     if spec not in SIZES:
         return spec
-    count = SIZES[spec](nodes)
-    return next(name for name in ("one", "all", *SIZES) if SIZES[name](nodes) == count) if count else None
+    count = SIZES[spec](node_count)
+    return next(name for name in ("one", "all", *SIZES) if SIZES[name](node_count) == count) if count else None
 
 
 def is_keyword(name: str) -> bool:
@@ -116,19 +120,19 @@ def is_keyword(name: str) -> bool:
     return name in SIZES or name in ("any", "others", "of", "and", *PRIMARIES)
 
 
-def _is_known(name: str, nodes: Sequence[str], lines: Collection[str]) -> bool:
-    known = name in SIZES or name == "any" or name in PRIMARIES or name.startswith("role:") or name in lines
-    return known or (bool(name) and (not nodes or name in nodes) and " " not in name)
+def _is_known(name: str, nodes: Sequence[str], line_names: Collection[str]) -> bool:
+    is_reserved_or_line = name in SIZES or name == "any" or name in PRIMARIES or name.startswith("role:") or name in line_names
+    return is_reserved_or_line or (bool(name) and (not nodes or name in nodes) and " " not in name)
 
 
 def _split_selector(spec: str) -> list[list[str]]:
     """Split a selector into its prefixes and its names: "one of others of a and b" -> [["one"], ["others"], ["a", "b"]]."""
     words = spec.split()
-    found: list[list[str]] = []
+    prefixes: list[list[str]] = []
     while len(words) > 2 and words[1] == "of" and (words[0] in SIZES or words[0] in ("any", "others")):
-        found.append([words[0]])
+        prefixes.append([words[0]])
         words = words[2:]
-    return [*found, [name.strip() for name in UNION_SEPARATOR.split(" ".join(words))]]
+    return [*prefixes, [name.strip() for name in UNION_SEPARATOR.split(" ".join(words))]]
 
 
 async def resolve_selector(spec: Any, view: View) -> list[str]:
@@ -153,13 +157,13 @@ def _is_random(name: str) -> bool:
     return name != "all" and (name in SIZES or name == "any")
 
 
-async def _resolve_name(name: str, view: View, taken: Collection[str]) -> list[str]:
+async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) -> list[str]:
     """Return the nodes for one part of a union. A random sample avoids the nodes that other parts have already chosen, if it can."""
     nodes = list(view.nodes)
     if name == "all":  # spared nodes (those without clients) are affected only when named
         return [node for node in nodes if node not in view.spared] or nodes
     if _is_random(name):
-        nodes = [node for node in nodes if node not in taken] or nodes
+        nodes = [node for node in nodes if node not in already_chosen] or nodes
         return _sample_nodes(view, name, nodes) or _raise_no_nodes(f"{name} of {len(nodes)} nodes is no node")
     if name in PRIMARIES:
         return await _primaries(name, view)
@@ -172,10 +176,10 @@ async def _resolve_name(name: str, view: View, taken: Collection[str]) -> list[s
 
 async def _primaries(spec: str, view: View) -> list[str]:
     try:
-        found = await asyncio.wait_for(view.primaries(), scale_limit(PRIMARY_QUERY_TIMEOUT_S))
+        claimed = await asyncio.wait_for(view.primaries(), scale_limit(PRIMARY_QUERY_TIMEOUT_S))
     except TimeoutError:
-        found = []
-    primaries = [node for node in view.nodes if node in found]
+        claimed = []
+    primaries = [node for node in view.nodes if node in claimed]
     if primaries:
         return primaries
     return _sample_nodes(view, "one", list(view.nodes)) if spec == "primary-or-one" else _raise_no_nodes("no node says that it is primary")
@@ -189,8 +193,8 @@ def _sample_nodes(view: View, size: str, nodes: list[str]) -> list[str]:
     candidates = [node for node in nodes if node not in view.spared] or nodes
     groups = _groups([node for node in candidates if node not in view.linkless], view)
     groups = groups if SIZES.get(size, SIZES["one"])(len(groups)) else _groups(candidates, view)
-    number = view.rng.randint(1, len(groups)) if size == "any" else SIZES[size](len(groups))
-    chosen = {node for group in view.rng.sample(groups, number) for node in group}
+    count = view.rng.randint(1, len(groups)) if size == "any" else SIZES[size](len(groups))
+    chosen = {node for group in view.rng.sample(groups, count) for node in group}
     return [node for node in nodes if node in chosen]
 
 

@@ -28,7 +28,7 @@ from splitbrain.nemeses.schedule.random_values import (
 )
 
 
-def parse_parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: float, nodes: Sequence[str] = ()) -> dict[str, Any]:
+def parse_parameters(fault: Fault, given: Mapping[str, Any], location: str, failover_s: float, nodes: Sequence[str] = ()) -> dict[str, Any]:
     """Return a fault's parameters with defaults filled in, times in seconds and ranges parsed. Raise UsageError for an invalid value.
 
     `nodes` is empty if they are not known yet.
@@ -38,41 +38,41 @@ def parse_parameters(fault: Fault, given: Mapping[str, Any], where: str, failove
         merged[key] = parse_alternatives(merged[key])
         for value in alternatives(merged[key]):
             if value not in choices:
-                raise UsageError(f"{where}: {key} = {value!r} is unknown to {fault.name}", way_out=f"there are: {', '.join(choices)}")
+                raise UsageError(f"{location}: {key} = {value!r} is unknown to {fault.name}", way_out=f"there are: {', '.join(choices)}")
     for key in getattr(fault, "times", ()):
-        merged[key] = parse_time_or_range(merged[key], failover_s, f"{where}: {key}", signed=True)
+        merged[key] = parse_time_or_range(merged[key], failover_s, f"{location}: {key}", signed=True)
     if "pairs" in merged:
-        _check_pairs(fault, merged["pairs"], where, nodes)
+        _check_pairs(fault, merged["pairs"], location, nodes)
     for key, default in fault.params.items():
         if key not in getattr(fault, "times", ()):
-            merged[key] = _coerce(merged[key], default, where, key)
+            merged[key] = _coerce(merged[key], default, location, key)
     for key, (minimum, maximum) in getattr(fault, "ranges", {}).items():
-        _check_range(merged[key], minimum, maximum, f"{where}: {key}", given.get(key, fault.params[key]))
+        _check_range(merged[key], minimum, maximum, f"{location}: {key}", given.get(key, fault.params[key]))
     if why := combination_error(fault, merged):
-        raise UsageError(f"{where}: {why}", way_out="give another value; splitbrain list faults shows them all")
+        raise UsageError(f"{location}: {why}", way_out="give another value; splitbrain list faults shows them all")
     return merged
 
 
-def canonicalize_parameter(key: str, value: Any, known: Sequence[Aliases]) -> Any:
+def canonicalize_parameter(key: str, value: Any, node_aliases: Sequence[Aliases]) -> Any:
     """Replace the user's own node names by n1, n2, ... in the parameters that name nodes (`pairs` and `exact`)."""
 
     def canonical_names(name: Any) -> list[Any]:
-        if isinstance(name, str) and is_client_group(name) and (home := node_of_clients(name)):
-            return [clients_of(node) for node in canonical_names(home)]
-        return [each.key for each in resolve_name(name, known)] or [name] if isinstance(name, str) else [name]
+        if isinstance(name, str) and is_client_group(name) and (client_node := node_of_clients(name)):
+            return [clients_of(node) for node in canonical_names(client_node)]
+        return [each.key for each in resolve_name(name, node_aliases)] or [name] if isinstance(name, str) else [name]
 
     if key == "exact" and isinstance(value, Mapping):
         return {node: actions for name, actions in value.items() for node in canonical_names(name)}
-    if key != "pairs" or not known or not isinstance(value, list | tuple):
+    if key != "pairs" or not node_aliases or not isinstance(value, list | tuple):
         return value
-    found = []
+    pairs = []
     for pair in value:
         if not isinstance(pair, list | tuple) or len(pair) != 2:
             return value  # _check_pairs reports it
         ends = [(a, b) for a in canonical_names(pair[0]) for b in canonical_names(pair[1])]
         # a service paired with itself means its containers with each other
-        found += [list(end) for end in ends if end[0] != end[1] or len(ends) == 1]
-    return found
+        pairs += [list(end) for end in ends if end[0] != end[1] or len(ends) == 1]
+    return pairs
 
 
 def works_without_selector(fault: Fault) -> bool:
@@ -80,13 +80,13 @@ def works_without_selector(fault: Fault) -> bool:
     return "pairs" in fault.params or bool(getattr(fault, "everywhere", False))
 
 
-def check_selection(fault: Fault, given: Mapping[str, Any], target: Any, where: str) -> None:
+def check_selection(fault: Fault, given: Mapping[str, Any], target: Any, location: str) -> None:
     """Raise UsageError if a line would affect no node, or if both its shape and its selector choose the nodes."""
     if target == "" and not works_without_selector(fault):
-        raise UsageError(f"{where}: target is empty, so {fault.name} would affect no node", way_out='target = "one", "all", "n2", ...')
+        raise UsageError(f"{location}: target is empty, so {fault.name} would affect no node", way_out='target = "one", "all", "n2", ...')
     if target and given.get("shape") in getattr(fault, "sides", ()):
         hint = 'leave target out, or cut it off by shape = "split"'
-        raise UsageError(f"{where}: shape = {given['shape']!r} already says which nodes are cut off, and so does target", way_out=hint)
+        raise UsageError(f"{location}: shape = {given['shape']!r} already says which nodes are cut off, and so does target", way_out=hint)
 
 
 def combination_error(fault: Fault, params: Mapping[str, Any]) -> str:
@@ -96,14 +96,14 @@ def combination_error(fault: Fault, params: Mapping[str, Any]) -> str:
     return str(getattr(fault, "nonsense", lambda _: "")(params))
 
 
-def _coerce(value: Any, default: Any, where: str, key: str) -> Any:
+def _coerce(value: Any, default: Any, location: str, key: str) -> Any:
     """Return the value, converted to the type of its default if needed. Raise UsageError if it has the wrong type."""
-    description = f"{where}: {key} = {value!r}"
+    description = f"{location}: {key} = {value!r}"
     if isinstance(default, bool):
         if not isinstance(value, bool):
             raise UsageError(f"{description} is neither true nor false", way_out=f"{key} = true")
     elif isinstance(default, int | float):
-        value = parse_number_or_range(value, f"{where}: {key}", isinstance(default, int))
+        value = parse_number_or_range(value, f"{location}: {key}", isinstance(default, int))
         if isinstance(value, bool) or not isinstance(value, int | float | ValueRange) or not math.isfinite(upper_bound(value)):
             raise UsageError(f"{description} is not a number", way_out=f"{key} = {default}")
     elif isinstance(default, str) and isinstance(value, int | float) and not isinstance(value, bool):
@@ -113,27 +113,29 @@ def _coerce(value: Any, default: Any, where: str, key: str) -> Any:
     return value
 
 
-def _check_range(value: Any, minimum: float, maximum: float, what: str, given: Any) -> None:
+def _check_range(value: Any, minimum: float, maximum: float, location: str, given: Any) -> None:
     low, high = (value.low, value.high) if isinstance(value, ValueRange) else (value, value)
     if not minimum <= low <= high <= maximum:
         raise UsageError(
-            f"{what} = {given!r} is out of range", way_out=f"give {what.rpartition(': ')[2]} from {minimum:.15g} to {maximum:.15g}"
+            f"{location} = {given!r} is out of range", way_out=f"give {location.rpartition(': ')[2]} from {minimum:.15g} to {maximum:.15g}"
         )
 
 
-def _check_pairs(fault: Fault, value: Any, where: str, nodes: Sequence[str]) -> None:
+def _check_pairs(fault: Fault, value: Any, location: str, nodes: Sequence[str]) -> None:
     pairs = value if isinstance(value, list | tuple) else [value]
     if not all(isinstance(pair, list | tuple) and len(pair) == 2 and all(isinstance(end, str) for end in pair) for pair in pairs):
-        raise UsageError(f"{where}: pairs = {value!r} are not pairs", way_out='pairs = [["n1", "n2"], ["n2", "n1"]]')
+        raise UsageError(f"{location}: pairs = {value!r} are not pairs", way_out='pairs = [["n1", "n2"], ["n2", "n1"]]')
     if involves_clients(pairs) and not getattr(fault, "of_clients", False):
         raise UsageError(
-            f"{where}: {fault.name} strikes links between nodes, not those of clients", way_out="clients are cut off by: clients"
+            f"{location}: {fault.name} strikes links between nodes, not those of clients", way_out="clients are cut off by: clients"
         )
-    if both := next((pair for pair in pairs if all(map(is_client_group, pair))), None):
-        raise UsageError(f"{where}: pairs: {' and '.join(both)} have no link to each other", way_out=f'pairs = [["{ALL_CLIENTS}", "n1"]]')
+    if client_pair := next((pair for pair in pairs if all(map(is_client_group, pair))), None):
+        raise UsageError(
+            f"{location}: pairs: {' and '.join(client_pair)} have no link to each other", way_out=f'pairs = [["{ALL_CLIENTS}", "n1"]]'
+        )
     known_names = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
     unknown = [end for pair in pairs for end in pair if nodes and end not in known_names]
     if unknown:
-        raise UsageError(f"{where}: pairs: {unknown[0]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
-    if same := next((pair for pair in pairs if pair[0] == pair[1]), None):
-        raise UsageError(f"{where}: pairs: {same[0]} has no link to itself", way_out='pairs = [["n1", "n2"]]: (from, to)')
+        raise UsageError(f"{location}: pairs: {unknown[0]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
+    if self_pair := next((pair for pair in pairs if pair[0] == pair[1]), None):
+        raise UsageError(f"{location}: pairs: {self_pair[0]} has no link to itself", way_out='pairs = [["n1", "n2"]]: (from, to)')

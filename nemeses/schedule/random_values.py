@@ -39,25 +39,25 @@ def sample_value(value: Any, rng: Random) -> Any:
     return rng.choice(value.of) if isinstance(value, OneOf) else value
 
 
-def parse_time_or_range(value: Any, failover_s: float, what: str, signed: bool = False) -> float | ValueRange:
+def parse_time_or_range(value: Any, failover_s: float, location: str, signed: bool = False) -> float | ValueRange:
     """Parse a time or a range of times into seconds. Raise a UsageError that names `location` if it is invalid."""
     if isinstance(value, ValueRange):
         return value
     if not (isinstance(value, str) and RANGE_SEPARATOR in value):
-        return parse_seconds(value, failover_s, what, signed)
-    low, high = (parse_seconds(part, failover_s, what, signed) for part in _split_range(value, what))
-    return _make_range(low, high, value, what)
+        return parse_seconds(value, failover_s, location, signed)
+    low, high = (parse_seconds(part, failover_s, location, signed) for part in _split_range(value, location))
+    return _make_range(low, high, value, location)
 
 
-def parse_number_or_range(value: Any, what: str, whole: bool) -> Any:
+def parse_number_or_range(value: Any, location: str, whole: bool) -> Any:
     """Parse a range of numbers such as "0.5..2". Return any other value unchanged, to be checked later."""
     if not (isinstance(value, str) and RANGE_SEPARATOR in value):
         return value
     try:
-        low, high = (float(part) for part in _split_range(value, what))
+        low, high = (float(part) for part in _split_range(value, location))
     except ValueError as error:
-        raise UsageError(f"{what} = {value!r} is no range of numbers", way_out=f'{what} = "0.5..2"') from error
-    return _make_range(low, high, value, what, whole and low.is_integer() and high.is_integer())
+        raise UsageError(f"{location} = {value!r} is no range of numbers", way_out=f'{location} = "0.5..2"') from error
+    return _make_range(low, high, value, location, whole and low.is_integer() and high.is_integer())
 
 
 def parse_alternatives(value: Any) -> Any:
@@ -77,14 +77,14 @@ def upper_bound(value: Any) -> Any:
     return value.high if isinstance(value, ValueRange) else value
 
 
-def _split_range(value: str, what: str) -> tuple[str, str]:
+def _split_range(value: str, location: str) -> tuple[str, str]:
     parts = value.split(RANGE_SEPARATOR)
     if len(parts) != 2:
-        raise UsageError(f"{what} = {value!r} is no range", way_out='write both ends: "3s..6s", "0.5..2"')
+        raise UsageError(f"{location} = {value!r} is no range", way_out='write both ends: "3s..6s", "0.5..2"')
     return parts[0].strip(), parts[1].strip()
 
 
-def _make_range(low: float, high: float, value: str, what: str, whole: bool = False) -> ValueRange:
+def _make_range(low: float, high: float, value: str, location: str, whole: bool = False) -> ValueRange:
     if not low <= high:
-        raise UsageError(f"{what} = {value!r}: the first end is the larger one", way_out="write the smaller end first")
+        raise UsageError(f"{location} = {value!r}: the first end is the larger one", way_out="write the smaller end first")
     return ValueRange(low, high, whole)

@@ -44,7 +44,7 @@ def _has_run(failed: Op) -> bool:
     return bool((failed.value.get("evidence") or {}).get("ran"))
 
 
-def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
+def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
     """Return the schedule line that repeats an injection, with only the parameters that differ from the defaults.
 
     The extra key "began_ns" is for sorting and for computing the duration; the caller removes it.
@@ -53,10 +53,10 @@ def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dic
         key: parse_seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())
     }  # no default is given in T
     defaults = {**fault.params, **times}
-    evidence = done.value.get("evidence")
+    evidence = completion.value.get("evidence")
     # random choices that the fault made during the injection
     sampled = (evidence.get("replay") or {}) if isinstance(evidence, dict) else {}
-    given = {**(done.value.get("params") or {}), **sampled}
+    given = {**(completion.value.get("params") or {}), **sampled}
     params = {key: value for key, value in given.items() if value != defaults.get(key)}
     for key in getattr(fault, "times", ()):
         if key in params:
@@ -64,18 +64,18 @@ def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dic
     line = {
         "at": format_time(max(0, invoke.time - start_ns) / 1e9),
         "fault": invoke.f,
-        "target": done.value.get("nodes") or done.value.get("target") or "",
+        "target": completion.value.get("nodes") or completion.value.get("target") or "",
     }
     # Replace a shape by the exact pairs that it blocked.
-    if pairs := done.value.get("pairs"):
+    if pairs := completion.value.get("pairs"):
         exact = {"pairs": [list(pair) for pair in pairs]}
         params = {"shape": "custom", **exact} if "shape" in fault.params else {**params, **exact}
     return {**line, **params, "began_ns": invoke.time}
 
 
-def _set_duration(lines: dict[int, dict[str, Any]], value: Any, time: int) -> None:
+def _set_duration(lines: dict[int, dict[str, Any]], heal_value: Any, time: int) -> None:
     """Set the duration of the lines that a heal ends. `heal_value["of"]` is the history index of one injection, or "all"."""
-    of = value.get("of") if isinstance(value, dict) else None
+    healed = heal_value.get("of") if isinstance(heal_value, dict) else None
     for index, line in lines.items():
-        if of in (index, "all") and "for" not in line:
+        if healed in (index, "all") and "for" not in line:
             line["for"] = format_time((time - line["began_ns"]) / 1e9)

@@ -16,16 +16,16 @@ _TIME = re.compile(r"\s*(-?\d+(?:\.\d+)?)\s*(ms|s|m|T)?\s*")  # a number alone i
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, None: 1.0}
 
 
-def parse_seconds(value: Any, failover_s: float, what: str, signed: bool = False) -> float:
+def parse_seconds(value: Any, failover_s: float, location: str, signed: bool = False) -> float:
     """Parse a time into seconds. Raise a UsageError that names `location` if it is invalid, or negative without `signed`."""
-    found = None
+    seconds = None
     if isinstance(value, int | float) and not isinstance(value, bool):
-        found = float(value)
+        seconds = float(value)
     elif isinstance(value, str) and (match := _TIME.fullmatch(value)):
-        found = float(match[1]) * (failover_s if match[2] == "T" else _UNITS[match[2]])
-    if found is None or not math.isfinite(found) or (found < 0 and not signed):
-        raise UsageError(f"{what} = {value!r} is not a time", way_out='write "500ms", "5s", "2m" or "1.5T" (T: the failover time)')
-    return found
+        seconds = float(match[1]) * (failover_s if match[2] == "T" else _UNITS[match[2]])
+    if seconds is None or not math.isfinite(seconds) or (seconds < 0 and not signed):
+        raise UsageError(f"{location} = {value!r} is not a time", way_out='write "500ms", "5s", "2m" or "1.5T" (T: the failover time)')
+    return seconds
 
 
 def is_time(value: Any) -> bool:

@@ -38,12 +38,14 @@ class NemesisWorker:
         plane: FaultPlane,
         faults: Mapping[str, Fault],
         view: View,
-        held: dict[int, Fault],
+        active_faults: dict[int, Fault],
         seed: int = 0,
-        struck: dict[str, list[str]] | None = None,
+        nodes_by_line: dict[str, list[str]] | None = None,
     ) -> None:
-        self.plane, self.faults, self.active_faults, self.seed = plane, faults, held, seed
-        self.nodes_by_line: dict[str, list[str]] = {} if struck is None else struck  # line name -> the nodes that it affected last
+        self.plane, self.faults, self.active_faults, self.seed = plane, faults, active_faults, seed
+        self.nodes_by_line: dict[str, list[str]] = (
+            {} if nodes_by_line is None else nodes_by_line
+        )  # line name -> the nodes that it affected last
         self.view = view._replace(struck=self.nodes_by_line)
         self._repetition = 0
 
@@ -92,16 +94,16 @@ class NemesisWorker:
         return _completion(op, outcome, value)
 
     async def _heal(self, op: Op) -> Op:
-        of = op.value["of"]
-        if of == "all":
+        injection_index = op.value["of"]
+        if injection_index == "all":
             self.active_faults.clear()
             evidence = await self.plane.heal(closing=True)
             why = "; ".join(evidence["left"])
             return _completion(op, Outcome("healed" if evidence["healed"] else "failed", why, evidence), op.value)
-        fault = self.active_faults.pop(of, None)
+        fault = self.active_faults.pop(injection_index, None)
         if fault is None:
             return _completion(op, Outcome("healed", evidence={"exercised": False, "in_place": True}), op.value)
-        return _completion(op, await fault.heal(self.plane, str(of)), op.value)
+        return _completion(op, await fault.heal(self.plane, str(injection_index)), op.value)
 
     def retire(self) -> None:
         """Do nothing: nemesis workers are never retired."""
@@ -121,7 +123,7 @@ def _affected(targets: list[str], evidence: Mapping[str, Any]) -> dict[str, Any]
 
 
 def _completion(op: Op, outcome: Outcome, value: Mapping[str, Any]) -> Op:
-    done: dict[str, Any] = {**value, "result": outcome.result}
+    completion_value: dict[str, Any] = {**value, "result": outcome.result}
     if outcome.evidence:
-        done = {**done, "mechanism": outcome.evidence.get("mechanism", ""), "evidence": outcome.evidence}
-    return Op(-1, 0, op.process, outcome.op_type, op.f, done, outcome.why or None)
+        completion_value = {**completion_value, "mechanism": outcome.evidence.get("mechanism", ""), "evidence": outcome.evidence}
+    return Op(-1, 0, op.process, outcome.op_type, op.f, completion_value, outcome.why or None)

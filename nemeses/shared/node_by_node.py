@@ -22,7 +22,7 @@ NodeChange = Callable[[str], Awaitable[None]]
 
 
 async def restart_in_turn(
-    plane: FaultPlane, token: str, turns: Sequence[Sequence[str]], params: Mapping[str, Any], view: View, change: NodeChange | None = None
+    plane: FaultPlane, token: str, groups: Sequence[Sequence[str]], params: Mapping[str, Any], view: View, change: NodeChange | None = None
 ) -> Outcome:
     """Restart these groups of nodes one after the other. The fault counts as injected if every node that was up serves again.
 
@@ -30,12 +30,12 @@ async def restart_in_turn(
     """
     reports: dict[str, Any] = {}
     why, began = "", time.monotonic()
-    for number, turn in enumerate(turns):
+    for index, group in enumerate(groups):
         try:
-            why = await _restart_group(plane, token, turn, params, view, change, reports, began + TOTAL_TIMEOUT_S)
+            why = await _restart_group(plane, token, group, params, view, change, reports, began + TOTAL_TIMEOUT_S)
         except Unsupported as refusal:  # the run's final heal has begun
-            why = f"{', '.join(turn)}: {refusal}"
-        remaining = [node for rest in turns[number + 1 :] for node in rest]
+            why = f"{', '.join(group)}: {refusal}"
+        remaining = [node for rest in groups[index + 1 :] for node in rest]
         if not why and remaining and time.monotonic() - began + float(params["pause"]) > TOTAL_TIMEOUT_S:
             why = f"{TOTAL_TIMEOUT_S:g} s are over"
         if why:
@@ -59,7 +59,7 @@ async def restart_in_turn(
 async def _restart_group(
     plane: FaultPlane,
     token: str,
-    turn: Sequence[str],
+    group: Sequence[str],
     params: Mapping[str, Any],
     view: View,
     change: NodeChange | None,
@@ -72,19 +72,19 @@ async def _restart_group(
     def limit_s() -> float:
         return min(float(params["limit"]), max(MIN_STEP_TIMEOUT_S, deadline - time.monotonic()))
 
-    down = await (plane.kill(token, turn) if params["by"] == "kill" else plane.stop(token, turn, limit_s()))
-    for node in turn:
-        each = down["nodes"][node]
+    stop_evidence = await (plane.kill(token, group) if params["by"] == "kill" else plane.stop(token, group, limit_s()))
+    for node in group:
+        each = stop_evidence["nodes"][node]
         reports[node] = {"pids": each["pids"], "was_up": each["was_up"], "graceful": each.get("graceful", False), "in_place": False}
     try:
-        for node in turn if change is not None else ():
+        for node in group if change is not None else ():
             assert change is not None
             await change(node)
     finally:
-        up = await plane.undo(token)
-    if not up["in_place"]:
-        return f"{', '.join(turn)} did not start again: {up.get('why', 'the reason is unknown')}"
-    for node in turn:
+        start_evidence = await plane.undo(token)
+    if not start_evidence["in_place"]:
+        return f"{', '.join(group)} did not start again: {start_evidence.get('why', 'the reason is unknown')}"
+    for node in group:
         down_ms = (time.monotonic() - start) * 1e3
         allowed_s = limit_s()
         problem = await view.running.serves(node, allowed_s) if view.running is not None else ""

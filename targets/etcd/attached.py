@@ -58,32 +58,32 @@ def detect_etcd(container: Container) -> Instance | None:
     urls = find_option_value(words, "--listen-client-urls", "-listen-client-urls") or container.env.get("ETCD_LISTEN_CLIENT_URLS", "")
     client_urls = [urlsplit(url.strip()) for url in urls.split(",") if url.strip().startswith("http")]
     # Prefer a URL without TLS, which needs no certificate.
-    chosen = next((url for url in client_urls if url.scheme == "http"), client_urls[0] if client_urls else None)
-    port = chosen.port if chosen is not None else None
+    client_url = next((url for url in client_urls if url.scheme == "http"), client_urls[0] if client_urls else None)
+    port = client_url.port if client_url is not None else None
     password = container.env.get("ETCD_ROOT_PASSWORD", "")
     options: dict[str, Any] = {"user": "root", "password": password} if password else {}
-    if chosen is not None and chosen.scheme == "https":
+    if client_url is not None and client_url.scheme == "https":
         options["tls"] = True
     return Instance("etcd", ports={"client": port or CLIENT_PORT}, options=options)
 
 
 async def inspect_etcd(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all members. Raise UsageError for several clusters or a refused login, and SetupError if a member does not answer."""
-    answers = await asyncio.gather(*(_inspect_member(node, site, options) for node in site.nodes))
-    statuses = {node.name: answer.status for node, answer in zip(site.nodes, answers, strict=True)}
+    members = await asyncio.gather(*(_inspect_member(node, site, options) for node in site.nodes))
+    statuses = {node.name: member.status for node, member in zip(site.nodes, members, strict=True)}
     if len({status["header"]["cluster_id"] for status in statuses.values()}) > 1:
         names = display_names(site.nodes)
         raise UsageError(f"{names} are members of several clusters", "nothing was touched", "test one: --service")
     leaderless = [display_name(node) for node in site.nodes if not int(statuses[node.name].get("leader", 0))]
-    keys = max(answer.keys for answer in answers)
+    key_count = max(member.keys for member in members)
     report = Survey(
         roles={name: "primary" if each["header"]["member_id"] == each.get("leader") else "replica" for name, each in statuses.items()},
         versions={name: str(status["version"]) for name, status in statuses.items()},
-        holds=format_count(keys, "key") if keys else "",
+        holds=format_count(key_count, "key") if key_count else "",
         trouble=f"{', '.join(leaderless)} has no leader" if leaderless else "",
         faults=SAFE_FAULTS,
     )
-    return _add_quota(report, {display_name(node): answer for node, answer in zip(site.nodes, answers, strict=True)})
+    return _add_quota(report, {display_name(node): member for node, member in zip(site.nodes, members, strict=True)})
 
 
 async def delete_run_keys(site: Site, options: Mapping[str, Any], prefix: str) -> int:

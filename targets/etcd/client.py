@@ -90,10 +90,10 @@ class EtcdClient:
         keys = list(dict.fromkeys(key for _, key, _ in micro_ops))
         for _ in range(MAX_TXN_ATTEMPTS):
             values, revisions = await self._read_snapshot(keys)
-            done, written = _apply_micro_ops(micro_ops, values)
+            completed, written = _apply_micro_ops(micro_ops, values)
             # A read-only transaction is complete: all its reads come from one revision.
             if not written:
-                return done
+                return completed
             # Guard every key, also those that were only read, so that the whole transaction takes effect at the commit. A
             # missing key has mod_revision 0.
             compare = [
@@ -101,7 +101,7 @@ class EtcdClient:
             ]
             puts = [{"requestPut": put_request(key, values[key])} for key in written]
             if (await self.call("kv/txn", {"compare": compare, "success": puts})).get("succeeded"):
-                return done
+                return completed
         raise Definite(f"a key changed during the transaction, {MAX_TXN_ATTEMPTS} times")
 
     async def _read_snapshot(self, keys: Sequence[str]) -> tuple[dict[str, Any], dict[str, str]]:
@@ -134,16 +134,16 @@ class EtcdClient:
         # The range's end is exclusive: the prefix with its last byte increased by one.
         end = start[:-1] + bytes((start[-1] + 1,)) if prefix else b"\0"  # from \0 to \0: all keys
         query = {"range_end": b64encode(end).decode(), "limit": PAGE_SIZE, "serializable": serializable or self.serializable}
-        found: list[dict[str, Any]] = []
+        pairs: list[dict[str, Any]] = []
         more = True
         while more:
             answer = await self.call("kv/range", {"key": b64encode(start).decode(), "keys_only": keys_only, **query})
-            found += answer.get("kvs", ())
+            pairs += answer.get("kvs", ())
             more = bool(answer.get("more"))
             query.setdefault("revision", answer["header"]["revision"])
             # The next page begins at the smallest key after the last one, which is that key plus a zero byte.
-            start = b64decode(found[-1]["key"]) + b"\0" if more else start
-        return found
+            start = b64decode(pairs[-1]["key"]) + b"\0" if more else start
+        return pairs
 
     async def status(self) -> Mapping[str, Any]:
         """Return the member's status, including `header.member_id`, `leader` and `raftTerm`."""
@@ -153,8 +153,8 @@ class EtcdClient:
     async def read_quota(self) -> int:
         """Return the database size in bytes at which this member refuses writes, or 0 if its metrics do not report it."""
         _, text = await self.http.exchange("/metrics", {})
-        found = re.search(rb"^etcd_server_quota_backend_bytes ([0-9.e+]+)$", text, re.MULTILINE)
-        return int(float(found[1])) if found else 0
+        match = re.search(rb"^etcd_server_quota_backend_bytes ([0-9.e+]+)$", text, re.MULTILINE)
+        return int(float(match[1])) if match else 0
 
     async def count(self) -> int:
         """Return the total number of keys."""
@@ -199,16 +199,16 @@ class EtcdClient:
 
 def _apply_micro_ops(micro_ops: Sequence[MicroOp], values: dict[str, Any]) -> tuple[list[list[Any]], list[str]]:
     """Apply micro-ops to `values` in place. Return the completed micro-ops and the keys that were written."""
-    done: list[list[Any]] = []
+    completed: list[list[Any]] = []
     written: dict[str, None] = {}
     for f, key, value in micro_ops:
         if f == "r":
-            done.append([f, key, values.get(key)])
+            completed.append([f, key, values.get(key)])
             continue
         values[key] = [*(values.get(key) or ()), value] if f == "append" else value
         written[key] = None
-        done.append([f, key, value])
-    return done, list(written)
+        completed.append([f, key, value])
+    return completed, list(written)
 
 
 def prefix_range(prefix: str) -> dict[str, str]:

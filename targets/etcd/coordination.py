@@ -57,9 +57,9 @@ class CoordinatingClient(EtcdClient):
             raise Definite(f"the lock was not asked for: {error}") from error
         return await self._try_lock(name, granted["ID"], until)
 
-    async def _try_lock(self, name: str, lease: str, until: float) -> Any:
+    async def _try_lock(self, name: str, lease_id: str, until: float) -> Any:
         """Create the lock's key under the lease with this ID ("0": none). Return True with the fencing token, or False if it exists."""
-        token = await self._request_if_created_at(name, 0, {"requestPut": {**put_request(name, True), "lease": lease}})
+        token = await self._request_if_created_at(name, 0, {"requestPut": {**put_request(name, True), "lease": lease_id}})
         if not token:
             return False
         self._held[name] = _HeldLock(token, until)

@@ -28,7 +28,7 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom import launch
-from splitbrain.harness.maelstrom.caller import Caller, Net
+from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork
 from splitbrain.harness.maelstrom.console import KINDS
 from splitbrain.harness.maelstrom.links import DISTRIBUTIONS, LinkQuality
 from splitbrain.harness.maelstrom.network import MessageNetwork
@@ -201,14 +201,14 @@ class Maelstrom(Target):
         """Return a new client in the run's message network."""
         return self.client_in(access, self.network)
 
-    def client_in(self, access: Access, network: Net) -> MaelstromClient:
+    def client_in(self, access: Access, network: ClientNetwork) -> MaelstromClient:
         """Return a new client in the given network."""
         return self.api.client(access, network)
 
     def _on_node_start(self, node: str) -> None:
         self._startup_status[node] = "it did not answer init"
-        if (before := self._starting.get(node)) is not None:
-            before.cancel()
+        if (previous_task := self._starting.get(node)) is not None:
+            previous_task.cancel()
         caller = Caller(self.network)
         init, *later_requests = self.greetings(node, list(self.network.nodes))
         self._starting[node] = asyncio.ensure_future(self._initialise_node(node, caller, caller.ask(node, init), later_requests))
@@ -288,11 +288,11 @@ class Maelstrom(Target):
 
 def parse_limits(text: str) -> dict[str, float]:
     """Parse the option `limits` (name=number,...). Raise UsageError if it is malformed."""
-    found = {}
+    limits = {}
     for part in filter(None, text.split(",")):
         name, _, value = part.partition("=")
         try:
-            found[name.strip()] = float(value)
+            limits[name.strip()] = float(value)
         except ValueError:
             raise UsageError(f"limits: {part!r} is not name=number", way_out="limits=availability=0.99,messages_per_op=30") from None
-    return found
+    return limits

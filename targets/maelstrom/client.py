@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.message import NO_KEY, PRECONDITION_FAILED
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.harness.maelstrom.caller import Caller, Net, Refused
+from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork, Refused
 
 _NUMBER = re.compile(r"\d+$")
 
@@ -23,7 +23,7 @@ class MaelstromClient:
 
     errors: ClassVar[ErrorTable] = ErrorTable(())
 
-    def __init__(self, access: Access, network: Net) -> None:
+    def __init__(self, access: Access, network: ClientNetwork) -> None:
         self.node, self._network = access.node.name, network
 
     def begin(self) -> None:
@@ -127,10 +127,10 @@ class Txn(MaelstromClient):
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> Sequence[MicroOp]:
         """Execute a transaction, and return its micro-ops with the values read."""
         request = [[f, key_number(key), value] for f, key, value in micro_ops]
-        done: list[list[Any]] = await self.get("txn", "txn", list[list[Any]], txn=request)
-        if [mop[:2] for mop in done] != [mop[:2] for mop in request] or any(len(mop) != 3 for mop in done):
-            raise self.caller.report_wrong_reply(self.node, {"type": "txn"}, repr(done).encode(), f"the operations of {request}")
-        return [[f, key, value] for (f, key, _), (_, _, value) in zip(micro_ops, done, strict=True)]
+        completed: list[list[Any]] = await self.get("txn", "txn", list[list[Any]], txn=request)
+        if [mop[:2] for mop in completed] != [mop[:2] for mop in request] or any(len(mop) != 3 for mop in completed):
+            raise self.caller.report_wrong_reply(self.node, {"type": "txn"}, repr(completed).encode(), f"the operations of {request}")
+        return [[f, key, value] for (f, key, _), (_, _, value) in zip(micro_ops, completed, strict=True)]
 
     rw_txn = txn
 
@@ -138,7 +138,7 @@ class Txn(MaelstromClient):
 class Kafka(MaelstromClient):
     """The client for Maelstrom's workload kafka. It tracks the offsets that it reads from, and commits what it has read."""
 
-    def __init__(self, access: Access, network: Net) -> None:
+    def __init__(self, access: Access, network: ClientNetwork) -> None:
         super().__init__(access, network)
         self.topics: dict[str, str] = {}  # the node's name of a log -> ours
         self.next_offsets: dict[str, int] = {}
@@ -156,12 +156,12 @@ class Kafka(MaelstromClient):
     async def poll(self, ext: Ext = None) -> Mapping[str, Sequence[Sequence[Any]]]:
         """Return the next records of the assigned logs, and commit their offsets."""
         answer = await self.get("poll", "msgs", dict[str, list[tuple[int, Any]] | None], offsets=self.next_offsets)
-        found: dict[str, list[tuple[int, Any]]] = {name: pairs for name, pairs in answer.items() if pairs}
-        last_offsets = {name: max(offset for offset, _ in pairs) for name, pairs in found.items()}
+        records: dict[str, list[tuple[int, Any]]] = {name: pairs for name, pairs in answer.items() if pairs}
+        last_offsets = {name: max(offset for offset, _ in pairs) for name, pairs in records.items()}
         if last_offsets:
             await self.ask("commit_offsets", offsets=last_offsets)
         self.next_offsets |= {name: max(last + 1, self.next_offsets.get(name, 0)) for name, last in last_offsets.items()}
-        return {self.topics.get(name, name): pairs for name, pairs in found.items()}
+        return {self.topics.get(name, name): pairs for name, pairs in records.items()}
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
         """Read these logs from now on, starting at their committed offsets."""
@@ -179,6 +179,6 @@ class Kafka(MaelstromClient):
 
 def key_number(key: str) -> int:
     """Return the number at the end of a key."""
-    found = _NUMBER.search(key)
-    assert found is not None, f"{key} has no number"
-    return int(found[0])
+    match = _NUMBER.search(key)
+    assert match is not None, f"{key} has no number"
+    return int(match[0])

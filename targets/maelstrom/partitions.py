@@ -18,19 +18,23 @@ MIN_PARTITION_S = 1.0  # heartbeats of idle nodes are up to a second apart: a sh
 MAX_WARM_UP_SHARE = 0.2  # of the time limit: the time before the first partition, in which nodes can elect a leader
 
 
-def sample_partitions(seed: int, interval_s: float, limit_s: float, nodes: int) -> list[dict[str, Any]]:
+def sample_partitions(seed: int, interval_s: float, limit_s: float, node_count: int) -> list[dict[str, Any]]:
     """Return schedule lines {"fault", "shape", "at", "for"} in order of time. The same arguments give the same lines."""
     rng = Random(f"{seed} partition")
-    splits = ["one", "majority", "minority-third"] if nodes > 3 else ["one"]  # with three nodes the others are the same, or block nothing
-    shapes = [*splits, "majorities-ring"] if nodes > 2 else splits
+    splits = (
+        ["one", "majority", "minority-third"] if node_count > 3 else ["one"]
+    )  # with three nodes the others are the same, or block nothing
+    shapes = [*splits, "majorities-ring"] if node_count > 2 else splits
     lengths = _sample_lengths(rng, interval_s)
-    at = rng.uniform(0.5, 1.0) * min(interval_s / 2, MAX_WARM_UP_SHARE * limit_s)
+    start_s = rng.uniform(0.5, 1.0) * min(interval_s / 2, MAX_WARM_UP_SHARE * limit_s)
     lines: list[dict[str, Any]] = []
-    while not lines or at + MIN_PARTITION_S <= limit_s:
+    while not lines or start_s + MIN_PARTITION_S <= limit_s:
         # Lengthen a very short partition, and end the last one at the time limit.
-        length = min(max(next(lengths), min(MIN_PARTITION_S, interval_s)), limit_s - at)
-        lines.append({"fault": "partition", "shape": rng.choice(shapes if lines else splits), "at": round(at, 3), "for": round(length, 3)})
-        at += length + rng.uniform(0, 2 * interval_s)
+        length = min(max(next(lengths), min(MIN_PARTITION_S, interval_s)), limit_s - start_s)
+        lines.append(
+            {"fault": "partition", "shape": rng.choice(shapes if lines else splits), "at": round(start_s, 3), "for": round(length, 3)}
+        )
+        start_s += length + rng.uniform(0, 2 * interval_s)
     return lines
 
 

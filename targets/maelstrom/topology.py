@@ -26,8 +26,8 @@ def neighbours(name: str, nodes: Sequence[str]) -> dict[str, list[str]]:
         # Number the nodes as in a heap with `width` children each, and link each to its parent.
         width = int(name.removeprefix("tree") or 2)
         links = [((i - 1) // width, i) for i in range(1, count)]
-    found: dict[str, list[str]] = {node: [] for node in nodes}
+    adjacent: dict[str, list[str]] = {node: [] for node in nodes}
     for a, b in links:
-        found[nodes[a]].append(nodes[b])
-        found[nodes[b]].append(nodes[a])
-    return found
+        adjacent[nodes[a]].append(nodes[b])
+        adjacent[nodes[b]].append(nodes[a])
+    return adjacent

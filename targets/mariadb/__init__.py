@@ -83,28 +83,30 @@ class Mariadb(Database):
 
     def settings(self) -> Mapping[str, Any]:
         """Return the options plus the facts read from the servers. Until those are read, they are inferred from the options."""
-        found = {**self.opt, "product": "mariadb", "cluster": "galera" if self.opt["topology"] == "galera" else "none", **self._facts}
+        merged = {**self.opt, "product": "mariadb", "cluster": "galera" if self.opt["topology"] == "galera" else "none", **self._facts}
         # Reads are fresh only if a member catches up first: in Galera with all bits of the default mask, in a MySQL group
         # at the levels "before" and "before_and_after".
-        if found["cluster"] == "galera":
-            reads_wait = found["wsrep_sync_wait"] is None or found["wsrep_sync_wait"] & DEFAULT_SYNC_WAIT == DEFAULT_SYNC_WAIT
+        if merged["cluster"] == "galera":
+            reads_wait = merged["wsrep_sync_wait"] is None or merged["wsrep_sync_wait"] & DEFAULT_SYNC_WAIT == DEFAULT_SYNC_WAIT
         else:
-            reads_wait = found["group_replication_consistency"] in GROUP_CONSISTENCY_LEVELS[:2]
-        isolation = select_promise(self.promises, found, TRANSACTIONS)
-        return {**found, "stale_reads": not reads_wait, "lost_updates": isolation is not None and isolation.model == "read-committed"}
+            reads_wait = merged["group_replication_consistency"] in GROUP_CONSISTENCY_LEVELS[:2]
+        txn_promise = select_promise(self.promises, merged, TRANSACTIONS)
+        return {**merged, "stale_reads": not reads_wait, "lost_updates": txn_promise is not None and txn_promise.model == "read-committed"}
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the server answers and is synced or replicating, else the reason."""
         async with topology.connect(access) as connection:
-            if member := await topology.read_galera_status(connection):
-                synced = member["wsrep_ready"] == "ON" and member["wsrep_local_state_comment"] == "Synced"
-                return None if synced else f"it is {member['wsrep_local_state_comment']}, {member['wsrep_cluster_status']}"
-            if (in_group := await read_member(connection)) is not None:
-                return f"it {in_group.problem}" if in_group.problem else None
-            source = await topology.read_replica_status(connection) or {}
-        running = source.get("Slave_IO_Running", "Yes") == "Yes" == source.get("Slave_SQL_Running", "Yes")
+            if galera_status := await topology.read_galera_status(connection):
+                synced = galera_status["wsrep_ready"] == "ON" and galera_status["wsrep_local_state_comment"] == "Synced"
+                return None if synced else f"it is {galera_status['wsrep_local_state_comment']}, {galera_status['wsrep_cluster_status']}"
+            if (group_member := await read_member(connection)) is not None:
+                return f"it {group_member.problem}" if group_member.problem else None
+            replica_status = await topology.read_replica_status(connection) or {}
+        running = replica_status.get("Slave_IO_Running", "Yes") == "Yes" == replica_status.get("Slave_SQL_Running", "Yes")
         return (
-            None if running else f"a replica that does not receive what the primary writes: {source.get('Last_IO_Error') or 'connecting'}"
+            None
+            if running
+            else f"a replica that does not receive what the primary writes: {replica_status.get('Last_IO_Error') or 'connecting'}"
         )
 
     async def in_sync(self, access: Access) -> str | None:

@@ -50,21 +50,21 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         """Return the nodes that accept writes."""
         return await topology.find_primaries(self.access.site, self.access.options)
 
-    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
+    async def use_run_tables(self, connection: Connection, create_missing: bool) -> None:
         """Select the run's database. In a cluster, also make statements wait for other members' writes, unless an option says otherwise."""
         assert isinstance(connection, MariadbConnection)
-        options, name = self.access.options, schema_name(self.access.site.run_id)
+        options, run_name = self.access.options, schema_name(self.access.site.run_id)
         member = await read_member(connection)
         if member is not None and member.can_wait:
             await connection.ask("set session group_replication_consistency = %s", options["group_replication_consistency"].upper())
         if options["wsrep_sync_wait"] is None and is_on((await read_variables(connection, "wsrep_on")).get("wsrep_on")):
             await connection.ask(f"set session wsrep_sync_wait = {DEFAULT_SYNC_WAIT}")
-        if makes and len(await tables.find_tables(connection, name, options["database"])) < len(tables.TABLES):
+        if create_missing and len(await tables.find_tables(connection, run_name, options["database"])) < len(tables.TABLES):
             if member is None:
-                await tables.create_tables(connection, name, options["database"])
+                await tables.create_tables(connection, run_name, options["database"])
             else:
-                await self._create_tables_in_group(name)
-        database, self.table_prefix = tables.locate(name, options["database"])
+                await self._create_tables_in_group(run_name)
+        database, self.table_prefix = tables.locate(run_name, options["database"])
         await connection.ask(f"use {tables.quote(database)}")
 
     async def _create_tables_in_group(self, name: str) -> None:
@@ -75,9 +75,9 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         async with topology.connect(self.access._replace(node=primaries[0])) as primary_connection:
             await tables.create_tables(primary_connection, name, self.access.options["database"], locks=True)
 
-    async def begin(self, whom: str) -> None:
+    async def begin(self, route: str) -> None:
         """Begin a transaction at the session's isolation level."""
-        await self.ask(whom, "begin")
+        await self.ask(route, "begin")
 
     async def update_rows(self, statement: str, *values: Any) -> bool:
         """Execute an UPDATE or DELETE, and return whether it matched a row."""
@@ -131,8 +131,8 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
             await self.ask_write("update locks set token = token + 1, held = true where name = %s", name)
             return int(token) + 1
 
-        found: int | None = await self.in_transaction(body)
-        return found
+        new_token: int | None = await self.in_transaction(body)
+        return new_token
 
     async def increment(self, name: str, ext: Ext = None) -> int:
         """Add one to a counter, and return the new value."""

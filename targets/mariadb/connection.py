@@ -155,9 +155,9 @@ def _execute(connection: Any, statement: str, values: Sequence[Any]) -> tuple[li
         return [], [(row_count, cursor.lastrowid)]
 
 
-def classify_error(error: Exception, certain: Collection[int] = DEFINITE_ERRORS) -> Definite | Indefinite:
+def classify_error(error: Exception, definite_codes: Collection[int] = DEFINITE_ERRORS) -> Definite | Indefinite:
     """Return Definite if the error's number is in `definite_codes`, which rules out that the statement took effect; else Indefinite."""
-    return (Definite if error.args and error.args[0] in certain else Indefinite)(_format_error(error))
+    return (Definite if error.args and error.args[0] in definite_codes else Indefinite)(_format_error(error))
 
 
 def _format_error(error: Exception) -> str:

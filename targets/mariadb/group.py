@@ -53,13 +53,13 @@ async def read_member(connection: MariadbConnection) -> Member | None:
     """Return the server's view of its group, or None if it is not configured for one."""
     if connection.is_mariadb:
         return None
-    found = await read_variables(connection, "group_replication_%")
-    settings = {name.removeprefix("group_replication_"): value for name, value in found.items()}
+    variables = await read_variables(connection, "group_replication_%")
+    settings = {name.removeprefix("group_replication_"): value for name, value in variables.items()}
     if not settings.get("group_name"):
         return None
     try:
         rows = await connection.ask(MEMBERS_SQL)
-        state = next((str(state) for own, state in rows if own), "OFFLINE")
+        state = next((str(state) for is_self, state in rows if is_self), "OFFLINE")
     except Definite as error:
         if not str(error).startswith("1142"):  # 1142: the user may not read the table
             raise

@@ -89,8 +89,8 @@ class ServerState(NamedTuple):
 async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
     nodes = serving_nodes(site)
-    answers = await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes))
-    states = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
+    server_states = await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes))
+    states = {node.name: answer for node, answer in zip(nodes, server_states, strict=True)}
     primaries = [node for node in nodes if not states[node.name].follows]
     # Several writable servers are one system only if they share a cluster id.
     if len({states[node.name].cluster_id or node.name for node in primaries}) > 1:
@@ -98,7 +98,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         raise UsageError(message, "nothing was touched", "test one: --service")
     if primaries:
         _check_privileges(primaries[0], states[primaries[0].name], options)
-    in_galera, members = any(each.member for each in answers), [each.group for each in answers if each.group]
+    in_galera, members = any(each.member for each in server_states), [each.group for each in server_states if each.group]
     is_group = in_galera or bool(members)
     existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
     candidate_faults = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
@@ -109,7 +109,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         if existing_data
         else {}
     )
-    expel_s = [member.expel_s for member in members] + [each.suspect_s + 1 for each in answers if each.member]
+    expel_s = [member.expel_s for member in members] + [each.suspect_s + 1 for each in server_states if each.member]
     return Survey(
         roles={name: each.role for name, each in states.items()},
         versions={name: re.split("[-+]", each.version)[0] for name, each in states.items()},
@@ -126,16 +126,16 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
 async def read_facts(site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the facts about the servers that promises depend on. Raise the same errors as `inspect_mariadb`."""
     nodes = serving_nodes(site)
-    answers = await asyncio.gather(*(_inspect_server(node, site, options, FACTS_TIMEOUT_S) for node in nodes))
-    for node, each in zip(nodes, answers, strict=True):
+    server_states = await asyncio.gather(*(_inspect_server(node, site, options, FACTS_TIMEOUT_S) for node in nodes))
+    for node, each in zip(nodes, server_states, strict=True):
         if not each.follows:
             _check_privileges(node, each, options)
-    facts: dict[str, Any] = {"product": "mariadb" if "MariaDB" in answers[0].version else "mysql", "cluster": "none"}
+    facts: dict[str, Any] = {"product": "mariadb" if "MariaDB" in server_states[0].version else "mysql", "cluster": "none"}
     if not options["innodb_snapshot_isolation"]:
-        facts["innodb_snapshot_isolation"] = "on" if all(each.snapshot_isolation for each in answers) else "off"
-    if any(each.member for each in answers):
+        facts["innodb_snapshot_isolation"] = "on" if all(each.snapshot_isolation for each in server_states) else "off"
+    if any(each.member for each in server_states):
         facts["cluster"] = "galera"
-    elif member := next((each.group for each in answers if each.group), None):
+    elif member := next((each.group for each in server_states if each.group), None):
         facts["cluster"] = "single-primary" if member.single_primary else "multi-primary"
         if not member.can_wait:
             facts["group_replication_consistency"] = "eventual"
@@ -172,21 +172,21 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any], ti
 
 
 async def _read_state(connection: MariadbConnection, database: str) -> ServerState:
-    member, state = await read_galera_status(connection), (await connection.ask(STATE_SQL))[0]
+    galera_status, row = await read_galera_status(connection), (await connection.ask(STATE_SQL))[0]
     grants = [text for (text,) in await connection.ask("show grants")]
     names = [name for (name,) in await connection.ask("show databases") if name not in SYSTEM_DATABASES]
     usable = tuple(name for name in names if any(_allows_create(grant, name) for grant in grants))
     return ServerState(
-        version=str(state[0]),
-        read_only=is_on(state[1]),
-        flush=int(state[2]),
-        logs=is_on(state[3]),
-        syncs_log=int(state[4]) == 1,
-        whole_pages=normalize(state[5]) in ("ON", "DETECT_AND_RECOVER"),  # DETECT_ONLY and FAST do not repair a torn page
-        member=member,
+        version=str(row[0]),
+        read_only=is_on(row[1]),
+        flush=int(row[2]),
+        logs=is_on(row[3]),
+        syncs_log=int(row[4]) == 1,
+        whole_pages=normalize(row[5]) in ("ON", "DETECT_AND_RECOVER"),  # DETECT_ONLY and FAST do not repair a torn page
+        member=galera_status,
         source=await read_replica_status(connection),
         may_write=database in usable if database else any(map(_allows_create, grants)),
-        suspect_s=await _read_suspect_timeout(connection) if member else 0.0,
+        suspect_s=await _read_suspect_timeout(connection) if galera_status else 0.0,
         group=await read_member(connection),
         snapshot_isolation=any(map(is_on, (await read_variables(connection, "innodb_snapshot_isolation")).values())),
         usable=usable,
@@ -214,20 +214,20 @@ def _explain_refusal(node_name: str, error: Exception, options: Mapping[str, Any
 
 async def _read_suspect_timeout(connection: MariadbConnection) -> float:
     """Return the seconds after which Galera suspects a silent member."""
-    found = SUSPECT_TIMEOUT_PATTERN.search(str((await connection.ask("select @@global.wsrep_provider_options"))[0][0]))
-    return float(found[1]) if found else 5.0
+    match = SUSPECT_TIMEOUT_PATTERN.search(str((await connection.ask("select @@global.wsrep_provider_options"))[0][0]))
+    return float(match[1]) if match else 5.0
 
 
 def _allows_create(grant: str, database: str = f"{SCHEMA_PREFIX}x") -> bool:
     """Return whether a line of SHOW GRANTS lets the user create this database (by default a run's) and tables in it."""
-    found = GRANT_PATTERN.match(grant)
-    if found is None or not re.search(r"ALL PRIVILEGES|\bCREATE(,|$)", found[1]):
+    match = GRANT_PATTERN.match(grant)
+    if match is None or not re.search(r"ALL PRIVILEGES|\bCREATE(,|$)", match[1]):
         return False
     # The grant's database is a LIKE pattern: translate it into a regular expression.
     pattern = "".join(
-        ".*" if each == "%" else "." if each == "_" else re.escape(each) for each in re.split(r"([%_])", found[2].replace("\\", ""))
+        ".*" if each == "%" else "." if each == "_" else re.escape(each) for each in re.split(r"([%_])", match[2].replace("\\", ""))
     )
-    return found[2] == "*" or re.fullmatch(pattern, database) is not None
+    return match[2] == "*" or re.fullmatch(pattern, database) is not None
 
 
 async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, Any]) -> str:
@@ -243,32 +243,32 @@ def _is_bootstrap_node(node: Node) -> bool:
 
 def _find_destructive_faults(primaries: Sequence[ServerState], is_group: bool, bootstrap_nodes: Sequence[Node]) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
-    found: dict[str, str] = {}
+    damage: dict[str, str] = {}
     if is_group:
-        found = dict.fromkeys(STOPPING_FAULTS, "if all members end at once, somebody must begin the cluster anew by hand")
+        damage = dict.fromkeys(STOPPING_FAULTS, "if all members end at once, somebody must begin the cluster anew by hand")
     if any(each.group and not each.group.rejoins for each in primaries):
-        found |= dict.fromkeys(("partition", "pause"), "an expelled member stays out of the group (group_replication_autorejoin_tries)")
+        damage |= dict.fromkeys(("partition", "pause"), "an expelled member stays out of the group (group_replication_autorejoin_tries)")
     if bootstrap_nodes:
-        found = dict.fromkeys(
+        damage = dict.fromkeys(
             STOPPING_FAULTS, f"{display_names(bootstrap_nodes)} begins a new cluster at each start, and does not come back to this one"
         )
     if any(each.flush == 0 for each in primaries):
-        found |= dict.fromkeys(
+        damage |= dict.fromkeys(
             (*STOPPING_FAULTS, "power"), "innodb_flush_log_at_trx_commit is 0: a server that is ended forgets its last second"
         )
     if any(each.flush != 1 or (each.logs and not each.syncs_log) for each in primaries):
-        found["power"] = "commits do not wait for the disk: a power cut loses the last ones (innodb_flush_log_at_trx_commit, sync_binlog)"
+        damage["power"] = "commits do not wait for the disk: a power cut loses the last ones (innodb_flush_log_at_trx_commit, sync_binlog)"
     if not all(each.whole_pages for each in primaries):
-        found["power"] = "innodb_doublewrite is off: after a power cut the database may be unusable"
-    return found
+        damage["power"] = "innodb_doublewrite is off: after a power cut the database may be unusable"
+    return damage
 
 
-def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], primaries: Sequence[Node], is_group: bool) -> str:
+def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], primaries: Sequence[Node], in_galera: bool) -> str:
     """Return why the system is already broken, or "" if it is healthy."""
-    if is_group:
-        lost = [node for node in nodes if states[node.name].member.get("wsrep_local_state_comment", "Synced") != "Synced"]
-        if lost:
-            return f"{display_names(lost)} is not in step with the cluster"
+    if in_galera:
+        unsynced = [node for node in nodes if states[node.name].member.get("wsrep_local_state_comment", "Synced") != "Synced"]
+        if unsynced:
+            return f"{display_names(unsynced)} is not in step with the cluster"
     if lost_members := [f"{display_name(node)} {group.problem}" for node in nodes if (group := states[node.name].group) and group.problem]:
         return "; ".join(lost_members)
     if not primaries:

@@ -15,34 +15,34 @@ from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.sql.client import schema_name
 
 
-async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
+async def find_lag(access: Access, primaries: Sequence[Node]) -> str | None:
     """Return a description of what the node lacks, or None if it is up to date. `primaries` are the nodes that accept writes."""
     async with topology.connect(access) as connection:
         in_galera, member = bool(await topology.read_galera_status(connection)), await read_member(connection)
     if in_galera:
-        return await _compare_sequence_numbers(access, leading)
+        return await _compare_sequence_numbers(access, primaries)
     if member is not None:
-        return f"it {member.problem}" if member.problem else await _compare_gtids(access, leading)
-    if access.node in leading:
+        return f"it {member.problem}" if member.problem else await _compare_gtids(access, primaries)
+    if access.node in primaries:
         return None
     try:
-        return await _compare_positions(access, leading[0])
+        return await _compare_positions(access, primaries[0])
     except Definite as error:
         if not str(error).startswith(topology.ER_ACCESS_DENIED):
             raise
-    return await _compare_checksums(access, leading[0])
+    return await _compare_checksums(access, primaries[0])
 
 
 async def _compare_sequence_numbers(access: Access, others: Sequence[Node]) -> str | None:
     """Check a Galera member by the number of its last committed transaction."""
-    reached = []
+    last_committed = []
     for node in [*others, access.node]:  # read its own number last, since the numbers only grow
         async with topology.connect(access._replace(node=node)) as connection:
-            member = await topology.read_galera_status(connection)
-        reached.append(int(member["wsrep_last_committed"]))
-    if member["wsrep_ready"] != "ON":
-        return f"it is {member['wsrep_local_state_comment']}, {member['wsrep_cluster_status']}"
-    return None if reached[-1] >= max(reached) else f"it is {max(reached) - reached[-1]} transactions behind"
+            galera_status = await topology.read_galera_status(connection)
+        last_committed.append(int(galera_status["wsrep_last_committed"]))
+    if galera_status["wsrep_ready"] != "ON":
+        return f"it is {galera_status['wsrep_local_state_comment']}, {galera_status['wsrep_cluster_status']}"
+    return None if last_committed[-1] >= max(last_committed) else f"it is {max(last_committed) - last_committed[-1]} transactions behind"
 
 
 async def _compare_gtids(access: Access, others: Sequence[Node]) -> str | None:
@@ -62,12 +62,12 @@ async def _compare_positions(access: Access, primary: Node) -> str | None:
     async with topology.connect(access._replace(node=primary)) as connection:
         primary_position = await topology.read_binlog_position(connection)
     async with topology.connect(access) as connection:
-        source = await topology.read_replica_status(connection)
-    if source is None:
+        replica_status = await topology.read_replica_status(connection)
+    if replica_status is None:
         return await _compare_checksums(access, primary)
-    if not source:
+    if not replica_status:
         return "it replicates from no server"
-    applied_position = (str(source["Relay_Master_Log_File"]), int(source["Exec_Master_Log_Pos"] or 0))
+    applied_position = (str(replica_status["Relay_Master_Log_File"]), int(replica_status["Exec_Master_Log_Pos"] or 0))
     return (
         None
         if applied_position >= primary_position

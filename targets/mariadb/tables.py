@@ -25,9 +25,9 @@ LIST_TABLES_SQL = "select table_name from information_schema.tables where table_
 LOCK_TIMEOUT_S = 10
 
 
-def locate(name: str, database: str) -> tuple[str, str]:
+def locate(run_name: str, database: str) -> tuple[str, str]:
     """Return the database that holds the run's tables, and their prefix. If the option `database` is "", the run has its own."""
-    return (database, f"{name}_") if database else (name, "")
+    return (database, f"{run_name}_") if database else (run_name, "")
 
 
 def quote(identifier: str) -> str:
@@ -35,39 +35,39 @@ def quote(identifier: str) -> str:
     return "`" + identifier.replace("`", "``") + "`"
 
 
-async def find_tables(connection: Connection, name: str, database: str = "") -> list[str]:
+async def find_tables(connection: Connection, run_name: str, database: str = "") -> list[str]:
     """Return the qualified names of the run's existing tables."""
-    run_database, prefix = locate(name, database)
+    run_database, prefix = locate(run_name, database)
     existing = {table for (table,) in await connection.ask(LIST_TABLES_SQL, run_database)}
     return [f"{quote(run_database)}.{prefix}{table}" for table in TABLES if prefix + table in existing]
 
 
-async def create_tables(connection: Connection, name: str, database: str = "", locks: bool = False) -> None:
+async def create_tables(connection: Connection, run_name: str, database: str = "", locks: bool = False) -> None:
     """Create the missing tables. With `locks`, take a named lock (which older Galera versions lack) so that only one client does."""
-    if locks and not (await connection.ask("select get_lock(%s, %s)", name, LOCK_TIMEOUT_S))[0][0]:
+    if locks and not (await connection.ask("select get_lock(%s, %s)", run_name, LOCK_TIMEOUT_S))[0][0]:
         raise Definite("not sent: another client is still creating the tables")
-    (run_database, prefix), existing = locate(name, database), await find_tables(connection, name, database)
+    (run_database, prefix), existing = locate(run_name, database), await find_tables(connection, run_name, database)
     if not database and not existing:
-        await connection.ask(f"create database if not exists {name} {CHARSET}")
+        await connection.ask(f"create database if not exists {run_name} {CHARSET}")
     for table, columns in TABLES.items():
         if (qualified_name := f"{quote(run_database)}.{prefix}{table}") not in existing:
             await connection.ask(f"create table if not exists {qualified_name} ({columns}) engine=InnoDB {CHARSET}")
     if locks:  # after an error the caller closes the connection, which releases it
-        await connection.ask("select release_lock(%s)", name)
+        await connection.ask("select release_lock(%s)", run_name)
 
 
-async def drop_tables(connection: Connection, name: str, database: str = "") -> int:
+async def drop_tables(connection: Connection, run_name: str, database: str = "") -> int:
     """Drop the run's tables, and return how many were not empty."""
-    tables = await find_tables(connection, name, database)
+    tables = await find_tables(connection, run_name, database)
     non_empty = [table for table in tables if await connection.ask(f"select 1 from {table} limit 1")]
     if not database:
-        await connection.ask(f"drop database if exists {name}")
+        await connection.ask(f"drop database if exists {run_name}")
     elif tables:
         await connection.ask(f"drop table if exists {', '.join(tables)}")
     return len(non_empty)
 
 
-async def checksum_tables(connection: Connection, name: str, database: str = "") -> list[int]:
+async def checksum_tables(connection: Connection, run_name: str, database: str = "") -> list[int]:
     """Return a checksum for each of the run's tables."""
-    tables = await find_tables(connection, name, database)
+    tables = await find_tables(connection, run_name, database)
     return [row[1] for row in await connection.ask(f"checksum table {', '.join(tables)}")] if tables else []

@@ -104,14 +104,14 @@ class Nats(Database):
         """Return None if the node's replicas of the run's streams are up to date, else what they lack."""
         name = (await topology.read_server_info(access))["server_name"]
         async with topology.connect(access) as connection:
-            found, problems = await topology.describe_run_streams(connection, access.site.run_id)
-        for each in found:
-            followers = each.get("cluster", {}).get("replicas") or []
-            if self.opt["admin"] and 1 + len(followers) < each["config"]["num_replicas"]:  # a server has left, and none has replaced it
-                problems.append(f"{each['config']['name']} lacks a replica")
+            run_streams, problems = await topology.describe_run_streams(connection, access.site.run_id)
+        for stream in run_streams:
+            followers = stream.get("cluster", {}).get("replicas") or []
+            if self.opt["admin"] and 1 + len(followers) < stream["config"]["num_replicas"]:  # a server has left, and none has replaced it
+                problems.append(f"{stream['config']['name']} lacks a replica")
             for replica in followers:
                 if replica["name"] == name and (not replica["current"] or replica.get("lag")):
-                    problems.append(f"{replica.get('lag') or 'some'} messages behind the leader of {each['config']['name']}")
+                    problems.append(f"{replica.get('lag') or 'some'} messages behind the leader of {stream['config']['name']}")
         return "; ".join(problems) or None
 
     async def version(self, access: Access) -> str:

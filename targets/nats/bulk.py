@@ -65,14 +65,14 @@ class BulkReader:
         while not header_lines:
             header_lines, values = self._split_messages(await self._reader.read(READ_CHUNK_BYTES))
         # Only the last header is parsed: its reply subject has the delivery count, which shows any loss before it.
-        number, count = parse_sequence_numbers(header_lines[-1].split()[3].decode())
+        number, delivery_count = parse_sequence_numbers(header_lines[-1].split()[3].decode())
         self._received += len(header_lines)
-        if count != self._received:
-            raise Definite(f"deliveries before {count} were lost on their way")
+        if delivery_count != self._received:
+            raise Definite(f"deliveries before {delivery_count} were lost on their way")
         skipped_suffix = f".{but} ".encode()
-        kept = [value for head, value in zip(header_lines, values, strict=True) if skipped_suffix not in head]
+        payloads = [value for head, value in zip(header_lines, values, strict=True) if skipped_suffix not in head]
         # Join the payloads into one JSON array, so that a single call decodes them all.
-        return MessageBatch(number, msgspec.json.decode(b"[%b]" % b",".join(kept)))
+        return MessageBatch(number, msgspec.json.decode(b"[%b]" % b",".join(payloads)))
 
     def _split_messages(self, data: bytes) -> tuple[list[bytes], list[bytes]]:
         """Return the header lines and payloads of all complete messages, and keep the remainder for the next call."""

@@ -42,10 +42,10 @@ class NatsClient(Sets, Queues, Logs):
         """Return a register's value, or None if it was never written."""
         if self.access.options["reads"] == "any":
             return await self._read_from_any_replica(key)
-        value, number = await self.read_last_message("values", to_subject_token(key))
+        value, sequence = await self.read_last_message("values", to_subject_token(key))
         # A refused write-back means that the key has a newer message, so the value may be stale: read again.
-        while self.access.options["reads"] == "confirmed" and not await self._write_if_unchanged(key, value, number):
-            value, number = await self.read_last_message("values", to_subject_token(key))
+        while self.access.options["reads"] == "confirmed" and not await self._write_if_unchanged(key, value, sequence):
+            value, sequence = await self.read_last_message("values", to_subject_token(key))
         return value
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
@@ -55,18 +55,18 @@ class NatsClient(Sets, Queues, Logs):
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set, using the sequence number of the key's last message. An old value of None means that the key must not exist."""
         while True:
-            value, number = await self.read_last_message("values", to_subject_token(key))
+            value, sequence = await self.read_last_message("values", to_subject_token(key))
             if value != old:
                 return False
             # A refusal means a newer message, which may still have the old value (a confirmed read writes one): compare
             # again.
-            if await self._write_if_unchanged(key, new, number):
+            if await self._write_if_unchanged(key, new, sequence):
                 return True
 
-    async def _write_if_unchanged(self, key: str, value: Any, number: int) -> bool:
+    async def _write_if_unchanged(self, key: str, value: Any, sequence: int) -> bool:
         """Write a key if its last message still has this sequence number, and return whether it did."""
         try:
-            await self.append_message("values", (to_subject_token(key),), value, number)
+            await self.append_message("values", (to_subject_token(key),), value, sequence)
         except Refused as error:
             if error.code not in WRONG_LAST_SEQUENCE_CODES:
                 raise

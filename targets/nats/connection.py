@@ -123,9 +123,9 @@ class NatsConnection:
         """Handle an error that the library does not attribute to a request: a connection error, or a permission violation."""
         text = _format_error(error)
         self._first_error = self._first_error or text
-        waiting = self._denials.get(found[1].lower()) if (found := PERMISSION_DENIED_PATTERN.search(text)) else None
-        if waiting is not None and not waiting.done():
-            waiting.set_result(text)
+        denial = self._denials.get(match[1].lower()) if (match := PERMISSION_DENIED_PATTERN.search(text)) else None
+        if denial is not None and not denial.done():
+            denial.set_result(text)
 
     async def _on_closed(self) -> None:
         self._closed.set()
@@ -191,10 +191,10 @@ class NatsConnection:
         headers = None if last is None else {"Nats-Expected-Last-Subject-Sequence": str(last)}
         return int(_decode_response(await self.ask(subject, json.dumps(value).encode(), headers))["seq"])
 
-    async def subscribe(self, subject: str, take: Callable[[Any], Awaitable[None]]) -> Any:
+    async def subscribe(self, subject: str, on_message: Callable[[Any], Awaitable[None]]) -> Any:
         """Pass every message on a subject to the callback, and return the subscription."""
         try:
-            return await self._connection.subscribe(subject, cb=take)
+            return await self._connection.subscribe(subject, cb=on_message)
         except self._errors.ConnectionClosedError as error:
             raise ConnectionClosed(CLOSED_MESSAGE) from error
 

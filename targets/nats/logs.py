@@ -56,41 +56,41 @@ class Logs(RunStreams):
 
     async def poll(self, ext: Ext = None) -> dict[str, list[list[Any]]]:
         """Return the messages since the last poll. If none has arrived, ask the stream's leader whether there are more."""
-        before = self._consumed
+        consumed_before = self._consumed
         try:
             return await self._poll()
         except (Definite, ConnectionClosed) as error:
-            if self._consumed == before:
+            if self._consumed == consumed_before:
                 raise
             raise Indefinite(str(error)) from error  # messages were consumed and not returned, so this client must not poll again
 
     async def _poll(self) -> dict[str, list[list[Any]]]:
         if self._group:
-            found = {topic: await self._poll_group(topic) for topic in self._positions}
-            return {topic: pairs for topic, pairs in found.items() if pairs}
+            records = {topic: await self._poll_group(topic) for topic in self._positions}
+            return {topic: pairs for topic, pairs in records.items() if pairs}
         # First take what has arrived, without waiting. If that is nothing, wait for each topic's last message on the
         # leader.
-        found = {topic: await self._read_topic(topic, 0) for topic in self._positions}
-        if not any(found.values()):
-            found = {
+        records = {topic: await self._read_topic(topic, 0) for topic in self._positions}
+        if not any(records.values()):
+            records = {
                 topic: await self._read_topic(topic, (await self.read_last_message("messages", to_subject_token(topic)))[1])
                 for topic in self._positions
             }
-        return {topic: pairs for topic, pairs in found.items() if pairs}
+        return {topic: pairs for topic, pairs in records.items() if pairs}
 
     async def _read_topic(self, topic: str, until: int) -> list[list[Any]]:
         """Return [offset, value] for the messages that have arrived, waiting for all up to sequence number `until`."""
         if topic not in self._readers:
             location = await self.ensure_stream("messages"), self.subject("messages", to_subject_token(topic))
             self._readers[topic] = await StreamReader(self.connection, *location, self._positions[topic] + 1).open()
-        reader, found = self._readers[topic], []
+        reader, records = self._readers[topic], []
         while reader.has_pending or self._positions[topic] < until:
             # Count before reading: if `next` fails, it may already have used up a delivery.
             self._consumed += 1
             message = await reader.next()
-            found.append([message.number, message.value])
+            records.append([message.number, message.value])
             self._positions[topic] = message.number
-        return found
+        return records
 
     async def _poll_group(self, topic: str) -> list[list[Any]]:
         """Take and acknowledge one of the group's messages, if there is one. If the acknowledgement is lost, it is redelivered."""

@@ -118,11 +118,11 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
     try:
         return await read_server_info(access)
     except (OSError, ValueError, Definite) as error:
-        found = await diagnose_no_answer(access._replace(options={}), node.port("client", PORT), error)
-        if isinstance(found, AccessError):
+        diagnosis = await diagnose_no_answer(access._replace(options={}), node.port("client", PORT), error)
+        if isinstance(diagnosis, AccessError):
             message = f"{node_name} expects the TLS handshake before its greeting, which this target does not support"
             raise AccessError(message, NOTHING_TOUCHED, "set handshake_first: auto in its tls block, and add -o tls=true") from error
-        raise found from error
+        raise diagnosis from error
 
 
 def _check_single_cluster(nodes: list[Node], server_infos: Mapping[str, Mapping[str, Any]]) -> None:
@@ -131,8 +131,8 @@ def _check_single_cluster(nodes: list[Node], server_infos: Mapping[str, Mapping[
     if len({each.get("cluster") or each["server_id"] for each in server_infos.values()}) > 1:
         message = f"{', '.join(names)} belong to different clusters, or to none"
         raise UsageError(message, "nothing was touched", "test one: --service")
-    if without := [name for name, each in zip(names, server_infos.values(), strict=True) if not each.get("jetstream")]:
-        message = f"{', '.join(without)} has no JetStream, and without it NATS keeps no messages"
+    if without_jetstream := [name for name, each in zip(names, server_infos.values(), strict=True) if not each.get("jetstream")]:
+        message = f"{', '.join(without_jetstream)} has no JetStream, and without it NATS keeps no messages"
         raise UsageError(message, "nothing was touched", "start it with -js, or choose the servers that have it: --service")
 
 
@@ -167,11 +167,11 @@ async def _inspect_account(node: Node, site: Site, options: Mapping[str, Any]) -
 
 def _find_destructive_faults(non_empty: list[dict[str, Any]]) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing messages."""
-    memory = [each["config"]["name"] for each in non_empty if each["config"]["storage"] == "memory"]
-    found = dict.fromkeys(RESTARTING_FAULTS, f"{', '.join(memory)} is kept in memory only") if memory else {}
+    in_memory = [each["config"]["name"] for each in non_empty if each["config"]["storage"] == "memory"]
+    damage = dict.fromkeys(RESTARTING_FAULTS, f"{', '.join(in_memory)} is kept in memory only") if in_memory else {}
     if non_empty:
-        found["power"] = "servers sync messages to disk every two minutes, unless sync_interval says otherwise"
-    return found
+        damage["power"] = "servers sync messages to disk every two minutes, unless sync_interval says otherwise"
+    return damage
 
 
 def _find_problem(user_streams: list[dict[str, Any]], running: Collection[str]) -> str:

@@ -39,7 +39,7 @@ class Queues(RunStreams):
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Take and acknowledge the next value. Return None if the queue is empty."""
-        deadline, marker = time.monotonic() + FETCH_TIME_SHARE * self.connection.timeout_s, 0
+        deadline, marker_sequence = time.monotonic() + FETCH_TIME_SHARE * self.connection.timeout_s, 0
         while True:
             requested_at = time.monotonic()
             message = await self._fetch(name, SINGLE_CONSUMER, deadline)
@@ -47,18 +47,22 @@ class Queues(RunStreams):
             # follows. Otherwise enqueue a marker, once, and keep fetching.
             if message is None:
                 if (
-                    marker
-                    and (ack_floor := await self._read_ack_floor(name, SINGLE_CONSUMER)) >= marker
+                    marker_sequence
+                    and (ack_floor := await self._read_ack_floor(name, SINGLE_CONSUMER)) >= marker_sequence
                     and await self._has_nothing_after(name, ack_floor)
                 ):
                     return None
-                marker = marker or await self._enqueue_marker(name)
+                marker_sequence = marker_sequence or await self._enqueue_marker(name)
                 continue
             if (value := await self._acknowledge(message, requested_at)) != MARKER:
                 return value
             # It was a marker, ours or another client's. Messages are handed out one at a time, so all before it are
             # acknowledged.
-            if marker and (ack_floor := message.metadata.sequence.stream) >= marker and await self._has_nothing_after(name, ack_floor):
+            if (
+                marker_sequence
+                and (ack_floor := message.metadata.sequence.stream) >= marker_sequence
+                and await self._has_nothing_after(name, ack_floor)
+            ):
                 return None
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
@@ -88,8 +92,8 @@ class Queues(RunStreams):
         deadline = time.monotonic() + FETCH_TIME_SHARE * self.connection.timeout_s
         taken: list[Any] = self.session.setdefault(f"taken from {name}", [])  # acknowledged, but not returned yet
         try:
-            marker = await self._enqueue_marker(name)
-            while await self._read_ack_floor(name, consumer) < marker:
+            marker_sequence = await self._enqueue_marker(name)
+            while await self._read_ack_floor(name, consumer) < marker_sequence:
                 requested_at = time.monotonic()
                 if (message := await self._fetch(name, consumer, deadline)) is None:
                     continue
@@ -99,9 +103,9 @@ class Queues(RunStreams):
             if taken:  # the next drain of this thread returns them
                 raise Indefinite(str(error)) from error
             raise
-        found = list(taken)
+        values = list(taken)
         taken.clear()
-        return found
+        return values
 
     async def _fetch(self, name: str, consumer: Mapping[str, Any], deadline: float) -> Any:
         """Return the next message, or None if none arrives now. A timeout is Definite, since unacknowledged messages are redelivered."""

@@ -54,8 +54,8 @@ async def delete_consumer(connection: NatsConnection, consumer: str) -> None:
 def parse_sequence_numbers(reply: str) -> tuple[int, int]:
     """Return the stream sequence number and the consumer's delivery count from a delivery's reply subject."""
     tokens = reply.split(".")  # the library's `metadata` would take as long as everything else together
-    number, count = tokens[5:7] if len(tokens) == SHORT_REPLY_TOKENS else tokens[7:9]
-    return int(number), int(count)
+    number, delivery_count = tokens[5:7] if len(tokens) == SHORT_REPLY_TOKENS else tokens[7:9]
+    return int(number), int(delivery_count)
 
 
 class StreamReader:
@@ -89,8 +89,8 @@ class StreamReader:
     async def next(self) -> Message:
         """Wait for the next message and return it. Raise Definite if a delivery was lost."""
         delivery = await self._inbox.get()
-        number, count = parse_sequence_numbers(delivery.reply)
+        number, delivery_count = parse_sequence_numbers(delivery.reply)
         self._received += 1
-        if count != self._received:
+        if delivery_count != self._received:
             raise Definite(f"delivery {self._received} was lost on its way")
         return Message(number, delivery.subject, msgspec.json.decode(delivery.data))

@@ -43,8 +43,11 @@ class Sets(RunStreams):
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
         # Every add that was acknowledged before this read has a smaller sequence number than the marker.
-        marker, key = await self.append_message("messages", (to_subject_token(name), MARKER_TOKEN), None), f"read of {name}"
-        partial: _PartialRead | None = self.session.pop(key, None)
+        marker_sequence, session_key = (
+            await self.append_message("messages", (to_subject_token(name), MARKER_TOKEN), None),
+            f"read of {name}",
+        )
+        partial: _PartialRead | None = self.session.pop(session_key, None)
         if partial is not None and time.monotonic() - partial.ended > RESUME_WITHIN_S:
             partial = None
         reader = await self._open_local_reader(name, partial.number + 1 if partial else 1)
@@ -52,17 +55,17 @@ class Sets(RunStreams):
         if partial is not None and reader.server != partial.server:
             await reader.aclose()
             partial, reader = None, await self._open_local_reader(name, 1)
-        number, found = (partial.number, partial.found) if partial else (0, [])
+        last_sequence, collected = (partial.number, partial.found) if partial else (0, [])
         async with contextlib.aclosing(reader):
             try:
-                while number < marker:
-                    number, values = await reader.next(but=MARKER_TOKEN)
-                    found += values
+                while last_sequence < marker_sequence:
+                    last_sequence, values = await reader.next(but=MARKER_TOKEN)
+                    collected += values
             finally:
                 # The read failed or was cancelled: keep its progress for the next one.
-                if number < marker:
-                    self.session[key] = _PartialRead(reader.server, number, found, time.monotonic())
-        return found
+                if last_sequence < marker_sequence:
+                    self.session[session_key] = _PartialRead(reader.server, last_sequence, collected, time.monotonic())
+        return collected
 
     async def _open_local_reader(self, name: str, start: int) -> BulkReader:
         """Open a reader on the client's own server. JetStream places consumers at random, so retry a few times, then accept any."""

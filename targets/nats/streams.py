@@ -45,9 +45,9 @@ def subject(run: str, kind: str, *tokens: str) -> str:
     return ".".join((f"$KV.{STREAM_PREFIX}{run}" if kind == "values" else f"{STREAM_PREFIX}{run}.{kind}", *tokens))
 
 
-def overlaps_run_subjects(theirs: str) -> bool:
+def overlaps_run_subjects(existing_subject: str) -> bool:
     """Return whether an existing subject, which may have wildcards, overlaps those of runs; then their streams cannot be created."""
-    return any(_subjects_overlap(theirs.split("."), subject("1", kind, ">").split(".")) for kind in STREAM_KINDS)
+    return any(_subjects_overlap(existing_subject.split("."), subject("1", kind, ">").split(".")) for kind in STREAM_KINDS)
 
 
 def _subjects_overlap(one: Sequence[str], other: Sequence[str]) -> bool:
@@ -90,12 +90,12 @@ async def ensure_stream(connection: NatsConnection, site: Site, kind: str) -> No
 
 async def list_streams(connection: NatsConnection) -> list[dict[str, Any]]:
     """Return the descriptions of all streams in the account."""
-    found: list[dict[str, Any]] = []
+    descriptions: list[dict[str, Any]] = []
     while True:
-        page = await connection.api("STREAM.LIST", {"offset": len(found)})
-        found += page["streams"] or []
-        if not page["streams"] or len(found) >= page["total"]:
-            return found
+        page = await connection.api("STREAM.LIST", {"offset": len(descriptions)})
+        descriptions += page["streams"] or []
+        if not page["streams"] or len(descriptions) >= page["total"]:
+            return descriptions
 
 
 async def delete_run_streams(connection: NatsConnection, run: str) -> int:

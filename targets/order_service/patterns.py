@@ -94,6 +94,6 @@ def pattern_config(opt: Options) -> dict[str, Any]:
             raise UsageError(f"{name}={opt[name]:g} is not a duration", way_out=f"give seconds: -o {name}=1")
     if opt["compaction"] != "off" and opt["changes"] == "record":
         raise UsageError("with changes=record there are no versions to compact", way_out="-o compaction=off, or leave changes out")
-    found = {pattern.file: (pattern, settings) for pattern in PATTERNS if (settings := pattern.settings(opt)) is not None}
-    kinds = dict.fromkeys(kind for pattern, _ in found.values() for kind in pattern.kinds)
-    return {"patterns": {file: settings for file, (_, settings) in found.items()}, "kinds": list(kinds)}
+    active = {pattern.file: (pattern, settings) for pattern in PATTERNS if (settings := pattern.settings(opt)) is not None}
+    kinds = dict.fromkeys(kind for pattern, _ in active.values() for kind in pattern.kinds)
+    return {"patterns": {file: settings for file, (_, settings) in active.items()}, "kinds": list(kinds)}

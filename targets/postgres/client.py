@@ -67,20 +67,20 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         """Return the nodes that are not in recovery."""
         return await find_primaries(self.access.site, self.access.options)
 
-    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
+    async def use_run_tables(self, connection: Connection, create_missing: bool) -> None:
         """Select the run's tables and the isolation level."""
         name = schema_name(self.access.site.run_id)
         self.table_prefix = await select_schema(connection, name)
-        if makes:
+        if create_missing:
             await create_tables(connection, name, self.table_prefix)
         level = self.access.options["isolation"].replace("-", " ")
-        if level == "serializable" and not makes and self.own_is_replica:  # a standby has repeatable read at most
+        if level == "serializable" and not create_missing and self.own_is_replica:  # a standby has repeatable read at most
             level = "repeatable read"
         await connection.ask(f"set default_transaction_isolation = '{level}'")  # also for single statements
 
-    async def begin(self, whom: str) -> None:
+    async def begin(self, route: str) -> None:
         """Begin a transaction at the session's isolation level."""
-        await self.ask(whom, "begin")
+        await self.ask(route, "begin")
 
     async def update_rows(self, statement: str, *values: Any) -> bool:
         """Execute an UPDATE or DELETE, and return whether it matched a row."""

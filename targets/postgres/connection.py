@@ -184,10 +184,13 @@ def _tls_parameters(options: Mapping[str, Any]) -> dict[str, str]:
     return {name: value for name, value in {"sslmode": mode, "sslcert": cert, "sslkey": key, "sslrootcert": ca}.items() if value}
 
 
-def classify_error(error: Exception, certain: tuple[str, ...] = tuple(DEFINITE_ERRORS)) -> Definite | Indefinite:
+def classify_error(error: Exception, definite_codes: tuple[str, ...] = tuple(DEFINITE_ERRORS)) -> Definite | Indefinite:
     """Return Definite if the error's SQLSTATE starts with one of `definite_codes`, which rules out an effect; else Indefinite."""
     code, text = str(getattr(error, "sqlstate", None) or ""), " ".join(str(error).split())
     severity = getattr(getattr(error, "diag", None), "severity_nonlocalized", None)
-    if code.startswith(certain) and severity not in ("FATAL", "PANIC"):  # these end the process at any point, also after the commit record
+    if code.startswith(definite_codes) and severity not in (
+        "FATAL",
+        "PANIC",
+    ):  # these end the process at any point, also after the commit record
         return Definite(f"{code} {text}")
     return Indefinite(f"{code} {text}".strip())

@@ -143,17 +143,17 @@ async def _has_other_writers(node: Node, site: Site, options: Mapping[str, Any])
 
 def _find_destructive_faults(primaries: Sequence[ServerState], failover_manager: str) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
-    found: dict[str, str] = {}
+    damage: dict[str, str] = {}
     if failover_manager:
         reason = f"{failover_manager} then promotes a standby, and what the old primary has not passed on is gone"
-        found = dict.fromkeys(("partition", "pause", *STOPPING_FAULTS), reason)
+        damage = dict.fromkeys(("partition", "pause", *STOPPING_FAULTS), reason)
     if not all(each.waits for each in primaries):
-        found |= dict.fromkeys(
+        damage |= dict.fromkeys(
             (*STOPPING_FAULTS, "power"), "synchronous_commit is off: a server that is ended forgets its last transactions"
         )
     if not all(each.syncs and each.whole_pages for each in primaries):
-        found["power"] = "fsync or full_page_writes is off: after a power cut the database may be unusable"
-    return found
+        damage["power"] = "fsync or full_page_writes is off: after a power cut the database may be unusable"
+    return damage
 
 
 def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], primaries: Sequence[Node]) -> str:

@@ -27,16 +27,16 @@ MAY_CREATE_TABLES = "coalesce(has_schema_privilege(current_schema(), 'CREATE'), 
 RELATION_EXISTS_SQL = "select to_regclass(%s) is not null"
 
 
-async def select_schema(connection: Connection, name: str) -> str:
+async def select_schema(connection: Connection, run_name: str) -> str:
     """Set the search path to the run's schema, if the user may create one. Return the prefix of the run's tables ("" if so)."""
-    if await connection.ask(f"select set_config('search_path', %s, false) where {MAY_CREATE_SCHEMA}", name):
+    if await connection.ask(f"select set_config('search_path', %s, false) where {MAY_CREATE_SCHEMA}", run_name):
         return ""
-    return f"{name}_"
+    return f"{run_name}_"
 
 
-async def create_tables(connection: Connection, name: str, prefix: str = "") -> None:
+async def create_tables(connection: Connection, run_name: str, prefix: str = "") -> None:
     """Create the tables unless they exist, and also their schema if they have no prefix."""
-    qualifier = prefix or f"{name}."
+    qualifier = prefix or f"{run_name}."
     if (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
         return
     # Check again under the lock: another client may have created them meanwhile. The sequence `ids` stands for all of
@@ -45,19 +45,19 @@ async def create_tables(connection: Connection, name: str, prefix: str = "") -> 
     try:
         if not (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
             await connection.ask(
-                ("" if prefix else f"create schema {name};") + CREATE_TABLES_SQL.format(qualifier)
+                ("" if prefix else f"create schema {run_name};") + CREATE_TABLES_SQL.format(qualifier)
             )  # one message is one transaction
     finally:
         await connection.ask("select pg_advisory_unlock(%s)", ADVISORY_LOCK_ID)
 
 
-async def drop_tables(connection: Connection, name: str) -> int:
+async def drop_tables(connection: Connection, run_name: str) -> int:
     """Drop the run's tables, and return how many were not empty."""
     non_empty = 0
     # Try both layouts: a schema of the run's own, and prefixed tables.
-    for qualifier in (f"{name}.", f"{name}_"):
+    for qualifier in (f"{run_name}.", f"{run_name}_"):
         if (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
             non_empty += len([table for table in TABLE_NAMES if await connection.ask(f"select 1 from {qualifier}{table} limit 1")])
             drop_prefixed_sql = f"drop table {', '.join(qualifier + table for table in TABLE_NAMES)}; drop sequence {qualifier}ids"
-            await connection.ask(f"drop schema {name} cascade" if qualifier.endswith(".") else drop_prefixed_sql)
+            await connection.ask(f"drop schema {run_name} cascade" if qualifier.endswith(".") else drop_prefixed_sql)
     return non_empty

@@ -69,9 +69,9 @@ def expect_balances(first: int, second: int) -> Expectation:
     return Expectation(f"an object with the balances {first} and {second}", matches)
 
 
-def has_polled_value(answer: Any, around: CallContext) -> bool:
+def has_polled_value(answer: Any, context: CallContext) -> bool:
     """Return whether a poll returned exactly one record for the topic, with the value 5."""
-    return [value for _, value in answer.get(around.name, [])] == [5]
+    return [value for _, value in answer.get(context.name, [])] == [5]
 
 
 REGISTER_CALLS = [Call("read", ["{name}"], None), Call("write", ["{name}", 5], ANY), Call("read", ["{name}"], 5)]

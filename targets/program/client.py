@@ -94,25 +94,25 @@ class ProgramClient:
         return await _send_request(self.program, self.process, self.request_id, do, fields)
 
 
-async def _send_request(program: str, process: ClientProcess, number: int, do: str, fields: Mapping[str, Any]) -> Any:
+async def _send_request(program: str, process: ClientProcess, request_id: int, do: str, fields: Mapping[str, Any]) -> Any:
     try:
-        line = await process.answer(msgspec.json.encode({"id": number, "do": do, **fields}, enc_hook=str))
+        line = await process.answer(msgspec.json.encode({"id": request_id, "do": do, **fields}, enc_hook=str))
     except ValueError as error:
         raise Indefinite(f"{program} answered with a line of more than {MAX_ANSWER_BYTES >> 20} MB{process.stderr_note}") from error
     if not line:
         raise Indefinite(f"{program} ended without an answer{process.stderr_note}")
-    return parse_answer(line, number, program)
+    return parse_answer(line, request_id, program)
 
 
-def parse_answer(line: bytes, number: int, program: str) -> Any:
+def parse_answer(line: bytes, request_id: int, program: str) -> Any:
     """Return the value of an answer line. Raise Definite for `fail`, and Indefinite for `info` or a malformed answer."""
     try:
         answer = msgspec.json.decode(line, type=dict[str, Any])
     except msgspec.MsgspecError as error:
-        shown = escape_line(line.decode(errors="replace").strip())[:MAX_QUOTED_CHARS]
-        raise Indefinite(f"{program} answered no JSON object ({shown}); logs belong on stderr: {DOCS_PAGE}") from error
-    if answer.get("id") != number:
-        raise Indefinite(f"{program} answered request {answer.get('id')!r}, not {number}")
+        quoted = escape_line(line.decode(errors="replace").strip())[:MAX_QUOTED_CHARS]
+        raise Indefinite(f"{program} answered no JSON object ({quoted}); logs belong on stderr: {DOCS_PAGE}") from error
+    if answer.get("id") != request_id:
+        raise Indefinite(f"{program} answered request {answer.get('id')!r}, not {request_id}")
     if "fail" in answer:
         raise Definite(str(answer["fail"]))
     if "ok" not in answer:
@@ -163,9 +163,9 @@ def query_capabilities(program: str) -> list[str]:
     except (Definite, Indefinite) as error:
         raise UsageError(f"{error}{stderr_note}", way_out=hint) from error
     if not isinstance(declared, list) or not declared or (unknown := [name for name in declared if not _is_supported(name)]):
-        known = ", ".join(name for name in CAPABILITIES if _is_supported(name))
-        what = f"an unknown capability {unknown[0]!r}" if isinstance(declared, list) and declared else "no list of capabilities"
-        raise UsageError(f"{program} named {what}", way_out=f"there are: {known}")
+        supported = ", ".join(name for name in CAPABILITIES if _is_supported(name))
+        problem = f"an unknown capability {unknown[0]!r}" if isinstance(declared, list) and declared else "no list of capabilities"
+        raise UsageError(f"{program} named {problem}", way_out=f"there are: {supported}")
     return [str(name) for name in declared]
 
 

@@ -30,22 +30,22 @@ StepResult = tuple[str, str]  # (what was tried, the problem or "")
 async def check_contract(program: str, address: str) -> AsyncIterator[StepResult]:
     """Run the checks in order, and yield the result of each."""
     cls = build_client_class(program)
-    names = [each.__name__ for each in cls.capability_methods]  # type: ignore[attr-defined]
-    yield f"it describes itself: {', '.join(sorted(names))}", ""
+    capabilities = [each.__name__ for each in cls.capability_methods]  # type: ignore[attr-defined]
+    yield f"it describes itself: {', '.join(sorted(capabilities))}", ""
     yield "where nothing answers, open is a fail", await _check_refused_connection(cls)
     client = _new_client(cls, address)
-    why = await _describe_outcome(client.open(), START_TIMEOUT_S)
-    yield f"it connects to {address}", "" if why == "ok" else why
-    if why != "ok":
+    outcome = await _describe_outcome(client.open(), START_TIMEOUT_S)
+    yield f"it connects to {address}", "" if outcome == "ok" else outcome
+    if outcome != "ok":
         return
-    for name in names:
+    for name in capabilities:
         async for step in check_capability(client, name):
             yield step
-    unknown = await _describe_outcome(client.ask("Nonsense.call", {}), TIMEOUT_S)
-    yield "a request that it does not know is a fail", "" if unknown.startswith("fail") else f"it answered {unknown}"
+    unknown_outcome = await _describe_outcome(client.ask("Nonsense.call", {}), TIMEOUT_S)
+    yield "a request that it does not know is a fail", "" if unknown_outcome.startswith("fail") else f"it answered {unknown_outcome}"
     assert client.process is not None
     yield "it ends when its stdin ends", "" if await client.process.stop() else "it went on, and was killed"
-    async for step in _check_lost_response(cls, address, names):
+    async for step in _check_lost_response(cls, address, capabilities):
         yield step
 
 
@@ -84,8 +84,8 @@ async def check_capability(client: ProgramClient, capability: str) -> AsyncItera
     context, ext = CallContext(name, f"{name}-2", None), dict[str, Any]()
     for call in CALLS[capability]:
         args = [*_fill_placeholders(call.given, context), *([ext.get(call.token)] if call.token else [])]
-        why, answer = await _check_call(getattr(capability_client, call.method), args, call, context)
-        yield f"{capability}.{call.method}({', '.join(map(str, args))})", why
+        problem, answer = await _check_call(getattr(capability_client, call.method), args, call, context)
+        yield f"{capability}.{call.method}({', '.join(map(str, args))})", problem
         value, ext = (answer.value, answer.ext or {}) if isinstance(answer, Result) else (answer, {})
         context = context._replace(last=value)
 
@@ -119,14 +119,14 @@ def _is_expected(value: Any, expectation: Expectation | None, expected: Any, con
         return False
 
 
-async def _check_lost_response(cls: type[ProgramClient], address: str, names: list[str]) -> AsyncIterator[StepResult]:
+async def _check_lost_response(cls: type[ProgramClient], address: str, capabilities: list[str]) -> AsyncIterator[StepResult]:
     """Check that a write which reaches the node, but whose response is lost, is reported neither as `ok` nor as `fail`.
 
     `capabilities` are the names of those that the program declares.
     """
     step = "a write whose answer is lost is an info"
-    found = next(((name, call) for name in names for call in CALLS[name] if call.method in WRITE_METHODS), None)
-    if found is None:
+    first_write = next(((name, call) for name in capabilities for call in CALLS[name] if call.method in WRITE_METHODS), None)
+    if first_write is None:
         return
     host, _, port = address.rpartition(":")
     async with LossyRelay(host.strip("[]"), int(port)) as relay:
@@ -134,10 +134,12 @@ async def _check_lost_response(cls: type[ProgramClient], address: str, names: li
         outcome = await _describe_outcome(client.open(), START_TIMEOUT_S)
         if outcome == "ok":
             relay.start_dropping()
-            capability_client = client_of(client, CAPABILITIES[found[0]])
+            capability_client = client_of(client, CAPABILITIES[first_write[0]])
             name = f"splitbrain-check-{secrets.token_hex(4)}"
             outcome = await _describe_outcome(
-                getattr(capability_client, found[1].method)(*_fill_placeholders(found[1].given, CallContext(name, f"{name}-2", None))),
+                getattr(capability_client, first_write[1].method)(
+                    *_fill_placeholders(first_write[1].given, CallContext(name, f"{name}-2", None))
+                ),
                 TIMEOUT_S,
             )
         await client.close()

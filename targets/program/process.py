@@ -124,14 +124,14 @@ def run_one_request(program: str, request: bytes, limit_s: float) -> tuple[bytes
 def _read_first_line(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tuple[bytes, bytes]:
     """Return the first line of stdout, and the end of what was written to stderr until shortly after it."""
     out, err, deadline = b"", b"", time.monotonic() + limit_s
-    with selectors.DefaultSelector() as ready:
+    with selectors.DefaultSelector() as selector:
         for stream in (stdout, stderr):
-            ready.register(stream, selectors.EVENT_READ)
-        while ready.get_map() and (left := deadline - time.monotonic()) > 0:
-            for key, _ in ready.select(left):
+            selector.register(stream, selectors.EVENT_READ)
+        while selector.get_map() and (left := deadline - time.monotonic()) > 0:
+            for key, _ in selector.select(left):
                 data = os.read(key.fd, 1 << 12)
                 if not data:
-                    ready.unregister(key.fileobj)
+                    selector.unregister(key.fileobj)
                 elif key.fileobj is stderr:
                     err = (err + data)[-2 * MAX_QUOTED_CHARS :]
                 else:
@@ -139,6 +139,6 @@ def _read_first_line(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tu
             # The first line is complete, or too long: stop reading stdout, and give stderr a moment more.
             if b"\n" in out or len(out) > MAX_FIRST_LINE_BYTES:
                 deadline = min(deadline, time.monotonic() + STDERR_WAIT_S)
-                if stdout in {key.fileobj for key in ready.get_map().values()}:
-                    ready.unregister(stdout)
+                if stdout in {key.fileobj for key in selector.get_map().values()}:
+                    selector.unregister(stdout)
     return out.partition(b"\n")[0], err

@@ -51,10 +51,10 @@ class Cells:
 
     def recover(self) -> str:
         """Replay the log and begin a new epoch. Return a summary for the node's output."""
-        entries, torn = self.log.recover()
+        entry_count, torn_bytes = self.log.recover()
         self.log.append_now(["epoch", self.epoch + 1])
-        truncated = f", an incomplete end of {torn} bytes removed" if torn else ""
-        return f"{entries} entries recovered{truncated}, epoch {self.epoch}"
+        truncated = f", an incomplete end of {torn_bytes} bytes removed" if torn_bytes else ""
+        return f"{entry_count} entries recovered{truncated}, epoch {self.epoch}"
 
     def new_tag(self, number: int) -> list[Any]:
         """Return a new unique tag that begins with `number`."""
@@ -93,9 +93,9 @@ class Cells:
 
     async def join_all(self, kind: str, states: dict[str, Any]) -> None:
         """Merge several cells atomically: neither a reader nor a crash finds some of them without the others."""
-        new = {key: state for key, state in states.items() if self.kinds[kind].join(self.get(kind, key), state) != self.get(kind, key)}
-        if new:
-            await self.log.append(*([kind, key, state] for key, state in new.items()))
+        changed = {key: state for key, state in states.items() if self.kinds[kind].join(self.get(kind, key), state) != self.get(kind, key)}
+        if changed:
+            await self.log.append(*([kind, key, state] for key, state in changed.items()))
 
     async def drop(self, kind: str, key: str, state: Any) -> bool:
         """Delete a cell if it still has this state, or else return False. For tombstones this is safe only after a grace period."""

@@ -45,10 +45,10 @@ class Coordinator:
         for hook in self.before_writing:
             await hook(kind, key, state, deadline)
         asking = self.replicas.ask(plan.names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline)
-        for pattern in self.while_writing:
-            pattern(asking, plan, kind, key, state, deadline)
-        for follow in self.after_writing:
-            self.replicas.start(follow(asking, plan, kind, key, state))
+        for while_hook in self.while_writing:
+            while_hook(asking, plan, kind, key, state, deadline)
+        for after_hook in self.after_writing:
+            self.replicas.start(after_hook(asking, plan, kind, key, state))
         try:
             await asking.enough(plan.w)
         except NoQuorum as error:
@@ -63,18 +63,18 @@ class Coordinator:
         """Return all cells under a prefix, each merged from the first r replicas. They must be stored on the same nodes."""
         return await self._read(plan, kind, {"op": "scan", "kind": kind, "prefix": prefix}, lambda answer: dict(answer["states"]), deadline)
 
-    async def _read(self, plan: Plan, kind: str, request: dict[str, Any], held: CellsOfAnswer, deadline: float) -> dict[str, Any]:
+    async def _read(self, plan: Plan, kind: str, request: dict[str, Any], cells_of: CellsOfAnswer, deadline: float) -> dict[str, Any]:
         asking = self.replicas.ask(plan.names, request, deadline)
         try:
             answers = await asking.enough(plan.r)
         except NoQuorum as error:
             raise Failure(f"timed out: {error}", definite=True) from None
-        cells = self.joined_all(kind, map(held, answers.values()))
+        cells = self.joined_all(kind, map(cells_of, answers.values()))
         # The slower replicas' answers are of use only to a hook, which then decides when to stop the requests.
         if not self.after_reading:
             asking.stop()
-        for pattern in self.after_reading:
-            await pattern(asking, plan, kind, held, deadline)
+        for hook in self.after_reading:
+            await hook(asking, plan, kind, cells_of, deadline)
         return cells
 
     def joined(self, kind: str, answers: dict[str, Any]) -> Any:
@@ -84,11 +84,11 @@ class Coordinator:
             state = join(state, answer["state"])
         return state
 
-    def joined_all(self, kind: str, several: Iterable[dict[str, Any]]) -> dict[str, Any]:
+    def joined_all(self, kind: str, cells_per_replica: Iterable[dict[str, Any]]) -> dict[str, Any]:
         """Merge the cells of several replicas into key -> state."""
-        of_kind = self.cells.kinds[kind]
+        kind_module = self.cells.kinds[kind]
         cells: dict[str, Any] = {}
-        for held in several:
-            for key, state in held.items():
-                cells[key] = of_kind.join(cells.get(key, of_kind.EMPTY), state)
+        for replica_cells in cells_per_replica:
+            for key, state in replica_cells.items():
+                cells[key] = kind_module.join(cells.get(key, kind_module.EMPTY), state)
         return cells

@@ -45,33 +45,33 @@ class Log:
             raise CorruptData(f"{self.disk.folder} has more than one log: it was written with compaction, and needs compaction=on")
         # Appending nothing creates the file at the first start.
         self.disk.append(self.name, b"")
-        found = self.replay(self.name)
+        counts = self.replay(self.name)
         self.disk.sync(self.name)
         self.disk.sync_names()  # otherwise a crash could lose the file itself
-        return found
+        return counts
 
     def replay(self, name: str) -> tuple[int, int]:
         """Apply the entries of one file and remove a torn tail. Return the number of entries and of bytes removed."""
         data = self.disk.read(name)
-        entries = good = 0
+        entry_count = intact_bytes = 0
         # Apply lines up to the first one that is incomplete or fails its checksum.
         while True:
-            end = data.find(b"\n", good)
-            batch = None if end < 0 else read_line(data[good:end])
+            end = data.find(b"\n", intact_bytes)
+            batch = None if end < 0 else read_line(data[intact_bytes:end])
             if batch is None:
                 break
             for entry in batch:
                 self.apply(entry)
-            entries += len(batch)
-            good = end + 1
-        torn = len(data) - good
+            entry_count += len(batch)
+            intact_bytes = end + 1
+        torn_bytes = len(data) - intact_bytes
         # A crash can damage only the last line. If an intact line follows, synced data was damaged.
-        if torn:
-            if any(read_line(line) is not None for line in data[good:].split(b"\n")[1:]):
-                raise CorruptData(f"{self.disk.folder}/{name}: the line at byte {good} is damaged, but intact lines follow")
-            self.disk.cut(name, good)
+        if torn_bytes:
+            if any(read_line(line) is not None for line in data[intact_bytes:].split(b"\n")[1:]):
+                raise CorruptData(f"{self.disk.folder}/{name}: the line at byte {intact_bytes} is damaged, but intact lines follow")
+            self.disk.cut(name, intact_bytes)
             self.disk.sync(name)
-        return entries, torn
+        return entry_count, torn_bytes
 
     def append_now(self, entry: Entry) -> None:
         """Append one entry durably and apply it, before the node serves."""

@@ -39,7 +39,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         """After a write, store a hint for each replica for which neither it nor a stand-in answered."""
         answers = await asking.all()
         for name in plan.names:
-            if name != node.name and not any(who == name or who.endswith(f" for {name}") for who in answers):
+            if name != node.name and not any(responder == name or responder.endswith(f" for {name}") for responder in answers):
                 await store_hint({"to": name, "kind": kind, "key": key, "state": state})
 
     def stand_in(asking: QuorumRequest, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
@@ -49,10 +49,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             hint = {"op": "hint", "to": name, "kind": kind, "key": key, "state": state}
             asking.tasks[f"stand-in for {name}"] = node.replicas.start(write_to_stand_in(asking.tasks[name], others, hint, deadline))
 
-    async def write_to_stand_in(replica: asyncio.Task[Any], others: Iterator[str], hint: Message, deadline: float) -> Any:
+    async def write_to_stand_in(replica_task: asyncio.Task[Any], others: Iterator[str], hint: Message, deadline: float) -> Any:
         """Wait briefly for the replica; if it is silent, send the hint to the next stand-in and return its answer, or else None."""
-        await asyncio.wait({replica}, timeout=min(STAND_IN_AFTER_S, max(0.0, deadline - time.monotonic())))
-        answered = replica.done() and replica.result() is not None
+        await asyncio.wait({replica_task}, timeout=min(STAND_IN_AFTER_S, max(0.0, deadline - time.monotonic())))
+        answered = replica_task.done() and replica_task.result() is not None
         other = None if answered else next(others, None)
         if other is None:
             return None
@@ -74,7 +74,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         await store_hint({name: message[name] for name in FIELDS})
 
     async def load_hints() -> None:
-        hints.update((text, {**dict(zip(FIELDS, json.loads(text))), **held}) for text, held in node.cells.states["hint"].items())
+        hints.update(
+            (text, {**dict(zip(FIELDS, json.loads(text))), **cell_state}) for text, cell_state in node.cells.states["hint"].items()
+        )
 
     async def deliver_all() -> None:
         for name in {hint["to"] for hint in hints.values()}:

@@ -39,12 +39,12 @@ class Interval(NamedTuple):
 
 def agreed_interval(intervals: list[Interval], need: int) -> Interval | None:
     """Return the span from the first to the last point that lies in at least `need` of the intervals, or None if there is none."""
-    edges = sorted([(one.low, 0) for one in intervals] + [(one.high, 1) for one in intervals])  # starts before ends
-    depth, shared = 0, []
+    edges = sorted([(interval.low, 0) for interval in intervals] + [(interval.high, 1) for interval in intervals])  # starts before ends
+    depth, agreed_points = 0, []
     # Sweep from left to right; `depth` counts the intervals that are open before this edge. Bounds are inclusive, so an
     # end lies in `depth` intervals and a start in one more.
     for point, is_end in edges:
         if depth >= need or (not is_end and depth + 1 >= need):
-            shared.append(point)
+            agreed_points.append(point)
         depth += -1 if is_end else 1
-    return Interval(shared[0], shared[-1]) if shared else None
+    return Interval(agreed_points[0], agreed_points[-1]) if agreed_points else None

@@ -49,9 +49,9 @@ class Node:
         self._pattern_package = pattern_package
         kinds: dict[str, Kind] = {kind: self.load_module(f"kind_{kind}") for kind in config["kinds"]}
         self.cells = Cells(self.name, Disk(config["data"]), kinds, config["fsync"])
-        others = {name: where for name, where in config["peers"].items() if name != self.name}
-        connection = self.load_module(config["peer"]).Peer if "peer" in config else Peer  # the peers may be another kind of server
-        peers = {name: connection(name, host, port, config["cluster"]) for name, (host, port) in others.items()}
+        others = {name: address for name, address in config["peers"].items() if name != self.name}
+        peer_class = self.load_module(config["peer"]).Peer if "peer" in config else Peer  # the peers may be another kind of server
+        peers = {name: peer_class(name, host, port, config["cluster"]) for name, (host, port) in others.items()}
         self.client_ops: dict[str, Operation] = {}
         self.peer_ops: dict[str, Operation] = {
             "get": self._get,
@@ -85,9 +85,9 @@ class Node:
         in_runtime = importlib.util.find_spec(f".{name}", __package__) is not None
         return importlib.import_module(f".{name}", __package__ if in_runtime else self._pattern_package)
 
-    def count(self, what: str, times: int = 1) -> None:
+    def count(self, counter: str, times: int = 1) -> None:
         """Increase an event counter."""
-        self.counts[what] += times
+        self.counts[counter] += times
 
     async def repeat_round(self, name: str) -> None:
         """Run one kind of round periodically."""

@@ -21,8 +21,8 @@ RECONNECT_DELAY_S = 0.1  # pause between two attempts to connect
 class Unreachable(Exception):
     """Raised if the peer did not answer. If `sent` is True, the request may have arrived."""
 
-    def __init__(self, says: str, sent: bool = True) -> None:
-        super().__init__(says)
+    def __init__(self, reason: str, sent: bool = True) -> None:
+        super().__init__(reason)
         self.sent = sent
 
 
@@ -41,23 +41,23 @@ class Peer:
 
     async def ask(self, message: dict[str, Any], timeout_s: float) -> dict[str, Any]:
         """Send a request and return its answer. Raise Unreachable after `timeout_s` at the latest."""
-        end = time.monotonic() + timeout_s
+        deadline = time.monotonic() + timeout_s
         if self.writer is None:
             await self._wait_for_connection(timeout_s)
         if self.writer is None:
             raise Unreachable(f"{self.name} cannot be connected to", sent=False)
         self.serial += 1
-        number, sent = self.serial, time.monotonic()
+        number, sent_at = self.serial, time.monotonic()
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.waiting[number] = future
         writer = self.writer
         try:
             writer.write(self.request(message, number))
-            await asyncio.wait({future}, timeout=max(0.0, end - time.monotonic()))
+            await asyncio.wait({future}, timeout=max(0.0, deadline - time.monotonic()))
             # If the peer answered other requests meanwhile, it is only slow and the connection stays. So does a connection
             # that has already replaced the one used here.
             if not future.done():
-                if self.heard < sent and self.writer is writer:
+                if self.heard < sent_at and self.writer is writer:
                     self._drop()  # no data for the whole time: a new connection works as soon as the network does
                 raise Unreachable(f"{self.name} did not answer")
             answer = future.result()
@@ -66,7 +66,7 @@ class Peer:
         if answer is None:
             raise Unreachable(f"{self.name} was disconnected")
         for callback in self.answered:
-            callback(message, time.monotonic() - sent)
+            callback(message, time.monotonic() - sent_at)
         return dict(answer)
 
     def request(self, message: dict[str, Any], number: int) -> bytes:

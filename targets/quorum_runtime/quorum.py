@@ -29,8 +29,8 @@ class NoQuorum(Exception):
 class Failure(Exception):
     """A failed request. `definite` means that it certainly had no effect."""
 
-    def __init__(self, says: str, definite: bool) -> None:
-        super().__init__(says)
+    def __init__(self, reason: str, definite: bool) -> None:
+        super().__init__(reason)
         self.definite = definite
 
 
@@ -50,12 +50,12 @@ class QuorumRequest:
             if len(answers) >= need:
                 return answers
             waiting = [task for task in self.tasks.values() if not task.done()]
-            left = self.deadline - time.monotonic()
+            remaining_s = self.deadline - time.monotonic()
             # Give up early if too few can still answer. The deadline is checked here too, because the call to this node's own
             # replica has no timeout and its disk may hang.
-            if len(answers) + len(waiting) < need or left <= 0:
+            if len(answers) + len(waiting) < need or remaining_s <= 0:
                 raise NoQuorum(f"{len(answers)} of the {need} replicas needed answered")
-            await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(waiting, timeout=remaining_s, return_when=asyncio.FIRST_COMPLETED)
 
     async def all(self) -> Answers:
         """Wait for all replicas or the deadline, and return the answers."""
@@ -105,9 +105,9 @@ class Replicas:
         """Ask one replica, with retries. Return its answer, or None at the deadline."""
         if name == self.me:
             return await self.local(message)
-        while (left := deadline - time.monotonic()) > 0:
+        while (remaining_s := deadline - time.monotonic()) > 0:
             with contextlib.suppress(Unreachable):
-                answer = await self.peers[name].ask(message, min(ATTEMPT_TIMEOUT_S, left))
+                answer = await self.peers[name].ask(message, min(ATTEMPT_TIMEOUT_S, remaining_s))
                 if "error" not in answer:
                     return answer
             await asyncio.sleep(min(RETRY_DELAY_S, max(0.0, deadline - time.monotonic())))

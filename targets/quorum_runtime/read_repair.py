@@ -29,16 +29,16 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Repair after reads. The settings are {"how": "blocking" | "background", "chance": 0..1}."""
     coordinator, blocking, chance = node.coordinator, settings["how"] == "blocking", float(settings["chance"])
 
-    def stale_groups(kind: str, answers: Answers, held: CellsOfAnswer) -> Iterator[tuple[list[str], dict[str, Any]]]:
+    def stale_groups(kind: str, answers: Answers, cells_of: CellsOfAnswer) -> Iterator[tuple[list[str], dict[str, Any]]]:
         """Yield (stale replicas, key -> merged state) for each group of replicas that are behind on the same keys."""
-        cells, empty = {name: held(answer) for name, answer in answers.items()}, node.cells.kinds[kind].EMPTY
+        cells, empty = {name: cells_of(answer) for name, answer in answers.items()}, node.cells.kinds[kind].EMPTY
         missed: dict[tuple[str, ...], dict[str, Any]] = {}
         for key, state in coordinator.joined_all(kind, cells.values()).items():
-            if stale := tuple(name for name, mine in cells.items() if mine.get(key, empty) != state):
+            if stale := tuple(name for name, replica_cells in cells.items() if replica_cells.get(key, empty) != state):
                 missed.setdefault(stale, {})[key] = state
         yield from ((list(stale), states) for stale, states in missed.items())
 
-    async def wait(asking: QuorumRequest, plan: Plan, kind: str, held: CellsOfAnswer, deadline: float) -> None:
+    async def wait(asking: QuorumRequest, plan: Plan, kind: str, cells_of: CellsOfAnswer, deadline: float) -> None:
         """Repair before the read answers: return once w replicas hold each merged state."""
         try:
             # At least w answers are needed to tell whether w replicas already hold a state.
@@ -48,8 +48,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             spare = len(answers) - plan.w  # number of replicas that may stay behind
             # A state that more than `spare` of them lack is on fewer than w replicas, and needs `len(stale) - spare` more. It
             # also goes to the replicas that did not answer, since any confirmation counts.
-            late = [(stale, states) for stale, states in stale_groups(kind, answers, held) if len(stale) > spare]
-            await asyncio.gather(*(repair(kind, states, [*stale, *silent], deadline).enough(len(stale) - spare) for stale, states in late))
+            under_replicated = [(stale, states) for stale, states in stale_groups(kind, answers, cells_of) if len(stale) > spare]
+            await asyncio.gather(
+                *(repair(kind, states, [*stale, *silent], deadline).enough(len(stale) - spare) for stale, states in under_replicated)
+            )
         except NoQuorum as error:
             raise Failure(f"read, but not repaired: {error}", definite=True) from None
 
@@ -61,15 +63,15 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         ((key, state),) = states.items()
         return node.replicas.ask(names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline)
 
-    async def later(asking: QuorumRequest, plan: Plan, kind: str, held: CellsOfAnswer, deadline: float) -> None:
+    async def later(asking: QuorumRequest, plan: Plan, kind: str, cells_of: CellsOfAnswer, deadline: float) -> None:
         """With probability `chance`, start a repair that the read does not wait for."""
         if random.random() >= chance:
             asking.stop()
             return
-        node.replicas.start(repair_in_background(asking, kind, held))
+        node.replicas.start(repair_in_background(asking, kind, cells_of))
 
-    async def repair_in_background(asking: QuorumRequest, kind: str, held: CellsOfAnswer) -> None:
-        for stale, states in stale_groups(kind, await asking.all(), held):
+    async def repair_in_background(asking: QuorumRequest, kind: str, cells_of: CellsOfAnswer) -> None:
+        for stale, states in stale_groups(kind, await asking.all(), cells_of):
             repair(kind, states, stale, time.monotonic() + REPAIR_TIMEOUT_S)
 
     coordinator.after_reading.append(wait if blocking else later)

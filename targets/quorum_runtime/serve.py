@@ -91,7 +91,7 @@ class Server:
         except (ValueError, RecursionError):
             self._refuse(writer, None, f"this is not JSON: {line[:MAX_CHARS_SHOWN]!r}")
             return None
-        number, op = (message.get("id"), message.get("op")) if isinstance(message, dict) else (None, None)
+        request_id, op = (message.get("id"), message.get("op")) if isinstance(message, dict) else (None, None)
         if not isinstance(op, str):
             why = f'this is not a request, {{"id", "op", ..}}: {line[:MAX_CHARS_SHOWN]!r}'
         elif op not in self.node.client_ops and op not in self.node.peer_ops:
@@ -104,12 +104,12 @@ class Server:
             why = f"a request has {len(line)} bytes, the limit is {REQUEST_LIMIT}"
         else:
             return dict(message)
-        self._refuse(writer, number, why)
+        self._refuse(writer, request_id, why)
         return None
 
-    def _refuse(self, writer: asyncio.StreamWriter, number: Any, why: str) -> None:
+    def _refuse(self, writer: asyncio.StreamWriter, request_id: Any, why: str) -> None:
         self.node.log(f"refused: {why}")
-        _send(writer, {"id": number, "error": why, "definite": True})
+        _send(writer, {"id": request_id, "error": why, "definite": True})
 
     async def _answer(self, message: Message, writer: asyncio.StreamWriter) -> None:
         op, deadline = message["op"], time.monotonic() + self.config["timeout"]
@@ -145,7 +145,7 @@ class Server:
         ops = sorted({*node.client_ops, *node.peer_ops})
         files = sorted(name.rpartition(".")[2] for name in sys.modules if name.startswith(f"{__package__}."))
         fields = {"messages": messages, "ops": ops, "files": files, "counts": dict(node.counts)}
-        fields.update((name, show()) for name, show in node.status.items())
+        fields.update((name, get_field()) for name, get_field in node.status.items())
         asking = node.replicas.ask(list(config["peers"]), {"op": "ping"}, time.monotonic() + STATUS_TIMEOUT_S)
         try:
             # with fewer replicas than nodes, a quorum of every key's replicas must be reachable

@@ -102,8 +102,8 @@ class QuorumClient:
     async def _call(self, request: dict[str, Any], ext: Ext = None) -> Any:
         """Send a request with its consistency level, and return the answer's value. With skew_refuse, check the node's clock first."""
         quorum_fields = {name: ext[name] for name in ("n", "r", "w", "level") if ext and name in ext}
-        kind = "read_level" if request["op"] in READS else "write_level"
-        if not quorum_fields and (level := self.access.options.get(kind)) and request["op"] not in ("dump", "status"):
+        level_option = "read_level" if request["op"] in READS else "write_level"
+        if not quorum_fields and (level := self.access.options.get(level_option)) and request["op"] not in ("dump", "status"):
             quorum_fields = {"level": level}
         if self.access.options.get("skew_refuse") and request["op"] not in OPS_WITHOUT_CLOCK:
             await self._check_node_clock(self.access.options["skew_bound"])
@@ -111,14 +111,14 @@ class QuorumClient:
 
     async def _check_node_clock(self, bound: float) -> None:
         """Raise Definite if the node's clock is certainly more than `bound` seconds off."""
-        off = self.clock.offset(bound)
+        offset = self.clock.offset(bound)
         # Never refuse on an old measurement, since the clock may have been corrected. Every answer updates `self.clock`.
-        if off is None or off.least() > bound:
+        if offset is None or offset.least() > bound:
             await self._exchange({"op": "time"})
-            off = self.clock.offset(bound)
-        if off is not None and off.least() > bound:
-            says = f"the clock of {self.access.node.name} is {off.text()} from this client's, the limit is {bound:g} s"
-            raise Definite(f"{says}: the request was not sent")
+            offset = self.clock.offset(bound)
+        if offset is not None and offset.least() > bound:
+            reason = f"the clock of {self.access.node.name} is {offset.text()} from this client's, the limit is {bound:g} s"
+            raise Definite(f"{reason}: the request was not sent")
 
     async def _exchange(self, request: dict[str, Any]) -> Any:
         """Send one request and return the answer's value. Raise Definite or Indefinite for an error, as the node classified it."""
@@ -198,10 +198,10 @@ class LockClient(QuorumClient):
         """Read the protected number, work, write the next one. Like most programs, it checks the lease only once, before that."""
         if not await self.holds(name):
             raise Definite("the lock is not held any more")
-        guarded = {"key": f"guarded by {name}", "token": self.tokens[name]}
-        number = (await self._call({"op": "read", **guarded}) or 0) + 1
+        request_fields = {"key": f"guarded by {name}", "token": self.tokens[name]}
+        number = (await self._call({"op": "read", **request_fields}) or 0) + 1
         await asyncio.sleep(WORK_S)
-        await self._call({"op": "write", **guarded, "value": number})
+        await self._call({"op": "write", **request_fields, "value": number})
         return int(number)
 
 
@@ -225,20 +225,20 @@ class SessionClient(QuorumClient):
         answer = await self._call({"op": "write", "key": key, "value": value, **after}, ext)
         self._keep("wrote", key, answer["tag"])
 
-    def _after(self, key: str, *wanted: tuple[str, str]) -> dict[str, Any]:
+    def _after(self, key: str, *rules: tuple[str, str]) -> dict[str, Any]:
         """Return the request's field "after": the greatest tag that an enabled guarantee needs, or {} if there is none.
 
         Each of `rules` is (a guarantee, the tag that it needs: "saw" or "wrote").
         """
         guarantees = self.access.options["sessions"].split("+")
-        tags = [self._session().get(f"{kept} {key}") for guarantee, kept in wanted if guarantee in guarantees or "all" in guarantees]
-        known = [tag for tag in tags if tag is not None]
-        return {"after": max(known)} if known else {}
+        tags = [self._session().get(f"{action} {key}") for guarantee, action in rules if guarantee in guarantees or "all" in guarantees]
+        known_tags = [tag for tag in tags if tag is not None]
+        return {"after": max(known_tags)} if known_tags else {}
 
-    def _keep(self, what: str, key: str, tag: Any) -> None:
+    def _keep(self, action: str, key: str, tag: Any) -> None:
         """Remember the greatest tag of this key that the session "saw" or "wrote"."""
-        held = self._session().get(f"{what} {key}")
-        self._session()[f"{what} {key}"] = tag if held is None else max(held, tag)
+        remembered = self._session().get(f"{action} {key}")
+        self._session()[f"{action} {key}"] = tag if remembered is None else max(remembered, tag)
 
 
 class EventsClient(QuorumClient):
@@ -256,21 +256,25 @@ class EventsClient(QuorumClient):
         retries = self.access.options["retries"]
         # All attempts share one id, by which the nodes recognise a repeat (node/idempotency.py).
         event = {"amount": element, **({"id": uuid.uuid4().hex} if retries == "keyed" else {})}
-        end, attempt_timeout_s, unknown = time.monotonic() + self.access.timeout_s, FIRST_ATTEMPT_TIMEOUT_S, ""
+        deadline, attempt_timeout_s, unknown_reason = time.monotonic() + self.access.timeout_s, FIRST_ATTEMPT_TIMEOUT_S, ""
         while True:
             request = {"op": "append", "name": name, "event": event, "expected": self._known_version(name)}
-            left = end - time.monotonic()
+            remaining_s = deadline - time.monotonic()
             try:
-                answer = await asyncio.wait_for(self._call(request, ext), left if retries == "off" else min(left, attempt_timeout_s))
+                answer = await asyncio.wait_for(
+                    self._call(request, ext), remaining_s if retries == "off" else min(remaining_s, attempt_timeout_s)
+                )
             except (TimeoutError, Definite, Indefinite, OSError) as error:
                 if retries == "off":
                     raise
                 # Once any attempt has an unknown outcome, so has the whole op: a later definite failure does not show that the
                 # earlier attempt had no effect.
-                unknown = unknown if isinstance(error, Definite) else f"an attempt had no answer: {str(error) or type(error).__name__}"
+                unknown_reason = (
+                    unknown_reason if isinstance(error, Definite) else f"an attempt had no answer: {str(error) or type(error).__name__}"
+                )
                 # Stop when no time is left for another attempt. The error is definite only if every attempt's was.
-                if time.monotonic() + FIRST_ATTEMPT_TIMEOUT_S > end:
-                    raise Indefinite(unknown) if unknown else error from None
+                if time.monotonic() + FIRST_ATTEMPT_TIMEOUT_S > deadline:
+                    raise Indefinite(unknown_reason) if unknown_reason else error from None
                 attempt_timeout_s *= 2
                 await self._reconnect()
                 continue
@@ -309,9 +313,9 @@ class MergingClient(QuorumClient):
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Read, merge, add, write back."""
-        held = await self._call({"op": "siblings", "key": name}, ext)
-        value = [*_merged(held["values"]), element]
-        await self._call({"op": "replace", "key": name, "value": value, "context": held["context"]}, ext)
+        siblings = await self._call({"op": "siblings", "key": name}, ext)
+        value = [*_merged(siblings["values"]), element]
+        await self._call({"op": "replace", "key": name, "value": value, "context": siblings["context"]}, ext)
 
     async def elements(self, name: str, ext: Ext = None) -> Sequence[Any]:
         """Return the union of all siblings."""
@@ -341,5 +345,5 @@ class CausalClient(QuorumClient):
         return clock
 
     def _keep(self, clock: Mapping[str, int]) -> None:
-        held = self._clock()
-        held.update({node: max(number, held.get(node, 0)) for node, number in clock.items()})
+        remembered = self._clock()
+        remembered.update({node: max(number, remembered.get(node, 0)) for node, number in clock.items()})

@@ -390,8 +390,11 @@ def pattern_config(opt: Options) -> dict[str, Any]:
         if settings is not None and pattern.file not in MODE_FILES and opt["mode"] not in pattern.modes:
             # Name the pattern's first option. A variant such as counters_naive has none, and is chosen by the option
             # `counters`.
-            named, mode = next(iter(pattern.options), pattern.file.partition("_")[0]), pattern.modes[0]
-            raise UsageError(f"{named}={opt[named]} is for mode {mode}, not {opt['mode']}", way_out=f"-o mode={mode}, or leave {named} out")
+            option_name, mode = next(iter(pattern.options), pattern.file.partition("_")[0]), pattern.modes[0]
+            raise UsageError(
+                f"{option_name}={opt[option_name]} is for mode {mode}, not {opt['mode']}",
+                way_out=f"-o mode={mode}, or leave {option_name} out",
+            )
         if settings is not None:
             patterns[pattern.file] = settings
             kinds.update(dict.fromkeys(pattern.kinds))

@@ -129,13 +129,13 @@ class RabbitClient(Publisher):
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values. If there are too many for one call, the next call continues."""
         contents = await self._read_whole_queue(name)
-        found = [json.loads(body) for body in contents.elements()]
+        values = [json.loads(body) for body in contents.elements()]
         try:
             await contents.acknowledge_all()
         finally:
             self._release_contents()
         self.queues.requeued_counts.pop(contents.queue, None)
-        return found
+        return values
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to a set, which is a queue that is never consumed."""
@@ -144,13 +144,13 @@ class RabbitClient(Publisher):
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return everything that a consumer on this node would receive, and requeue it."""
         contents = await self._read_whole_queue(name)
-        found = [json.loads(body) for body in contents.elements()]
+        values = [json.loads(body) for body in contents.elements()]
         try:
             await contents.requeue()
         finally:
             self._release_contents()
-        self.queues.requeued_counts[contents.queue] = len(found)
-        return found
+        self.queues.requeued_counts[contents.queue] = len(values)
+        return values
 
     async def _read_whole_queue(self, name: str) -> QueueContents:
         """Receive everything that the queue holds. Raise Definite if that takes longer than one call may."""

@@ -150,11 +150,11 @@ class RabbitConnection:
         except Definite as error:
             raise Indefinite(str(error)) from error
 
-    async def consume(self, queue: str, came: Callable[[Message], None], offset: int | None = None) -> None:
+    async def consume(self, queue: str, on_message: Callable[[Message], None], offset: int | None = None) -> None:
         """Pass all messages to `on_message`, for a stream from `offset` on, with up to MAX_PREFETCH unacknowledged."""
 
         def deliver(message: Any) -> None:
-            came(Message(message.body, message.delivery.delivery_tag, (message.header.properties.headers or {}).get(OFFSET_HEADER)))
+            on_message(Message(message.body, message.delivery.delivery_tag, (message.header.properties.headers or {}).get(OFFSET_HEADER)))
 
         async def start_consuming(channel: Any) -> None:
             await channel.basic_qos(prefetch_count=MAX_PREFETCH)

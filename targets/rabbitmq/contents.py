@@ -35,11 +35,11 @@ class QueueContents:
         self._previous_count = -1  # the number of messages at the last call of `has_grown`
         self._marker_arrived_at = 0.0  # 0: not yet
 
-    async def open(self, held: int) -> None:
+    async def open(self, requeued_count: int) -> None:
         """Start consuming, after briefly waiting for the `requeued_count` elements that the previous reader gave back."""
         await self._connection.open()
-        until = time.monotonic() + REQUEUE_WAIT_S
-        while await self._connection.count(self.queue) < held and time.monotonic() < until:
+        deadline = time.monotonic() + REQUEUE_WAIT_S
+        while await self._connection.count(self.queue) < requeued_count and time.monotonic() < deadline:
             await asyncio.sleep(POLL_INTERVAL_S)
         await self._connection.consume(self.queue, self._on_message)
         await self._connection.publish(self.queue, self._end_marker)
@@ -49,9 +49,9 @@ class QueueContents:
         if message.body == self._end_marker:
             self._marker_arrived_at = time.monotonic()
 
-    async def wait_until_complete(self, until: float) -> bool:
+    async def wait_until_complete(self, deadline: float) -> bool:
         """Wait until everything has arrived and return True, or return False at the deadline."""
-        while time.monotonic() < until:
+        while time.monotonic() < deadline:
             if self._connection.broken:
                 raise Definite("the connection has ended, and all is given back")
             if self._marker_arrived_at and time.monotonic() > self._marker_arrived_at + STRAGGLER_WAIT_S:

@@ -28,7 +28,7 @@ MIN_SAFE_POLICY_VALUES: Mapping[
 ApiRecords = Sequence[Mapping[str, Any]]
 
 
-def add_limits(found: Survey, members: ApiRecords, policies: Sequence[ApiRecords], options: Mapping[str, Any]) -> Survey:
+def add_limits(survey: Survey, members: ApiRecords, policies: Sequence[ApiRecords], options: Mapping[str, Any]) -> Survey:
     """Return the survey with alarms, nearly reached watermarks and policies added.
 
     `policies` has two lists, the users' and the operator's; at most one policy from each applies.
@@ -38,7 +38,7 @@ def add_limits(found: Survey, members: ApiRecords, policies: Sequence[ApiRecords
         if member.get("mem_alarm") or member.get("disk_free_alarm"):
             resource = "memory" if member.get("mem_alarm") else "disk"
             trouble = f"{member['name']} has a {resource} alarm, which blocks all publishers"
-            return found._replace(trouble=trouble, way_out=f"free {resource} there, or change the limit")
+            return survey._replace(trouble=trouble, way_out=f"free {resource} there, or change the limit")
     for policy in filter(None, (_select_policy(listed, options) for listed in policies)):
         definition = policy["definition"]
         rejects = str(definition.get("overflow")).startswith("reject")  # then a full queue confirms nothing, and drops nothing
@@ -47,9 +47,9 @@ def add_limits(found: Survey, members: ApiRecords, policies: Sequence[ApiRecords
                 f"the policy {policy['name']} sets {key}={definition[key]} for a run's queues: messages that it drops would count as lost"
             )
             if definition[key] < MIN_SAFE_POLICY_VALUES[key]:
-                return found._replace(unsafe=message, way_out="use a virtual host without that policy: -o vhost=NAME")
+                return survey._replace(unsafe=message, way_out="use a virtual host without that policy: -o vhost=NAME")
             warnings.append(message)
-    return found._replace(warnings=tuple(warnings))
+    return survey._replace(warnings=tuple(warnings))
 
 
 def _describe_watermarks(member: Mapping[str, Any]) -> list[str]:
@@ -60,9 +60,10 @@ def _describe_watermarks(member: Mapping[str, Any]) -> list[str]:
         else WARN_BELOW_BYTES,
     }
     return [
-        f"{member['name']} is {left / MIB:.0f} MiB from its {resource} alarm: if a run's messages raise it, all publishers are blocked"
-        for resource, left in free.items()
-        if left < WARN_BELOW_BYTES
+        f"{member['name']} is {free_bytes / MIB:.0f} MiB from its {resource} alarm: if a run's messages raise it, all "
+        "publishers are blocked"
+        for resource, free_bytes in free.items()
+        if free_bytes < WARN_BELOW_BYTES
     ]
 
 

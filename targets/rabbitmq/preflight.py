@@ -59,7 +59,7 @@ async def inspect_rabbitmq(site: Site, options: Mapping[str, Any], failover_s: f
     members, user_queues = clusters[0], [queue for queue in queues[0] if not queue["name"].startswith(QUEUE_PREFIX)]
     tick_s = min(float(each.get("net_ticktime") or 0) for each in members)
     destructive = _find_destructive_faults(user_queues, tick_s < MAX_FAULT_FAILOVER_TIMES * failover_s and len(members) > 1, tick_s)
-    found = Survey(
+    survey = Survey(
         versions=versions,
         holds=_describe_existing_data(user_queues),
         losing=destructive,
@@ -67,7 +67,7 @@ async def inspect_rabbitmq(site: Site, options: Mapping[str, Any], failover_s: f
         faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
     )
     policies = [next(iter(await _query_management_api(nodes[:1], site, options, path)), []) for path in POLICY_PATHS]
-    return add_limits(found, members, policies, options)
+    return add_limits(survey, members, policies, options)
 
 
 async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> Mapping[str, str]:
@@ -105,12 +105,12 @@ def _get_json(address: tuple[str, int], options: Mapping[str, Any], path: str) -
     try:
         connection.request("GET", path, headers={"Authorization": f"Basic {login}"})
         response = connection.getresponse()
-        found = json.loads(response.read()) if response.status == http.client.OK else None
+        body = json.loads(response.read()) if response.status == http.client.OK else None
     except (OSError, http.client.HTTPException, ValueError):
         return None
     finally:
         connection.close()
-    return found if isinstance(found, list) else None
+    return body if isinstance(body, list) else None
 
 
 def _describe_existing_data(queues: ApiResponse) -> str:
@@ -119,25 +119,25 @@ def _describe_existing_data(queues: ApiResponse) -> str:
     return f"{queue_count} with {messages} message{'s' * (messages != 1)}" if queues else ""
 
 
-def _find_destructive_faults(queues: ApiResponse, splits: bool, tick_s: float) -> dict[str, str]:
+def _find_destructive_faults(queues: ApiResponse, may_split: bool, tick_s: float) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do.
 
     `tick_s` is net_ticktime, after which a node considers a silent one down. `may_split` means that a fault can last that long.
     """
-    found: dict[str, str] = {}
-    if splits:
+    damage: dict[str, str] = {}
+    if may_split:
         reason = (
             f"nodes that do not hear of each other for {tick_s:g} s go separate ways; by cluster_partition_handling one side then forgets "
             "what it had, or all stay apart until they are restarted"
         )
-        found = dict.fromkeys(ISOLATING_FAULTS, reason)
+        damage = dict.fromkeys(ISOLATING_FAULTS, reason)
     if any(not queue["durable"] for queue in queues):
-        found |= dict.fromkeys(RESTARTING_FAULTS, "some of its queues are not durable: they are gone when their node restarts")
+        damage |= dict.fromkeys(RESTARTING_FAULTS, "some of its queues are not durable: they are gone when their node restarts")
     if any(
         queue.get("messages", 0) > queue.get("messages_persistent", 0) for queue in queues if queue["type"] not in REPLICATED_QUEUE_TYPES
     ):
-        found |= dict.fromkeys(RESTARTING_FAULTS, "some of its messages are not persistent: they are gone when their node restarts")
-    return found
+        damage |= dict.fromkeys(RESTARTING_FAULTS, "some of its messages are not persistent: they are gone when their node restarts")
+    return damage
 
 
 def _find_problem(members: ApiResponse, queues: ApiResponse) -> str:

@@ -86,7 +86,7 @@ def _erlang_node_name(node: Node, site: Site) -> str:
     return f"rabbit@{site.address(node)}"
 
 
-def _build_definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any]:
+def _build_definitions(options: Mapping[str, Any], is_first_node: bool) -> dict[str, Any]:
     """Return the definitions that the server loads. Given definitions, it creates no default virtual host or user.
 
     The first node also declares an exchange, which the others have only if they have joined its cluster.
@@ -107,6 +107,6 @@ def _build_definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any
         "users": [{"name": "guest", "password": "guest", "tags": "administrator"}],
         "vhosts": [{"name": "/"}],
         "permissions": [permissions],
-        "exchanges": [exchange] if first else [],
+        "exchanges": [exchange] if is_first_node else [],
         "policies": [policy] if options["queue"] == "mirrored" else [],
     }

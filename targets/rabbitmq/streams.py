@@ -41,25 +41,25 @@ class StreamConsumer:
             await self.connection.consume(stream, self._inbox.put_nowait, self.offset)
             self._stream = stream
 
-    async def read(self, least: float) -> list[list[Any]]:
+    async def read(self, min_count: float) -> list[list[Any]]:
         """Return [offset, value] for the messages that have arrived.
 
         Wait until there are `min_count` of them, or until all messages that were confirmed before this call have arrived.
         """
-        marker, found = MARKER_PREFIX + uuid.uuid4().hex.encode(), list[list[Any]]()
-        if least:
+        marker, records = MARKER_PREFIX + uuid.uuid4().hex.encode(), list[list[Any]]()
+        if min_count:
             await self.connection.publish(self._stream, marker)
         async with asyncio.timeout(self.connection.timeout_s):
-            while len(found) < least or not self._inbox.empty():
+            while len(records) < min_count or not self._inbox.empty():
                 message = await self._inbox.get()
                 # Our marker has arrived, so there is nothing more to wait for. Markers of other reads are skipped.
                 if message.body == marker:
-                    least = 0
+                    min_count = 0
                 elif not message.body.startswith(MARKER_PREFIX):
-                    found.append([message.offset, json.loads(message.body)])
+                    records.append([message.offset, json.loads(message.body)])
                 if message.tag % ACK_EVERY == 0:
                     await self.connection.ack(message.tag, and_before=True)
-        return found
+        return records
 
     async def aclose(self) -> None:
         """Close the connection."""
@@ -109,9 +109,9 @@ class StreamClient(Publisher):
         except Definite as error:  # other readers have moved on, so this client must not poll again
             raise Indefinite(str(error)) from error
 
-    async def _read(self, least: int) -> dict[str, list[list[Any]]]:
-        found = {topic: await reader.read(least) for topic, reader in self._readers.items()}
-        return {topic: pairs for topic, pairs in found.items() if pairs}
+    async def _read(self, min_count: int) -> dict[str, list[list[Any]]]:
+        records = {topic: await reader.read(min_count) for topic, reader in self._readers.items()}
+        return {topic: pairs for topic, pairs in records.items() if pairs}
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to a set, which is a stream of its elements."""

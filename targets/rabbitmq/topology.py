@@ -33,12 +33,12 @@ def connect(access: Access) -> AbstractAsyncContextManager[RabbitConnection]:
 
 async def delete_run_queues(connection: RabbitConnection, prefix: str) -> int:
     """Delete the queues on the run's list, and then the list. Return how many were listed."""
-    list_queue, found = list_queue_name(prefix), set()
+    list_queue, queues = list_queue_name(prefix), set()
     if not await connection.exists(list_queue):
         return 0
     while (message := await connection.get(list_queue)) is not None:
-        found.add(message.body.decode())
-    for queue in sorted(found):
+        queues.add(message.body.decode())
+    for queue in sorted(queues):
         await connection.delete(queue)
     await connection.delete(list_queue)
-    return len(found)
+    return len(queues)

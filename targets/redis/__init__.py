@@ -104,14 +104,14 @@ class Redis(Database):
         """Return a warning if the server evicted keys during the run."""
         if not self.serves(access.node):
             return {}
-        now, before = topology.parse_info(await topology.ask(access, "INFO")), self._stats_before.get(access.node.name, {})
-        evicted = int(now.get("evicted_keys", 0))
-        if before.get("run_id") == now.get("run_id"):  # a restart resets the counter
-            evicted -= int(before.get("evicted_keys", 0))
+        info_now, info_before = topology.parse_info(await topology.ask(access, "INFO")), self._stats_before.get(access.node.name, {})
+        evicted = int(info_now.get("evicted_keys", 0))
+        if info_before.get("run_id") == info_now.get("run_id"):  # a restart resets the counter
+            evicted -= int(info_before.get("evicted_keys", 0))
         if evicted <= 0:
             return {}
-        when = "during the run" if before else "since its start"
-        policy = now.get("maxmemory_policy")
+        when = "during the run" if info_before else "since its start"
+        policy = info_now.get("maxmemory_policy")
         return {"warning": f"evicted {format_count(evicted, 'key')} {when} (maxmemory-policy {policy}): eviction can explain missing data"}
 
     def client_class(self) -> type:

@@ -67,40 +67,42 @@ class RedisClient(RedisObjects):
         for connection in self._connections.values():
             await connection.close()
 
-    async def _get_connection(self, whom: str) -> RedisConnection:
+    async def _get_connection(self, route: str) -> RedisConnection:
         """Return the "own" or the "primary" connection, opening it if necessary."""
-        if whom not in self._connections:
-            access = self.access if whom == "own" else self.access._replace(node=await locate_primary(self.access))
+        if route not in self._connections:
+            access = self.access if route == "own" else self.access._replace(node=await locate_primary(self.access))
             connection = await RedisConnection(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s).open()
-            if whom == "primary" and (role := await _read_role(connection)) != "master":  # a partitioned Sentinel may name a former primary
+            if (
+                route == "primary" and (role := await _read_role(connection)) != "master"
+            ):  # a partitioned Sentinel may name a former primary
                 await connection.close()
                 raise Definite(f"not sent: {access.node.name} was named as the primary, but answers: {role}")
-            self._connections[whom] = connection
-        return self._connections[whom]
+            self._connections[route] = connection
+        return self._connections[route]
 
-    async def _ask(self, whom: str, *words: Any) -> Any:
-        connection = await self._get_connection(whom)
+    async def _ask(self, route: str, *words: Any) -> Any:
+        connection = await self._get_connection(route)
         try:
             return await connection.ask(*words)
         except (Definite, Indefinite):  # the primary may have changed: the next operation asks again
-            await self._disconnect(whom)
+            await self._disconnect(route)
             raise
 
-    async def _disconnect(self, whom: str) -> None:
-        self._guards.pop(whom, None)
-        if whom in self._connections:
-            await self._connections.pop(whom).close()
+    async def _disconnect(self, route: str) -> None:
+        self._guards.pop(route, None)
+        if route in self._connections:
+            await self._connections.pop(route).close()
 
-    async def _guard_memory(self, whom: str) -> None:
+    async def _guard_memory(self, route: str) -> None:
         """Raise Definite if a write on this connection could evict keys, unless the user accepts that."""
         if self.access.options.get("evict"):
             return
-        if whom not in self._guards:
-            self._guards[whom] = EvictionGuard(await self._get_connection(whom))
+        if route not in self._guards:
+            self._guards[route] = EvictionGuard(await self._get_connection(route))
         try:
-            await self._guards[whom].check()
+            await self._guards[route].check()
         except Indefinite as error:
-            await self._disconnect(whom)
+            await self._disconnect(route)
             raise Definite(f"not sent: {error}") from error
 
     async def _route_write(self, words: Sequence[Any]) -> str:
@@ -124,14 +126,14 @@ class RedisClient(RedisObjects):
         return answer
 
     async def _wait_for_replicas(self) -> None:
-        if wanted := self.access.options["wait"]:
+        if replica_count := self.access.options["wait"]:
             try:
                 # WAIT takes milliseconds: half of the op's timeout.
-                acknowledged = await self._ask("primary", "WAIT", wanted, round(500 * self.access.timeout_s))
+                acknowledged = await self._ask("primary", "WAIT", replica_count, round(500 * self.access.timeout_s))
             except Definite as error:  # only the WAIT was refused, not the write before it
                 raise Indefinite(str(error)) from error
-            if int(acknowledged) < wanted:
-                raise Indefinite(f"{acknowledged} of {wanted} replicas have it")
+            if int(acknowledged) < replica_count:
+                raise Indefinite(f"{acknowledged} of {replica_count} replicas have it")
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
@@ -144,8 +146,8 @@ class RedisClient(RedisObjects):
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set in a script. An old value of None means that the key must not exist."""
-        wanted = "" if old is None else json.dumps(old)
-        return bool(await self.ask_write("EVAL", CAS_SCRIPT, 1, KEY_PREFIX + key, wanted, json.dumps(new)))
+        expected = "" if old is None else json.dumps(old)
+        return bool(await self.ask_write("EVAL", CAS_SCRIPT, 1, KEY_PREFIX + key, expected, json.dumps(new)))
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Put an element into a set."""
@@ -154,20 +156,20 @@ class RedisClient(RedisObjects):
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
         # Scan a large set. A small one, or one that changed during the scan, is read by one atomic SMEMBERS.
-        found = await self._scan_set(KEY_PREFIX + name) if await self.ask_read("SCARD", name) > MAX_SMEMBERS_SIZE else None
-        found = found or await self.ask_read("SMEMBERS", name)
-        return list(msgspec.json.decode(f"[{','.join(found)}]"))  # one decode for what may be millions of elements
+        members = await self._scan_set(KEY_PREFIX + name) if await self.ask_read("SCARD", name) > MAX_SMEMBERS_SIZE else None
+        members = members or await self.ask_read("SMEMBERS", name)
+        return list(msgspec.json.decode(f"[{','.join(members)}]"))  # one decode for what may be millions of elements
 
     async def _scan_set(self, key: str) -> set[str] | None:
         """Read a set's members page by page. Return None if it changed meanwhile, since the pages are then not a snapshot."""
-        whom, found, cursor = await self._route_read(key), set[str](), ""
-        await self._ask(whom, "WATCH", key)
+        route, members, cursor = await self._route_read(key), set[str](), ""
+        await self._ask(route, "WATCH", key)
         while cursor != "0":
-            cursor, page = await self._ask(whom, "SSCAN", key, cursor or "0", "COUNT", 10 * SCAN_PAGE_SIZE)
-            found.update(page)  # a scan may repeat members
+            cursor, page = await self._ask(route, "SSCAN", key, cursor or "0", "COUNT", 10 * SCAN_PAGE_SIZE)
+            members.update(page)  # a scan may repeat members
         # An empty transaction fails exactly if the watched key has changed.
-        await self._ask(whom, "MULTI")
-        return None if await self._ask(whom, "EXEC") is None else found
+        await self._ask(route, "MULTI")
+        return None if await self._ask(route, "EXEC") is None else members
 
     async def _route_read(self, key: str) -> str:
         """Return the name of the connection on which a key is read."""
@@ -184,8 +186,8 @@ class RedisClient(RedisObjects):
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values atomically. One by one, an error would lose the values already taken."""
-        found, _ = await self._multi_exec([("LRANGE", KEY_PREFIX + name, 0, -1), ("DEL", KEY_PREFIX + name)], True)
-        return [json.loads(each) for each in found]
+        items, _ = await self._multi_exec([("LRANGE", KEY_PREFIX + name, 0, -1), ("DEL", KEY_PREFIX + name)], True)
+        return [json.loads(each) for each in items]
 
     async def increase(self, name: str, amount: int, ext: Ext = None) -> None:
         """Add to a counter."""
@@ -237,22 +239,22 @@ class RedisClient(RedisObjects):
             await self._multi_exec([("PING",)], False, "primary")  # fails if a key has changed, because then the reads are not a snapshot
         return answer
 
-    async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
+    async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, route: str = "") -> list[Any]:
         """Execute commands between MULTI and EXEC, and return their replies."""
-        whom = whom or ("primary" if writes or self.access.options["reads"] == "primary" else "own")
+        route = route or ("primary" if writes or self.access.options["reads"] == "primary" else "own")
         if writes and not NON_ALLOCATING_COMMANDS.issuperset(command[0] for command in commands):
             try:
-                await self._guard_memory(whom)
+                await self._guard_memory(route)
             except Definite:
-                await self._disconnect(whom)  # which discards its watched keys
+                await self._disconnect(route)  # which discards its watched keys
                 raise
         try:
-            await self._ask(whom, "MULTI")
+            await self._ask(route, "MULTI")
             for command in commands:
-                await self._ask(whom, *command)
+                await self._ask(route, *command)
         except Indefinite as error:  # without EXEC nothing happens
             raise Definite(str(error)) from error
-        answers = await self._ask(whom, "EXEC")
+        answers = await self._ask(route, "EXEC")
         if answers is None:
             raise Definite("a key that it had read was changed")
         if refused := next((each for each in answers if isinstance(each, Exception)), None):
@@ -264,7 +266,7 @@ class RedisClient(RedisObjects):
     async def dump(self, prefix: str = "", ext: Ext = None) -> dict[str, Any]:
         """Return this node's local data: the runs' keys without their prefix or, outside a run (`splitbrain diff`), all keys."""
         key_prefix = KEY_PREFIX if self.access.site.run_id else ""
-        found: dict[str, Any] = {}
+        contents: dict[str, Any] = {}
         cursor = "0"
         while True:
             cursor, keys = await self._ask("own", "SCAN", cursor, "MATCH", prefix_pattern(key_prefix + prefix), "COUNT", SCAN_PAGE_SIZE)
@@ -273,9 +275,9 @@ class RedisClient(RedisObjects):
                 if kind not in (*READ_COMMANDS, "none"):  # none: it has expired
                     raise Definite(f"{key} is of the type {kind}, which cannot be compared")
                 if kind in READ_COMMANDS:
-                    found[key.removeprefix(key_prefix)] = await self._read_whole_key(key, kind)
+                    contents[key.removeprefix(key_prefix)] = await self._read_whole_key(key, kind)
             if str(cursor) == "0":
-                return found
+                return contents
 
     async def _read_whole_key(self, key: str, kind: str) -> Any:
         command, *words = READ_COMMANDS[kind]

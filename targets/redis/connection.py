@@ -100,10 +100,10 @@ def _tls_arguments(options: Mapping[str, Any]) -> dict[str, Any]:
     return {"ssl_certfile": cert, "ssl_keyfile": key, **verify}
 
 
-def classify_error(error: Exception, refusal: type[Exception]) -> Definite | Indefinite:
+def classify_error(error: Exception, error_reply_type: type[Exception]) -> Definite | Indefinite:
     """Return Definite if the library's exception means that the server refused the command, else Indefinite."""
     text = _format_error(error)
-    if type(error).__name__ in DEFINITE_ERRORS or isinstance(error, refusal):
+    if type(error).__name__ in DEFINITE_ERRORS or isinstance(error, error_reply_type):
         return Definite(text)
     return Indefinite(text)
 

@@ -70,8 +70,8 @@ class RedisObjects(abc.ABC):
 
     async def take_largest(self, name: str, ext: Ext = None) -> int | None:
         """Remove and return the largest number, or None if there is none."""
-        found = await self.ask_write("ZPOPMAX", KEY_PREFIX + name)
-        return int(found[0]) if found else None
+        popped = await self.ask_write("ZPOPMAX", KEY_PREFIX + name)
+        return int(popped[0]) if popped else None
 
     async def increment(self, name: str, ext: Ext = None) -> int:
         """Add one to a counter, and return the new value."""
@@ -94,8 +94,8 @@ class RedisObjects(abc.ABC):
         """Return the accounts' balances, read atomically."""
         first, *others = accounts
         # `ask_read` adds the prefix to its first key only.
-        found = await self.ask_read("MGET", first, *(KEY_PREFIX + account for account in others))
-        return {account: int(value or 0) for account, value in zip(accounts, found, strict=True)}
+        values = await self.ask_read("MGET", first, *(KEY_PREFIX + account for account in others))
+        return {account: int(value or 0) for account, value in zip(accounts, values, strict=True)}
 
     async def acquire(self, name: str, ext: Ext = None) -> bool:
         """Try to take a lock by SET with NX and an expiry, as Redis's documentation describes."""

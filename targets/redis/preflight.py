@@ -52,24 +52,27 @@ async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
         raise UsageError(f"{names} are independent primaries", "nothing was touched", hint)
     sentinel_views = {node.name: await read_monitored_primary(site, options, node) for node in sentinel_nodes(site, options)}
     down_ms = max((int(each["down-after-milliseconds"]) for each in sentinel_views.values() if each), default=0)
-    keys = sum(_count_keys(infos[node.name]) for node in primaries)
+    key_count = sum(_count_keys(infos[node.name]) for node in primaries)
     for node in primaries[:1]:
         await _check_write_permission(node, site, options)
-    changed = await _has_other_writers(primaries, site, options, infos)
-    destructive = _find_destructive_faults(infos, primaries, changed and bool(sentinel_views)) if keys else {}
+    has_other_writers = await _has_other_writers(primaries, site, options, infos)
+    destructive = _find_destructive_faults(infos, primaries, has_other_writers and bool(sentinel_views)) if key_count else {}
     return _add_memory(
-        _build_survey(infos, keys, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views)), infos, primaries, options
+        _build_survey(infos, key_count, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views)),
+        infos,
+        primaries,
+        options,
     )
 
 
-def _build_survey(infos: InfoByNode, keys: int, destructive: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
+def _build_survey(infos: InfoByNode, key_count: int, destructive: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
     """Assemble the survey. `down_ms` is how long a primary may be silent before a replica is promoted; 0 means never."""
     safe = [kind for kind in ("partition", "pause", "kill") if kind not in destructive]
     return Survey(
         roles={name: {"master": "primary", "slave": "replica"}[each["role"]] for name, each in infos.items()},
         versions={name: each.get("valkey_version") or each["redis_version"] for name, each in infos.items()},
         failover_s=down_ms / 1000 + ELECTION_S if down_ms else None,
-        holds=f"{keys} key{'s' * (keys > 1)}" if keys else "",
+        holds=f"{key_count} key{'s' * (key_count > 1)}" if key_count else "",
         losing=destructive,
         trouble=trouble,
         schedule="abandoned-primary" if down_ms and "partition" in safe else "",
@@ -91,13 +94,13 @@ async def _inspect_cluster(site: Site, options: Mapping[str, Any], infos: InfoBy
         await _check_write_permission(find_key_owner(await read_slots(access), f"{KEY_PREFIX}check"), site, options)
     except Definite as error:
         trouble = trouble or str(error).removeprefix("not sent: ")
-    keys = sum(_count_keys(infos[node.name]) for node in primaries)
-    destructive = _find_destructive_faults(infos, primaries, await _has_other_writers(primaries, site, options, infos)) if keys else {}
+    key_count = sum(_count_keys(infos[node.name]) for node in primaries)
+    destructive = _find_destructive_faults(infos, primaries, await _has_other_writers(primaries, site, options, infos)) if key_count else {}
     try:
         down_ms = int((await ask(access, "CONFIG", "GET", "cluster-node-timeout"))[1])
     except Definite:  # this user may not run CONFIG
         down_ms = DEFAULT_NODE_TIMEOUT_MS
-    return _build_survey(infos, keys, destructive, down_ms, trouble)
+    return _build_survey(infos, key_count, destructive, down_ms, trouble)
 
 
 def _add_memory(report: Survey, infos: InfoByNode, primaries: list[Node], options: Mapping[str, Any]) -> Survey:
@@ -147,8 +150,8 @@ async def _check_write_permission(node: Node, site: Site, options: Mapping[str, 
             try:
                 await connection.ask(*command)
             except Definite as error:
-                what = "accepts no writes" if command[0] == "SET" else f"refuses {command[0]}, which a run needs"
-                message = f"{node_name} {what}: {error}"
+                problem = "accepts no writes" if command[0] == "SET" else f"refuses {command[0]}, which a run needs"
+                message = f"{node_name} {problem}: {error}"
                 if "NoPermission" in str(error):
                     raise _permission_error(message) from error
                 hint = "raise its maxmemory" if "OutOfMemory" in str(error) else f"repair it first: docker logs {node_name}"
@@ -169,14 +172,14 @@ def _find_destructive_faults(infos: InfoByNode, primaries: list[Node], writing: 
 
     `failover_loses_writes` means that other clients are writing, and that a fault can cause a failover.
     """
-    found: dict[str, str] = {}
+    damage: dict[str, str] = {}
     if any(infos[node.name].get("aof_enabled") != "1" for node in primaries):
         reason = "there is no append-only file: a server that comes back has its last snapshot, if it has one"
-        found = dict.fromkeys(RESTARTING_FAULTS, reason)
+        damage = dict.fromkeys(RESTARTING_FAULTS, reason)
     if writing:
         reason = "other clients are writing there: a failover loses writes that were not replicated"
-        found |= dict.fromkeys(("partition", "pause", *RESTARTING_FAULTS), reason)
-    return found
+        damage |= dict.fromkeys(("partition", "pause", *RESTARTING_FAULTS), reason)
+    return damage
 
 
 def _find_problem(site: Site, infos: InfoByNode, primaries: list[Node], sentinel_views: Mapping[str, dict[str, str] | None]) -> str:

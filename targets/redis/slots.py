@@ -48,18 +48,18 @@ async def read_slots(access: Access) -> Slots:
 def find_key_owner(slots: Slots, key: str) -> Node:
     """Return the primary that owns a key."""
     slot = importlib.import_module("redis.crc").key_slot(key.encode())
-    found = next((node for first, last, node in slots if first <= slot <= last), None)
-    if found is None:
+    owner = next((node for first, last, node in slots if first <= slot <= last), None)
+    if owner is None:
         raise Definite(f"not sent: nobody has the slot {slot}")
-    return found
+    return owner
 
 
 def _resolve_host(host: str | None, queried_node: Node, access: Access) -> Node:
     """Return the node with this host name or address. An empty host means the node that was queried."""
-    found = [node for node in serving_nodes(access.site) if host in node_aliases(node, access.site)] if host else [queried_node]
-    if len(found) != 1:
+    matches = [node for node in serving_nodes(access.site) if host in node_aliases(node, access.site)] if host else [queried_node]
+    if len(matches) != 1:
         raise Definite(f"not sent: the cluster names {host}, which is none of the nodes")
-    return found[0]
+    return matches[0]
 
 
 class ClusterClient(RedisClient):
@@ -83,16 +83,16 @@ class ClusterClient(RedisClient):
         else:
             await self._get_connection("own")
 
-    async def _get_connection(self, whom: str) -> RedisConnection:
+    async def _get_connection(self, route: str) -> RedisConnection:
         """Return the connection for `route`, which is "own" or a node's name, opening it if necessary."""
-        if whom not in self._connections:
-            node = self.access.node if whom == "own" else next(node for node in serving_nodes(self.access.site) if node.name == whom)
+        if route not in self._connections:
+            node = self.access.node if route == "own" else next(node for node in serving_nodes(self.access.site) if node.name == route)
             access = self.access._replace(node=node)
             connection = await RedisConnection(access.endpoint(node.port("client", PORT)), access.options, access.timeout_s).open()
-            if whom == "own":
+            if route == "own":
                 await connection.ask("READONLY")  # else a replica serves no key
-            self._connections[whom] = connection
-        return self._connections[whom]
+            self._connections[route] = connection
+        return self._connections[route]
 
     async def _find_owner(self, key: str) -> str:
         self._slots = self._slots or await read_slots(self.access)
@@ -105,37 +105,37 @@ class ClusterClient(RedisClient):
         # A command's key is its first argument, except in EVAL script numkeys key.
         return await self._find_owner(words[3] if words[0] == "EVAL" else words[1])
 
-    async def _guard_memory(self, whom: str) -> None:
+    async def _guard_memory(self, route: str) -> None:
         try:
-            await super()._guard_memory(whom)
+            await super()._guard_memory(route)
         except Definite:
-            if whom not in self._connections:  # it cannot be reached: another node may have its slots by now
+            if route not in self._connections:  # it cannot be reached: another node may have its slots by now
                 self._slots = ()
             raise
 
-    async def _ask(self, whom: str, *words: Any) -> Any:
-        if whom != "primary":
-            return await self._ask_node(whom, *words)
+    async def _ask(self, route: str, *words: Any) -> Any:
+        if route != "primary":
+            return await self._ask_node(route, *words)
         if words[0] == "WAIT":
             return await self._ask_node(self._last_node, *words)
         # An error clears the slot map, so the second attempt is routed by a fresh one.
-        for last in (False, True):
+        for is_last_attempt in (False, True):
             self._last_node = await self._route_write(words)
             try:
                 return await self._ask_node(self._last_node, *words)
             except Definite as error:
-                if last or "MovedError" not in str(error):
+                if is_last_attempt or "MovedError" not in str(error):
                     raise
         raise AssertionError("the last try returns or raises")
 
-    async def _ask_node(self, whom: str, *words: Any) -> Any:
+    async def _ask_node(self, route: str, *words: Any) -> Any:
         try:
-            return await super()._ask(whom, *words)
+            return await super()._ask(route, *words)
         except (Definite, Indefinite):
             self._slots = ()
             raise
 
-    async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
+    async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, route: str = "") -> list[Any]:
         self._last_node = await self._find_owner(commands[0][1])
         return await super()._multi_exec(commands, writes, self._last_node)
 
@@ -160,6 +160,6 @@ def _element_key(name: str, element: Any) -> str:
     return f"{name}:{zlib.crc32(json.dumps(element).encode()) % KEYS_PER_SET}"
 
 
-def find_primary_of(own: Mapping[str, str], access: Access) -> Node:
+def find_primary_of(replica_info: Mapping[str, str], access: Access) -> Node:
     """Return the primary that a replica follows, given the replica's INFO fields."""
-    return _resolve_host(own["master_host"], access.node, access)
+    return _resolve_host(replica_info["master_host"], access.node, access)

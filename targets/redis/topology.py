@@ -106,7 +106,7 @@ async def locate_primary(access: Access) -> Node:
             if len(matches) == 1:
                 return matches[0]
             break
-    found = await find_primaries(site, options)
-    if len(found) != 1:
-        raise Definite(f"not sent: {len(found) or 'no'} nodes say that they are the primary")
-    return found[0]
+    primaries = await find_primaries(site, options)
+    if len(primaries) != 1:
+        raise Definite(f"not sent: {len(primaries) or 'no'} nodes say that they are the primary")
+    return primaries[0]

@@ -98,11 +98,11 @@ class SqlClient(SqlObjects):
         """Return the nodes that accept writes."""
 
     @abstractmethod
-    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
+    async def use_run_tables(self, connection: Connection, create_missing: bool) -> None:
         """Point the connection at the run's tables. If `create_missing` is true, create those that are missing."""
 
     @abstractmethod
-    async def begin(self, whom: str) -> None:
+    async def begin(self, route: str) -> None:
         """Begin a transaction with the isolation level of the session."""
 
     async def open(self) -> None:
@@ -126,36 +126,36 @@ class SqlClient(SqlObjects):
         for connection in self._connections.values():
             await connection.close()
 
-    async def _get_connection(self, whom: str) -> Connection:
+    async def _get_connection(self, route: str) -> Connection:
         """Return the "own" or the "primary" connection, reconnecting if it is missing or broken."""
-        if whom in self._connections and not self._connections[whom].broken:
-            return self._connections[whom]
-        await self._disconnect(whom)
+        if route in self._connections and not self._connections[route].broken:
+            return self._connections[route]
+        await self._disconnect(route)
         try:
-            return await self._reconnect(whom)
+            return await self._reconnect(route)
         except BaseException as error:
-            await self._disconnect(whom)  # a connection that is only half set up must not be used
+            await self._disconnect(route)  # a connection that is only half set up must not be used
             if isinstance(error, Indefinite):
                 raise Definite(f"not sent: {error}") from error
             raise
 
-    async def _reconnect(self, whom: str) -> Connection:
+    async def _reconnect(self, route: str) -> Connection:
         """Connect to the client's own node. If the primary is wanted and that node is a replica, connect to the primary instead."""
-        connection = self._connections[whom] = await self.connect(self.access)
-        if whom == "own":
+        connection = self._connections[route] = await self.connect(self.access)
+        if route == "own":
             self.own_is_replica = await self.is_replica(connection)
         elif await self.is_replica(connection):
-            await self._disconnect(whom)
+            await self._disconnect(route)
             primaries = await self.find_primaries()
             if not primaries:
                 raise Definite("not sent: no node is the primary")
-            connection = self._connections[whom] = await self.connect(self.access._replace(node=primaries[0]))
-        await self.use_run_tables(connection, whom == "primary")
+            connection = self._connections[route] = await self.connect(self.access._replace(node=primaries[0]))
+        await self.use_run_tables(connection, route == "primary")
         return connection
 
-    async def _disconnect(self, whom: str) -> None:
-        if whom in self._connections:
-            await self._connections.pop(whom).close()
+    async def _disconnect(self, route: str) -> None:
+        if route in self._connections:
+            await self._connections.pop(route).close()
 
     async def ask_write(self, statement: str, *values: Any) -> Rows:
         """Execute a statement on the primary. Outside a transaction it commits by itself."""
@@ -173,13 +173,13 @@ class SqlClient(SqlObjects):
     def _read_route(self) -> str:
         return "own" if self.access.options["reads"] == "any" else "primary"
 
-    async def ask(self, whom: str, statement: str, *values: Any) -> Rows:
+    async def ask(self, route: str, statement: str, *values: Any) -> Rows:
         """Execute a statement in the open transaction, or else on the "own" or the "primary" connection."""
         # After an error in a transaction, send nothing more: the server may have rolled back, and would commit this
         # statement on its own.
         if self._txn_connection is not None and self._txn_error:
             raise Definite(self._txn_error)
-        connection = self._txn_connection or await self._get_connection(whom)
+        connection = self._txn_connection or await self._get_connection(route)
         if self.table_prefix:
             statement = TABLE_NAME.sub(rf"\1 {self.table_prefix}", statement)
         try:
@@ -187,46 +187,46 @@ class SqlClient(SqlObjects):
         except (Definite, Indefinite) as error:
             self._txn_error = str(error) or type(error).__name__
             if isinstance(error, Indefinite) or str(error).startswith(self.READ_ONLY):  # after a demotion, look for the new primary
-                await self._disconnect(whom)
+                await self._disconnect(route)
             raise
 
     async def in_transaction(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
         """Run `body` as a transaction, or as part of the open one. Every failure before COMMIT was sent is raised as Definite."""
         if self._txn_connection is not None:
             return await _call_body(body)
-        whom = "primary" if writes else self._read_route
-        connection = await self._get_connection(whom)
+        route = "primary" if writes else self._read_route
+        connection = await self._get_connection(route)
         self._txn_connection, self._txn_error = connection, ""
         try:
-            await self.begin(whom)
+            await self.begin(route)
             answer = await _call_body(body)
             if self._txn_error:  # the body caught the error
                 raise Definite(self._txn_error)
         except (Definite, Indefinite) as error:
-            await self._roll_back(whom)
+            await self._roll_back(route)
             raise Definite(str(error)) from error
         # Cancelled, or a bug in the body: closing the connection makes the server roll back.
         except BaseException:
-            await self._disconnect(whom)
+            await self._disconnect(route)
             raise
         finally:
             self._txn_connection = None
         try:
             await connection.ask("commit")
         except BaseException as error:
-            await self._disconnect(whom)
+            await self._disconnect(route)
             # A read-only transaction has no effect, whether or not its COMMIT arrived.
             if isinstance(error, Indefinite) and not writes:
                 raise Definite(str(error)) from error
             raise
         return answer
 
-    async def _roll_back(self, whom: str) -> None:
-        if whom in self._connections:
+    async def _roll_back(self, route: str) -> None:
+        if route in self._connections:
             try:
-                await self._connections[whom].ask("rollback")
+                await self._connections[route].ask("rollback")
             except (Definite, Indefinite):
-                await self._disconnect(whom)
+                await self._disconnect(route)
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
@@ -264,16 +264,16 @@ class SqlClient(SqlObjects):
         await self.ask_write(self.PUT.format("items"), key, json.dumps(longer)[1:-1])
 
     async def _run_micro_ops(
-        self, micro_ops: Sequence[MicroOp], read: str, write: Callable[[str, Any], Awaitable[None]], decode: Callable[[Any], Any]
+        self, micro_ops: Sequence[MicroOp], read_sql: str, write: Callable[[str, Any], Awaitable[None]], decode: Callable[[Any], Any]
     ) -> list[list[Any]]:
         writes = any(f != "r" for f, _, _ in micro_ops)
-        whom = "primary" if writes else self._read_route
+        route = "primary" if writes else self._read_route
 
         async def body() -> list[list[Any]]:
             done = []
             for f, key, value in micro_ops:
                 if f == "r":
-                    done.append([f, key, decode(await self.ask(whom, read, key))])
+                    done.append([f, key, decode(await self.ask(route, read_sql, key))])
                 else:
                     await write(key, value)
                     done.append([f, key, value])

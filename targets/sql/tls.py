@@ -24,22 +24,25 @@ CERTIFICATE_REJECTED_PHRASES = (
 )
 
 
-def explain_tls_error(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
+def explain_tls_error(node_name: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
     """Return an error with a hint for this node, or None if TLS is not the cause."""
     text, files = str(error).lower(), get_tls_files(options)
     if "has group or world access" in text:
         message, hint = f"libpq does not use the key {files.key}, which other users may read", f"chmod 600 {shlex.quote(files.key)}"
     elif "certificate verify failed" in text and files.ca:
-        message, hint = f"the certificate of {called} is not accepted with ca={files.ca}", "give the CA that signed it, or leave out -o ca"
+        message, hint = (
+            f"the certificate of {node_name} is not accepted with ca={files.ca}",
+            "give the CA that signed it, or leave out -o ca",
+        )
     elif files.cert and any(phrase in text for phrase in CERTIFICATE_REJECTED_PHRASES):
-        message = f"{called} rejects the client certificate {files.cert}"
+        message = f"{node_name} rejects the client certificate {files.cert}"
         hint = "give -o cert=FILE -o key=FILE of a certificate for this user that the server's CA has signed and that has not expired"
     elif any(phrase in text for phrase in CERTIFICATE_REQUIRED_PHRASES):
-        message, hint = f"{called} wants a client certificate", CERTIFICATE_HINT
+        message, hint = f"{node_name} wants a client certificate", CERTIFICATE_HINT
     elif "insecure transport" in text:
-        message, hint = f"{called} accepts only TLS connections", "add -o tls=true"
+        message, hint = f"{node_name} accepts only TLS connections", "add -o tls=true"
     elif uses_tls(options) and "server" in text and ("does not support ssl" in text or "doesn't support" in text):
-        message, hint = f"{called} does not offer TLS", "leave out the options tls, cert, key and ca"
+        message, hint = f"{node_name} does not offer TLS", "leave out the options tls, cert, key and ca"
     else:
         return None
     return AccessError(message, "nothing was touched", hint)

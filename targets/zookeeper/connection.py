@@ -125,9 +125,9 @@ class ZookeeperConnection:
 
     async def _wait_until_connected(self) -> None:
         """Wait briefly for a lost connection to return. Raise Definite if it does not."""
-        end = time.monotonic() + RECONNECT_WAIT_S
+        deadline = time.monotonic() + RECONNECT_WAIT_S
         while not self.connected:
-            if self.ended or time.monotonic() > end:
+            if self.ended or time.monotonic() > deadline:
                 raise Definite("not sent: the session has ended" if self.ended else "not sent: the connection is lost")
             await asyncio.sleep(0.02)
 
@@ -139,20 +139,20 @@ class ZookeeperConnection:
     async def multi(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
         """Execute requests atomically in a multi. Each is (method, arguments...) of the library's transaction object."""
         await self._wait_until_connected()
-        made = self._client.transaction()
+        transaction = self._client.transaction()
         for method, *words in requests:
-            getattr(made, method)(*words)
-        answers: list[Any] = await self._await_result(made.commit_async())
+            getattr(transaction, method)(*words)
+        answers: list[Any] = await self._await_result(transaction.commit_async())
         errors = [type(each).__name__ for each in answers if isinstance(each, Exception)]
         if errors:  # those before the one that is refused are rolled back, those after it are not tried
             kind = next((name for name in errors if name not in ("RolledBackError", "RuntimeInconsistency")), errors[0])
             raise Refused(kind, DEFINITE_ERRORS[kind][0] if kind in DEFINITE_ERRORS else "nothing of it was done")
         return answers
 
-    async def _await_result(self, made: Any) -> Any:
+    async def _await_result(self, async_result: Any) -> Any:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Any] = loop.create_future()
-        made.rawlink(lambda result: _resolve_future(loop, future, result.value, result.exception))
+        async_result.rawlink(lambda result: _resolve_future(loop, future, result.value, result.exception))
         try:
             async with asyncio.timeout(self.timeout_s):  # wait_for of Python 3.11 may lose a cancellation
                 return await future

@@ -255,14 +255,14 @@ class ZookeeperObjects(abc.ABC):
         """Return up to `limit` changes from this revision on. Stop at the first missing one, even if a later one has just appeared."""
         paths = [self._change_path(revision + i) for i in range(limit)]
         answers = await asyncio.gather(*(self.ask("get", path) for path in paths), return_exceptions=True)
-        found = []
+        events = []
         for answer in answers:
             if isinstance(answer, Refused) and answer.kind == "NoNodeError":
                 break
             if isinstance(answer, BaseException):
                 raise answer
-            found.append(json.loads(answer[0]))
-        return found
+            events.append(json.loads(answer[0]))
+        return events
 
     async def _read_summary(self, revision: int) -> list[Any]:
         """Return all changes from this revision on, in one request."""
@@ -280,4 +280,4 @@ def sequence_number(path: str) -> int:
 def make_event_watcher(event: asyncio.Event) -> Any:
     """Return a watch callback that sets the event. The library calls it in its own thread, also when the connection is lost."""
     loop = asyncio.get_running_loop()
-    return lambda seen: call_soon(loop, event.set)
+    return lambda watched_event: call_soon(loop, event.set)

@@ -60,17 +60,17 @@ async def inspect_zookeeper(site: Site, options: Mapping[str, Any]) -> Survey:
         raise UsageError(f"{display_names(nodes)} are not servers of one ensemble", "nothing was touched", "test one: --service")
     async with _open_session(nodes[0], site, options) as connection:
         await _check_write_permission(connection, nodes[0])
-        members, (znodes, ephemeral) = await _count_voters(connection), await _count_user_znodes(connection)
-    destructive = _find_destructive_faults(ephemeral, bool(options["fsync"])) if znodes else {}
+        voter_count, (znode_count, ephemeral_count) = await _count_voters(connection), await _count_user_znodes(connection)
+    destructive = _find_destructive_faults(ephemeral_count, bool(options["fsync"])) if znode_count else {}
     return Survey(
         roles=roles,
         versions=versions,
         failover_s=await _read_failover_s(nodes[0], site, options) if len(nodes) > 1 else None,
-        holds=f"{'more than ' * (znodes > MAX_ZNODES_INSPECTED)}{format_count(min(znodes, MAX_ZNODES_INSPECTED), 'znode')}"
-        if znodes
+        holds=f"{'more than ' * (znode_count > MAX_ZNODES_INSPECTED)}{format_count(min(znode_count, MAX_ZNODES_INSPECTED), 'znode')}"
+        if znode_count
         else "",
         losing=destructive,
-        trouble=f"its settings name {members} servers, and {len(nodes)} of them run here" if members > len(nodes) else "",
+        trouble=f"its settings name {voter_count} servers, and {len(nodes)} of them run here" if voter_count > len(nodes) else "",
         faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in destructive),
     )
 
@@ -139,24 +139,25 @@ async def _count_voters(connection: ZookeeperConnection) -> int:
 async def _count_user_znodes(connection: ZookeeperConnection) -> tuple[int, int]:
     """Return the number of znodes that belong neither to ZooKeeper nor to a run, and how many of those are ephemeral."""
     tops = [f"/{child}" for child in await list_children(connection, "/") if child != "zookeeper" and not child.startswith(ZNODE_PREFIX)]
-    found: dict[str, Any] = {}
+    stats: dict[str, Any] = {}
     for top in tops:
-        if len(found) <= MAX_ZNODES_INSPECTED:
-            found |= await walk_tree(connection, top, MAX_ZNODES_INSPECTED)
-    return len(found), sum(bool(stat and stat.ephemeralOwner) for stat in found.values())
+        if len(stats) <= MAX_ZNODES_INSPECTED:
+            stats |= await walk_tree(connection, top, MAX_ZNODES_INSPECTED)
+    return len(stats), sum(bool(stat and stat.ephemeralOwner) for stat in stats.values())
 
 
-def _find_destructive_faults(ephemeral: int, syncs: bool) -> dict[str, str]:
+def _find_destructive_faults(ephemeral_count: int, syncs: bool) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
-    found: dict[str, str] = {}
-    if ephemeral:
+    damage: dict[str, str] = {}
+    if ephemeral_count:
         reason = (
-            f"{format_count(ephemeral, 'znode')} of it belong{'s' * (ephemeral == 1)} to somebody's session, which such a fault may end"
+            f"{format_count(ephemeral_count, 'znode')} of it belong{'s' * (ephemeral_count == 1)} to somebody's session, which such a "
+            "fault may end"
         )
-        found = dict.fromkeys(SESSION_ENDING_FAULTS, reason)
+        damage = dict.fromkeys(SESSION_ENDING_FAULTS, reason)
     if not syncs:
-        found["power"] = "forceSync is off: after a power cut the last writes are gone"
-    return found
+        damage["power"] = "forceSync is off: after a power cut the last writes are gone"
+    return damage
 
 
 async def _read_failover_s(node: Node, site: Site, options: Mapping[str, Any]) -> float | None:

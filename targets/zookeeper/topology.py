@@ -71,14 +71,14 @@ def connect(access: Access) -> AbstractAsyncContextManager[ZookeeperConnection]:
     return opening(new_connection(access))
 
 
-async def send_four_letter_command(access: Access, letters: str) -> str:
+async def send_four_letter_command(access: Access, command: str) -> str:
     """Send a four-letter command and return the response. Raise OSError if there is none."""
     try:
         async with asyncio.timeout(access.timeout_s):
             address = access.endpoint(access.node.port("client", PORT))
             reader, writer = await asyncio.open_connection(*address, ssl=build_context(access.options))
             try:
-                writer.write(letters.encode())
+                writer.write(command.encode())
                 return (await reader.read()).decode(errors="replace")
             finally:
                 writer.close()
@@ -106,12 +106,12 @@ async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
     return await filter_servers(site, options, ROLE_TIMEOUT_S, is_primary)
 
 
-async def map_in_batches(ask: Callable[[T], Awaitable[R]], of: Sequence[T]) -> list[R]:
+async def map_in_batches(function: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
     """Apply an async function to all items, BATCH_SIZE at a time, and return the results."""
-    found: list[R] = []
-    for start in range(0, len(of), BATCH_SIZE):
-        found += await asyncio.gather(*map(ask, of[start : start + BATCH_SIZE]))
-    return found
+    results: list[R] = []
+    for start in range(0, len(items), BATCH_SIZE):
+        results += await asyncio.gather(*map(function, items[start : start + BATCH_SIZE]))
+    return results
 
 
 async def list_children(connection: ZookeeperConnection, path: str) -> list[str]:
@@ -129,18 +129,18 @@ async def _get_children_and_stat(connection: ZookeeperConnection, path: str) -> 
         raise
 
 
-async def walk_tree(connection: ZookeeperConnection, path: str, most: int = 0) -> dict[str, Any]:
+async def walk_tree(connection: ZookeeperConnection, path: str, max_znodes: int = 0) -> dict[str, Any]:
     """Return path -> stat for a subtree, parents first. The stat is None for a znode that may not be read.
 
     The walk stops after the level at which `max_znodes` have been found; 0 means no limit.
     """
-    found: dict[str, Any] = {}
+    stats: dict[str, Any] = {}
     level = [path]
-    while level and (not most or len(found) < most):
+    while level and (not max_znodes or len(stats) < max_znodes):
         answers = dict(zip(level, await map_in_batches(lambda parent: _get_children_and_stat(connection, parent), level), strict=True))
-        found |= {parent: answer and answer[1] for parent, answer in answers.items()}
+        stats |= {parent: answer and answer[1] for parent, answer in answers.items()}
         level = [f"{parent.rstrip('/')}/{child}" for parent, answer in answers.items() if answer for child in answer[0]]
-    return found
+    return stats
 
 
 async def delete_run_tree(connection: ZookeeperConnection, path: str) -> int:

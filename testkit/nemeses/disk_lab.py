@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.target import Node
 
@@ -122,7 +122,7 @@ class DiskLab:
         assert self.volumes["works"], self.volumes
         self.devices = self.volumes["devices"]
         self.held = [os.open(device, os.O_RDONLY) for device in self.devices.values()]
-        self.plane = AgentPlane(self, lambda kind, fields: self.events.append((kind, dict(fields))), print)
+        self.plane = AgentBackend(self, lambda kind, fields: self.events.append((kind, dict(fields))), print)
 
     def inside(self, argv):
         """Return a command line that runs `argv` in the lab's namespaces."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.errors import LostError, SetupError, Unsupported
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from testkit.nemeses.lab import Lab, needs_lab
@@ -27,7 +27,7 @@ def lab():
 @pytest.fixture
 async def plane(lab):
     events = []
-    made = AgentPlane(lab, lambda kind, fields: events.append((kind, dict(fields))), lambda line: None)
+    made = AgentBackend(lab, lambda kind, fields: events.append((kind, dict(fields))), lambda line: None)
     made.events = events
     await made.open()
     yield made
@@ -234,4 +234,4 @@ async def test_agent_that_does_not_start_raises_a_setup_error(lab):
             return ["sh", "-c", "echo no such thing >&2; exit 3"]
 
     with pytest.raises(SetupError, match=r"did not start: .*no such thing"):
-        await AgentPlane(Broken(), lambda *_: None, print).open()
+        await AgentBackend(Broken(), lambda *_: None, print).open()

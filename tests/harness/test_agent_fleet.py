@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone
 from splitbrain.harness.clusters.backends.fleet import AgentFleet, merge_evidence, merge_mechanisms, split_command
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
@@ -122,7 +122,7 @@ def hosts():
 
 @pytest.fixture
 async def plane(hosts, monkeypatch):
-    made = AgentPlane(hosts, lambda *_: None, lambda line: None)
+    made = AgentBackend(hosts, lambda *_: None, lambda line: None)
     await made.open()
     yield made
     await made.close()
@@ -182,7 +182,7 @@ async def test_losing_one_agent_replaces_the_whole_fleet(hosts, plane):
 @needs_lab
 async def test_without_nft_policy_rules_partition_and_spare_the_controller(hosts, monkeypatch):
     monkeypatch.setattr(hosts, "argv", lambda node: HostsWithoutTools.argv(hosts, node))
-    made = AgentPlane(hosts, lambda *_: None, lambda line: None)
+    made = AgentBackend(hosts, lambda *_: None, lambda line: None)
     await made.open()
     try:
         assert (await made.mechanisms())["links"].name == "blackhole policy rules at the receiver"

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.docker.attach import find_nodes
 from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, _writable_mounts
@@ -33,7 +33,7 @@ class Host:
 
 
 def plane(calls):
-    made = AgentPlane(Host(), lambda *_: None, lambda line: None)
+    made = AgentBackend(Host(), lambda *_: None, lambda line: None)
     made._mechanisms = {effect: Mechanism(effect, "m") for effect in EFFECTS}
 
     async def call(do, **fields):

@@ -59,10 +59,10 @@ def test_counter_initial_value_must_be_a_number():
     ],
 )
 def test_invalid_budget_or_failed_cas_is_refused(budget, cas, said):
-    from splitbrain.harness.cli.options import check_question
+    from splitbrain.harness.cli.options import validate_request
 
     with pytest.raises(UsageError, match=said):
-        check_question(CheckRequest(budget=budget, failed_cas=cas))
+        validate_request(CheckRequest(budget=budget, failed_cas=cas))
 
 
 def test_usage_error_is_one_json_object_per_path(tmp_path, capfdbinary):

@@ -8,7 +8,7 @@ import xml.etree.ElementTree as xml
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.report.chart import HEIGHT, WIDTH, choose_ticks, draw_line_chart
 from splitbrain.harness.report.panels.clocks import draw_clock_chart, format_clock_table
@@ -61,7 +61,7 @@ async def test_lost_agent_is_reported_and_not_restarted_for_a_clock_reading():
         async def place(self, node):
             return NodeLocation(pids=(1,), netns="", addresses=())
 
-    plane, events = AgentPlane(Host(), None, None), asyncio.Queue()
+    plane, events = AgentBackend(Host(), None, None), asyncio.Queue()
     plane._link.gone.set()
     watching = asyncio.create_task(watch_clocks(plane, ["n1"], lambda kind, fields: events.put_nowait((kind, fields))))
     kind, fields = await asyncio.wait_for(events.get(), 5)

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from splitbrain.harness.clusters.docker.context import Endpoint, Tls, find_engine_endpoint, normalize_address
+from splitbrain.harness.clusters.docker.context import EngineEndpoint, Tls, find_engine_endpoint, normalize_address
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.core.errors import SetupError
 
@@ -110,8 +110,8 @@ def test_tls_settings_come_from_the_environment_or_context(monkeypatch, home):
         (certificates / f"{name}.pem").write_bytes(b"")
     ca, cert, key = (str(certificates / f"{name}.pem") for name in ("ca", "cert", "key"))
     base = {"DOCKER_HOST": "tcp://h:1", "DOCKER_CERT_PATH": str(certificates)}
-    assert find_engine_endpoint({**base, "DOCKER_TLS_VERIFY": "1"}) == Endpoint("tcp://h:1", Tls(ca, cert, key))
-    assert find_engine_endpoint({**base, "DOCKER_TLS": "1"}) == Endpoint("tcp://h:1", Tls(ca, cert, key, verify=False))
+    assert find_engine_endpoint({**base, "DOCKER_TLS_VERIFY": "1"}) == EngineEndpoint("tcp://h:1", Tls(ca, cert, key))
+    assert find_engine_endpoint({**base, "DOCKER_TLS": "1"}) == EngineEndpoint("tcp://h:1", Tls(ca, cert, key, verify=False))
     assert find_engine_endpoint({**base, "DOCKER_TLS_VERIFY": ""}).tls is None
     assert find_engine_endpoint({**base, "DOCKER_HOST": "unix:///s", "DOCKER_TLS_VERIFY": "1"}).tls is None
     assert find_engine_endpoint({"DOCKER_CERT_PATH": str(certificates), "DOCKER_TLS_VERIFY": "1"}).url == "tcp://localhost:2376"

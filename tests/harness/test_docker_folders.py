@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.cli.diagnostics.manual_fault import FaultResult
 from splitbrain.harness.cli.diagnostics.view import FaultView
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.docker.damage import describe_damage, record_damage
 from splitbrain.harness.clusters.docker.folders import describe_folders
 from splitbrain.harness.core.errors import Unsupported
@@ -156,7 +156,7 @@ class Host:
 
 
 def plane(calls, **opened):
-    made = AgentPlane(Host(), lambda *_: None, lambda line: None)
+    made = AgentBackend(Host(), lambda *_: None, lambda line: None)
     made._mechanisms = {"disk:damage": Mechanism("disk:damage", "m")}
 
     async def call(do, **fields):

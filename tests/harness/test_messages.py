@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.core.message import BadLine, parse_head, parse_message
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.maelstrom.links import LinkQuality, MessageLinks
-from splitbrain.harness.maelstrom.services import RETAINED_STATES, LastWriteWins, Linearizable, Sequential, Timestamps
+from splitbrain.harness.maelstrom.services import RETAINED_STATES, LastWriteWinsKv, LinearizableKv, SequentialKv, TimestampOracle
 from splitbrain.harness.report.message_diagram import draw_anomaly_messages
 from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
 
@@ -40,7 +40,7 @@ def test_valid_line_is_parsed_and_invalid_lines_are_described():
 
 
 def test_lin_kv_answers_as_documented():
-    store = Linearizable()
+    store = LinearizableKv()
     assert store.answer("n1", read("x"))["code"] == store.answer("n1", cas("x", 1, 2))["code"] == 20
     assert store.answer("n1", cas("x", 1, 2, create_if_not_exists=True)) == {"type": "cas_ok"}
     assert store.answer("n2", read("x")) == {"type": "read_ok", "value": 2}
@@ -53,7 +53,7 @@ def test_lin_kv_answers_as_documented():
 def test_seq_kv_serves_stale_but_monotonic_reads():
     stale = 0
     for seed in range(20):
-        store, seen = Sequential(Random(seed), lambda: 0.0), 0
+        store, seen = SequentialKv(Random(seed), lambda: 0.0), 0
         for value in range(1, 60):
             assert store.answer("n1", write("x", value))["type"] == "write_ok"
             assert store.answer("n1", read("x"))["value"] == value  # its own write
@@ -67,7 +67,7 @@ def test_seq_kv_serves_stale_but_monotonic_reads():
 @pytest.mark.parametrize("seed", range(20))
 def test_seq_kv_gets_fresher_by_requests_and_not_by_waiting(seed):
     now = 0.0
-    store = Sequential(Random(seed), lambda: now)
+    store = SequentialKv(Random(seed), lambda: now)
     for value in range(10):
         store.answer("n1", write("x", value))
     now = 600.0
@@ -81,7 +81,7 @@ def test_seq_kv_gets_fresher_by_requests_and_not_by_waiting(seed):
 
 def test_seq_kv_applies_changes_to_the_newest_state():
     for seed in range(50):
-        store = Sequential(Random(seed), lambda: 0.0)
+        store = SequentialKv(Random(seed), lambda: 0.0)
         store.answer("n1", write("x", 0))
         done = [store.answer(f"n{i}", cas("x", 0, i + 1))["type"] for i in range(8)]
         assert done.count("cas_ok") == 1
@@ -89,7 +89,7 @@ def test_seq_kv_applies_changes_to_the_newest_state():
 
 def test_lww_kv_loses_writes_and_agrees_in_the_end():
     now = 0.0
-    store = LastWriteWins(Random(3), lambda: now)
+    store = LastWriteWinsKv(Random(3), lambda: now)
     for value in range(50):
         store.answer("n1", write("x", value))
     assert len({store.answer("n1", read("x")).get("value") for _ in range(20)}) > 1
@@ -100,7 +100,7 @@ def test_lww_kv_gets_no_fresher_by_waiting():
     missed = 0
     for seed in range(20):
         now = [0.0]
-        store = LastWriteWins(Random(seed), lambda now=now: now[0])
+        store = LastWriteWinsKv(Random(seed), lambda now=now: now[0])
         store.answer("n1", write("x", 1))
         now[0] = 600.0
         missed += store.answer("n1", read("x"))["type"] == "error"
@@ -108,7 +108,7 @@ def test_lww_kv_gets_no_fresher_by_waiting():
 
 
 def test_lin_tso_counts():
-    clock = Timestamps()
+    clock = TimestampOracle()
     assert [clock.answer("n1", {"type": "ts"})["ts"] for _ in range(3)] == [0, 1, 2]
     assert clock.answer("n1", read("x"))["code"] == 10
 

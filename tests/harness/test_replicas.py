@@ -5,7 +5,7 @@ import random
 import threading
 
 from splitbrain.harness.clusters.replicas.compare import _format_cell
-from splitbrain.harness.clusters.replicas.convergence import Convergence, ConvergenceResult, format_convergence
+from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor, ConvergenceResult, format_convergence
 from splitbrain.harness.clusters.replicas.differences import (
     Difference,
     can_dump_replicas,
@@ -125,7 +125,7 @@ class FakeRun:
 
     def __init__(self, held, **more):
         self.s, self.index, self.target = 0.0, 0, Held(held, {}, **more)
-        self.looks = Convergence(self.target, self.target.accesses(), "", lambda: round(self.s * 1e9))
+        self.looks = ConvergenceMonitor(self.target, self.target.accesses(), "", lambda: round(self.s * 1e9))
 
     def nemesis(self, type_, f, value=None, process="nemesis:0"):
         self.looks.observe(Op(self.index, 0, process, type_, f, value))
@@ -246,15 +246,15 @@ def test_large_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
     async def watched():
         looking = asyncio.create_task(run.looks.watch())
         await asyncio.sleep(0.05)
-        often = run.looks.looks
+        often = run.looks.comparison_count
         held["n1"]["set"] = [1, 2, 3, 4]
         await asyncio.sleep(0.05)
-        until = run.looks.looks
+        until = run.looks.comparison_count
         await asyncio.sleep(0.05)
         assert often > 1
-        assert run.looks.looks == until  # the one that noticed was the last
+        assert run.looks.comparison_count == until  # the one that noticed was the last
         told = await run.looks.conclude()
-        assert run.looks.looks == until
+        assert run.looks.comparison_count == until
         assert any("n1 was left out: it held more than" in line for line in format_convergence(told))
         run.looks.waited_for = True
         run.looks.healed_event.set()
@@ -262,5 +262,5 @@ def test_large_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
         looking.cancel()
         return until
 
-    assert asyncio.run(watched()) < run.looks.looks
+    assert asyncio.run(watched()) < run.looks.comparison_count
     assert run.looks.apart

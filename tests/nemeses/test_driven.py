@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from splitbrain.harness.check.intervals import fault_intervals
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.generators import any_of, on_threads, phases, sleep
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.history.history import History
@@ -33,7 +33,7 @@ def lab():
 
 @needs_lab
 async def test_four_kinds_overlap_are_exercised_healed_recorded_and_replayed(lab, tmp_path):
-    plane = AgentPlane(lab, lambda *_: None, lambda line: None)
+    plane = AgentBackend(lab, lambda *_: None, lambda line: None)
     await plane.open()
     plan = {"interval_s": 3.0, "seed": 5, "failover_s": 0.5, "time_limit_s": 6.0, "nodes": ["n1", "n2", "n3"]}
     driver = ScheduleDriver(nemesis=KINDS, schedule="", **plan)

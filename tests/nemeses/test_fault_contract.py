@@ -12,7 +12,7 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.fault import View
@@ -34,7 +34,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab, pytest.mark.as
 async def beside():
     """A fault backend for three nodes, two of which have a TCP connection."""
     lab = Lab()
-    plane = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    plane = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     enter = ["nsenter", "--net=" + lab.netns("n1")]
     try:
         await plane.open()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from testkit.nemeses.lab import Lab, needs_lab
 
@@ -18,7 +18,7 @@ def lab():
 
 @pytest.fixture
 async def plane(lab):
-    made = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    made = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     await made.open()
     here, away = lab.place, {"n3"}
 

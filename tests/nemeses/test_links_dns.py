@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.nemeses.agent.links import dns
 from splitbrain.nemeses.agent.network import nft
@@ -69,7 +69,7 @@ def lab(tmp_path_factory):
 
 @pytest.fixture
 async def plane(lab):
-    made = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    made = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     await made.open()
     yield made
     await made.close()

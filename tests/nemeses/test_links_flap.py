@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from testkit.nemeses.lab import NET, Lab, bare_agent, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
@@ -21,7 +21,7 @@ def lab():
 
 @pytest.fixture
 async def plane(lab):
-    made = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    made = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     await made.open()
     yield made
     await made.close()

@@ -11,7 +11,7 @@ from copy import copy
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
 from splitbrain.nemeses.agent.quality.host_bursts import BASELINE_FLAG, ReceivedProbe, check_burst
 from splitbrain.nemeses.agent.quality.quality import Quality
@@ -61,7 +61,7 @@ async def any_plane(any_lab):
 
 
 async def open_backend(lab):
-    plane = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    plane = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     await plane.open()
     yield plane
     await plane.close()

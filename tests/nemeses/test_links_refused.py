@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.nemeses.agent.network.ports import Port
 from splitbrain.nemeses.agent.quality import netem_preflight
 from splitbrain.nemeses.agent.quality.netem import Netem
@@ -96,7 +96,7 @@ async def lab(request):
         pytest.skip(why)
     made = {**STAND_INS, **REAL}[request.param]()
     made.enter = {name: ["nsenter", "--net=" + made.netns(name)] for name in ("n1", "n2", "n3", "home")}
-    made.plane = AgentPlane(made, lambda kind, fields: None, lambda line: None)
+    made.plane = AgentBackend(made, lambda kind, fields: None, lambda line: None)
     with EchoServer(made.enter["n2"], NET + "2"):
         await made.plane.open()
         yield made

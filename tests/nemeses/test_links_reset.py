@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.nemeses.agent.links import resets
 from testkit.nemeses.lab import NET, Lab, needs_lab
 from tests.nemeses.host_lab import Hosts
@@ -77,7 +77,7 @@ def lab(request):
 
 @pytest.fixture
 async def plane(lab):
-    made = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    made = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     await made.open()
     yield made
     await made.close()

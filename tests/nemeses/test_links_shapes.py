@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.nemeses.agent.quality import netem_preflight
 from splitbrain.nemeses.agent.quality.netem import Netem
 from splitbrain.nemeses.agent.undo.ledger import Ledger
@@ -74,7 +74,7 @@ def lab(request):
 
 @pytest.fixture
 async def plane(lab):
-    made = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
+    made = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
     await made.open()
     yield made
     await made.close()

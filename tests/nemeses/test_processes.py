@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.agent.processes.process import is_stopped
@@ -39,7 +39,7 @@ async def plane(lab):
         events.append((kind, fields))
         up[kind] = lab.services["n1"].poll() is None
 
-    made = AgentPlane(lab, emit, lambda line: None)
+    made = AgentBackend(lab, emit, lambda line: None)
     made.events, made.n1_was_up = events, up
     await made.open()
     yield made

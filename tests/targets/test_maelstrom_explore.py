@@ -7,7 +7,7 @@ import re
 import pytest
 
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order
-from splitbrain.harness.maelstrom.explore.starter import Starter, find_python_interpreter
+from splitbrain.harness.maelstrom.explore.starter import ProgramStarter, find_python_interpreter
 from splitbrain.harness.store.messages import read_messages
 from tests.harness.runs import find_only_run, splitbrain, wait_until_false
 from tests.targets.maelstrom_runs import EXAMPLES, NODES, build_go_program
@@ -84,7 +84,7 @@ def test_warm_start_of_script_behaves_like_cold_start(tmp_path):
     home = tmp_path / "home"
     home.mkdir()
     outputs = []
-    for starter in (Starter([str(script), "a b"]), Starter([str(script), "a b"])):
+    for starter in (ProgramStarter([str(script), "a b"]), ProgramStarter([str(script), "a b"])):
         if outputs:
             starter.close()  # then it starts the program itself
         for _ in range(2):

@@ -47,8 +47,10 @@ class Counter(Model):
 
     def canonical(self, act: Act) -> Act:
         """Turn every update without a result into `add`."""
-        known = act.f != "read" and (isinstance(act.argument, int) or (act.argument is None and act.f in ("increment", "decrement")))
-        return act._replace(f="add", argument=get_delta(act)) if known else act
+        is_valid_update = act.f != "read" and (
+            isinstance(act.argument, int) or (act.argument is None and act.f in ("increment", "decrement"))
+        )
+        return act._replace(f="add", argument=get_delta(act)) if is_valid_update else act
 
     def reads(self, act: Act) -> bool:
         """Return True for a read, and for adding zero."""

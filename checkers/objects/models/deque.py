@@ -45,12 +45,12 @@ class Deque(Container):
 
         Those are two pushes, two pops of known values, and any two acts on different known values.
         """
-        (what, end), (another, other_end) = one.f.split("_"), other.f.split("_")
+        (verb, end), (other_verb, other_end) = one.f.split("_"), other.f.split("_")
         if end == other_end:
-            return one == other and what == "pop" and one.result is not UNKNOWN
-        if what == another == "push":
+            return one == other and verb == "pop" and one.result is not UNKNOWN
+        if verb == other_verb == "push":
             return True
         values = [act.argument if act.f in self.puts else act.result for act in (one, other)]
         if None in values or UNKNOWN in values:
             return False
-        return what == another == "pop" or values[0] != values[1]
+        return verb == other_verb == "pop" or values[0] != values[1]

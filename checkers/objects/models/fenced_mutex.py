@@ -38,13 +38,13 @@ class FencedMutex(Mutex):
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the next state, or nothing if the act is illegal. A crashed acquire gets the smallest token, which forbids the least."""
-        holder, last = state
-        after = [*super().step(holder, act)]
-        if not after or act.f == "release" or act.result == REFUSED:
-            return [(one, last) for one in after]
+        holder, last_token = state
+        next_holders = [*super().step(holder, act)]
+        if not next_holders or act.f == "release" or act.result == REFUSED:
+            return [(next_holder, last_token) for next_holder in next_holders]
         if act.result is UNKNOWN:
-            return [(after[0], last if last is None else last + 1)]
-        return [(after[0], act.result)] if last is None or act.result > last else []
+            return [(next_holders[0], last_token if last_token is None else last_token + 1)]
+        return [(next_holders[0], act.result)] if last_token is None or act.result > last_token else []
 
     def part(self, act: Act) -> Hashable:
         """Return the process, as for a mutex: a subsequence of increasing tokens still increases."""

@@ -37,18 +37,18 @@ class Lease(Model):
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the next state, or nothing if the act is illegal."""
-        holder, last = state
+        holder, last_number = state
         if act.f == "release":
-            return [(None, last)] if holder == act.process else [state]
+            return [(None, last_number)] if holder == act.process else [state]
         if act.f == "acquire":
-            return [(act.process, last)] if act.result != REFUSED else [state] if holder is not None else []
+            return [(act.process, last_number)] if act.result != REFUSED else [state] if holder is not None else []
         if act.result is UNKNOWN or act.result == REFUSED:
             return [state]
         if holder != act.process:
             return []
         if act.f == "holds":
             return [state]
-        return [(holder, act.result)] if last is None or act.result > last else []
+        return [(holder, act.result)] if last_number is None or act.result > last_number else []
 
     def reads(self, act: Act) -> bool:
         """Return True for acts that change neither the holder nor the number."""
@@ -62,14 +62,16 @@ class Lease(Model):
 
     def state_text(self, state: Any) -> str:
         """Describe the state, such as `was given to process 3 last, last number 7`."""
-        holder, last = state
-        return ("is free" if holder is None else f"was given to process {holder} last") + ("" if last is None else f", last number {last}")
+        holder, last_number = state
+        return ("is free" if holder is None else f"was given to process {holder} last") + (
+            "" if last_number is None else f", last number {last_number}"
+        )
 
     def why_not(self, state: Any, act: Act) -> str:
         """Say which process holds the lease, or which number came before."""
-        holder, last = state
+        holder, last_number = state
         if act.f == "acquire":
             return "it was told that somebody has it"
         if holder != act.process:
             return "it has been given back" if holder is None else f"process {holder} got it since"
-        return f"it got number {show(act.result)}, and {last} was given before"
+        return f"it got number {show(act.result)}, and {last_number} was given before"

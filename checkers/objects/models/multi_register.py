@@ -56,10 +56,10 @@ class MultiRegister(Model):
         return [frozenset((key, value) for key, value in values.items() if value is not None)]
 
     def _get_effect(self, act: Act) -> Effect:
-        found = self.effects.get(act)
-        if found is None:
-            found = self.effects[act] = _compute_effect(act, "op")
-        return found
+        effect = self.effects.get(act)
+        if effect is None:
+            effect = self.effects[act] = _compute_effect(act, "op")
+        return effect
 
     def reads(self, act: Act) -> bool:
         """Return whether the act writes nothing."""
@@ -87,8 +87,8 @@ class MultiRegister(Model):
         leader: dict[Any, Any] = {}
 
         def find(key: Any) -> Any:
-            while (above := leader.setdefault(key, key)) != key:
-                key = above
+            while (parent := leader.setdefault(key, key)) != key:
+                key = parent
             return key
 
         touched = [sorted(self._get_effect(act).keys, key=repr) for act in acts]
@@ -115,7 +115,7 @@ class MultiRegister(Model):
 def _compute_effect(act: Act, where: str) -> Effect:
     if act.f == "txn":
         invoked, completed = _parse_micro_ops(act.argument, where), None if act.result is UNKNOWN else _parse_micro_ops(act.result, where)
-        if completed is not None and [one[:2] for one in completed] != [one[:2] for one in invoked]:
+        if completed is not None and [mop[:2] for mop in completed] != [mop[:2] for mop in invoked]:
             raise HistoryError(f"{where}: its completion has other micro-ops than its invocation", way_out="the same, with the values read")
         return _replay(invoked if completed is None else completed, completed is not None)
     if act.f == "write":
@@ -125,29 +125,29 @@ def _compute_effect(act: Act, where: str) -> Effect:
     return _replay([("r", key, value) for key, value in _parse_object(act.result, where)], True)
 
 
-def _replay(micro: Sequence[tuple[str, Any, Any]], seen: bool) -> Effect:
+def _replay(micro_ops: Sequence[tuple[str, Any, Any]], has_results: bool) -> Effect:
     """Run the micro-ops in turn, and return what they require and what they write. Reads count only if `has_results`."""
     reads: dict[Any, Any] = {}
     writes: dict[Any, Any] = {}
     possible = True
-    for kind, key, value in micro:
+    for kind, key, value in micro_ops:
         # A read after the act's own write must return that write. Any other read is a requirement on the state before the
         # act.
         if kind == "w":
             writes[key] = value
-        elif seen and key in writes:
+        elif has_results and key in writes:
             possible = possible and writes[key] == value
-        elif seen:
+        elif has_results:
             possible = possible and reads.setdefault(key, value) == value
-    return Effect(reads, writes, frozenset(key for _, key, _ in micro), possible)
+    return Effect(reads, writes, frozenset(key for _, key, _ in micro_ops), possible)
 
 
 def _parse_micro_ops(value: Any, where: str) -> list[tuple[str, Any, Any]]:
     """Parse frozen micro-ops into [("r" or "w", key, value)]."""
     items = value[1:] if isinstance(value, tuple) and value[0] == "[" else None
-    if items is None or not all(isinstance(one, tuple) and one[0] == "[" and len(one) == 4 and one[1] in READS | WRITES for one in items):
+    if items is None or not all(isinstance(mop, tuple) and mop[0] == "[" and len(mop) == 4 and mop[1] in READS | WRITES for mop in items):
         raise HistoryError(f"{where}: {show(value)} is not a list of micro-ops", way_out='["r", key, null] and ["w", key, value] are known')
-    return [("r" if one[1] in READS else "w", one[2], one[3]) for one in items]
+    return [("r" if mop[1] in READS else "w", mop[2], mop[3]) for mop in items]
 
 
 def _parse_object(value: Any, where: str, *, keys: bool = False) -> list[tuple[Any, Any]]:

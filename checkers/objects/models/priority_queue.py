@@ -60,8 +60,8 @@ class PriorityQueue(Container):
         if not state:
             return []
         first = state[self.end][0]
-        places = range(len(state)) if self.end == 0 else range(len(state) - 1, -1, -1)
-        return [*takewhile(lambda at: state[at][0] == first, places)]
+        positions = range(len(state)) if self.end == 0 else range(len(state) - 1, -1, -1)
+        return [*takewhile(lambda at: state[at][0] == first, positions)]
 
     def next(self, state: Any, act: Act) -> Any:
         """Return an element of the first rank."""
@@ -79,10 +79,10 @@ class PriorityQueue(Container):
         """Return True for two inserts, for two equal polls, and for an insert that ranks after the polled element."""
         if one.f == other.f:
             return one.f == "insert" or one.result == other.result is not UNKNOWN
-        put, got = (one, other) if one.f == "insert" else (other, one)
-        if put.f != "insert" or got.result is UNKNOWN or got.result is None:
+        put, take = (one, other) if one.f == "insert" else (other, one)
+        if put.f != "insert" or take.result is UNKNOWN or take.result is None:
             return False
-        low, high = (got.result, put.argument) if self.end == 0 else (put.argument, got.result)
+        low, high = (take.result, put.argument) if self.end == 0 else (put.argument, take.result)
         return _get_comparison_type(low) == _get_comparison_type(high) is not None and bool(thaw(low) < thaw(high))
 
 

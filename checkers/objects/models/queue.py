@@ -42,5 +42,5 @@ class Queue(Container):
         """Return True for an enqueue and a dequeue or peek of another value, and for two equal dequeues."""
         if one.f == other.f:
             return one.f == "dequeue" and one.result == other.result is not UNKNOWN
-        put, got = (one, other) if one.f == "enqueue" else (other, one)
-        return put.f == "enqueue" and got.result not in (UNKNOWN, None, put.argument)
+        put, take = (one, other) if one.f == "enqueue" else (other, one)
+        return put.f == "enqueue" and take.result not in (UNKNOWN, None, put.argument)

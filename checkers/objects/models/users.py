@@ -20,9 +20,9 @@ class UserModel(Model):
 
     typed: ClassVar[bool] = False
 
-    def __init__(self, name: str, made: type, settings: Mapping[str, Any]) -> None:
+    def __init__(self, name: str, model_class: type, settings: Mapping[str, Any]) -> None:
         try:
-            wrapped = made(**settings)
+            wrapped = model_class(**settings)
         except Exception as error:  # a user's class may fail in any way
             line = next((frame.lineno for frame in reversed(traceback.extract_tb(error.__traceback__))), 0)
             raise UsageError(
@@ -33,7 +33,7 @@ class UserModel(Model):
         self.wrapped, self.initial = wrapped, wrapped.initial
         self.by_process = bool(getattr(wrapped, "by_process", False))  # type: ignore[misc]
         self.by_ext = True  # type: ignore[misc]
-        self.name, self.source = made.__name__, name  # type: ignore[misc]
+        self.name, self.source = model_class.__name__, name  # type: ignore[misc]
         for attribute in ("fs", "silent", "asks", "refusals"):
             setattr(self, attribute, frozenset(getattr(wrapped, attribute, ())))
         self.names = dict(getattr(wrapped, "names", {}))  # type: ignore[misc]

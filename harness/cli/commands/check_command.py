@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.many_files import check_paths
-from splitbrain.harness.cli.options import check_question, resolve_history_path
+from splitbrain.harness.cli.options import resolve_history_path, validate_request
 from splitbrain.harness.cli.stored_verdict import format_results, use_stored_verdict
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import escape_lines
@@ -25,23 +25,23 @@ if TYPE_CHECKING:
 _EXIT_CODE_ORDER = [0, 2, 1, 254]  # valid, unknown, invalid, error: from best to worst
 
 
-def check_command(paths: Sequence[Path], question: CheckRequest, as_json: bool, details: bool = False, junit: Path | None = None) -> int:
+def check_command(paths: Sequence[Path], request: CheckRequest, as_json: bool, details: bool = False, junit: Path | None = None) -> int:
     """Check all paths and return the worst exit code. Invalid options are reported once, or once per path with --json."""
     check_junit_path(junit)
     usage_error = ""
     try:
-        check_question(question)
+        validate_request(request)
     except UsageError as error:
         if not as_json:
             raise
         usage_error = str(error)
-    codes, judged = [], list[tuple[Results, float]]()
+    codes, timed_results = [], list[tuple[Results, float]]()
     paths = list(map(resolve_history_path, paths))
-    answers = ((make_error_results(str(path), usage_error), 0.0) for path in paths) if usage_error else check_paths(paths, question)
-    for path, (results, seconds) in zip(paths, answers, strict=True):
+    outcomes = ((make_error_results(str(path), usage_error), 0.0) for path in paths) if usage_error else check_paths(paths, request)
+    for path, (results, seconds) in zip(paths, outcomes, strict=True):
         if results.error:
-            results = use_stored_verdict(path, question, results.error) or results
-        judged.append((results, seconds))
+            results = use_stored_verdict(path, request, results.error) or results
+        timed_results.append((results, seconds))
         codes.append(results.exit_code)
         if as_json:
             if results.error:
@@ -63,11 +63,11 @@ def check_command(paths: Sequence[Path], question: CheckRequest, as_json: bool, 
         from splitbrain.harness.report.summary import format_labelled
 
         print(format_labelled("more", f"{'' if details else '--details shows all figures; '}`splitbrain explain` proves each finding"))
-    report_to_ci(judged, junit, as_json)
+    report_to_ci(timed_results, junit, as_json)
     return max(codes, key=_EXIT_CODE_ORDER.index, default=254)
 
 
-def report_to_ci(judged: Sequence[tuple[Results, float]], junit: Path | None, as_json: bool, plan: Plan | None = None) -> None:
+def report_to_ci(timed_results: Sequence[tuple[Results, float]], junit: Path | None, as_json: bool, plan: Plan | None = None) -> None:
     """Write the JUnit file and the GitHub annotations. With --json only JSON goes to stdout. `plan`, if given, names the test case."""
     from splitbrain.harness.report.failures import isolate_failure
 
@@ -75,12 +75,12 @@ def report_to_ci(judged: Sequence[tuple[Results, float]], junit: Path | None, as
         from splitbrain.harness.report.junit import make_test_case_name, write_junit
 
         with isolate_failure("writing the JUnit file", str(junit)):
-            write_junit(junit, judged, make_test_case_name(plan) if plan else "")
+            write_junit(junit, timed_results, make_test_case_name(plan) if plan else "")
     if not as_json and "GITHUB_ACTIONS" in os.environ:
         from splitbrain.harness.report.github import report_to_github
 
         with isolate_failure("reporting to GitHub", ""):
-            report_to_github([results for results, _ in judged])
+            report_to_github([results for results, _ in timed_results])
 
 
 def check_junit_path(junit: Path | None) -> None:

@@ -46,50 +46,50 @@ class DiffOptions(NamedTuple):
     as_json: bool
 
 
-def diff_command(plan: Plan, asked: DiffOptions) -> int:
+def diff_command(plan: Plan, options: DiffOptions) -> int:
     """Compare the replicas. Return 0 if all are equal, 1 if something differs, and 2 if a node did not answer."""
 
     check_attach(plan)
-    given = [text for text in (asked.addresses, asked.run, "containers" if plan.attach else "") if text]
-    if len(given) != 1:
-        raise UsageError("the nodes' location is missing" if not given else "the nodes' location is given twice", way_out=LOCATION_HINT)
-    if asked.lasts and asked.watch:
+    locations = [text for text in (options.addresses, options.run, "containers" if plan.attach else "") if text]
+    if len(locations) != 1:
+        raise UsageError("the nodes' location is missing" if not locations else "the nodes' location is given twice", way_out=LOCATION_HINT)
+    if options.lasts and options.watch:
         raise UsageError("--for and --watch exclude each other", way_out="give one of them")
-    lasts_s = parse_duration_option(asked.lasts, "to look for") if asked.lasts else math.inf if asked.watch else 0.0
-    folder = find_stored_run(Path(plan.store), asked.run).resolve() if asked.run else None  # resolved because `latest` is a symlink
+    duration_s = parse_duration_option(options.lasts, "to look for") if options.lasts else math.inf if options.watch else 0.0
+    folder = find_stored_run(Path(plan.store), options.run).resolve() if options.run else None  # resolved because `latest` is a symlink
     if folder is not None:
         plan = _read_run_plan(folder, plan)
-    plan.target_options |= parse_key_values(list(asked.options), "-o")
+    plan.target_options |= parse_key_values(list(options.options), "-o")
     target = make_target(plan)
     if not can_dump_replicas(target):
         message = f"{target.name} cannot show the data of a single node: its client has no dump"
         raise UsageError(message, way_out="quorum_store and etcd have it; for a target of your own: docs/write-a-target.md")
-    site = _locate_nodes(plan, target, asked, folder)
+    site = _locate_nodes(plan, target, options, folder)
     try:
-        compared = asyncio.run(_compare(site, target, asked, lasts_s))
+        comparison = asyncio.run(_compare(site, target, options, duration_s))
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
-    _print_comparison(compared, asked.as_json)
-    return compared.exit_code
+    _print_comparison(comparison, options.as_json)
+    return comparison.exit_code
 
 
-async def _compare(site: Site, target: Target, asked: DiffOptions, lasts_s: float) -> Comparison:
-    last: list[int] = []
+async def _compare(site: Site, target: Target, options: DiffOptions, duration_s: float) -> Comparison:
+    printed_counts: list[int] = []
 
-    def print_progress(compared: Comparison) -> None:
-        count = len(compared.differences)
-        if lasts_s and not compared.equal and last[-1:] != [count]:
-            silent = f"; no answer of {', '.join(compared.silent)}" if compared.silent else ""
-            print(f"{compared.took_s:6.1f} s  differing keys: {count}{silent}", file=sys.stderr, flush=True)
-            last.append(count)
+    def print_progress(comparison: Comparison) -> None:
+        count = len(comparison.differences)
+        if duration_s and not comparison.equal and printed_counts[-1:] != [count]:
+            silent = f"; no answer of {', '.join(comparison.silent)}" if comparison.silent else ""
+            print(f"{comparison.took_s:6.1f} s  differing keys: {count}{silent}", file=sys.stderr, flush=True)
+            printed_counts.append(count)
 
-    async with site as reached:
+    async with site as opened_site:
         # A role other than "node" is the name of a compose service and is kept.
-        roles = [target.role(node.index) if node.role == "node" else node.role for node in reached.nodes]
-        reached.nodes = [msgspec.structs.replace(node, role=role) for node, role in zip(reached.nodes, roles, strict=True)]
-        if len(reached.nodes) < 2:
+        roles = [target.role(node.index) if node.role == "node" else node.role for node in opened_site.nodes]
+        opened_site.nodes = [msgspec.structs.replace(node, role=role) for node, role in zip(opened_site.nodes, roles, strict=True)]
+        if len(opened_site.nodes) < 2:
             raise UsageError("a single node cannot be compared", way_out="name each node of the cluster")
-        return await compare_replicas(target, reached, asked.prefix, lasts_s, print_progress)
+        return await compare_replicas(target, opened_site, options.prefix, duration_s, print_progress)
 
 
 def _read_run_plan(folder: Path, plan: Plan) -> Plan:
@@ -106,10 +106,10 @@ def _read_run_plan(folder: Path, plan: Plan) -> Plan:
     return stored
 
 
-def _locate_nodes(plan: Plan, target: Target, asked: DiffOptions, folder: Path | None) -> Site:
+def _locate_nodes(plan: Plan, target: Target, options: DiffOptions, folder: Path | None) -> Site:
     """Return a context manager that provides access to the nodes. Raise SplitbrainError if they cannot be located."""
-    if asked.addresses:
-        return nullcontext(site_at_addresses([part.strip() for part in asked.addresses.split(",")], target.opt))
+    if options.addresses:
+        return nullcontext(site_at_addresses([part.strip() for part in options.addresses.split(",")], target.opt))
     if folder is not None and plan.cluster == "local":
         return nullcontext(_join_local_run(folder, target))
     if folder is not None and plan.cluster != "docker":
@@ -123,9 +123,9 @@ def _locate_nodes(plan: Plan, target: Target, asked: DiffOptions, folder: Path |
         from splitbrain.harness.clusters.docker.project import open_detected_nodes
 
         return open_detected_nodes(plan.attach, target)
-    ours = folder is not None and not plan.attach
-    attach = Attach(label=f"{RUN}={folder.name.rpartition('-')[2]}") if folder is not None and ours else plan.attach
-    return open_containers(attach, sorted(set(target.ports.values())), target.opt, ours)
+    is_our_cluster = folder is not None and not plan.attach
+    attach = Attach(label=f"{RUN}={folder.name.rpartition('-')[2]}") if folder is not None and is_our_cluster else plan.attach
+    return open_containers(attach, sorted(set(target.ports.values())), target.opt, is_our_cluster)
 
 
 def _join_local_run(folder: Path, target: Target) -> ClientSite:
@@ -144,12 +144,12 @@ def _join_local_run(folder: Path, target: Target) -> ClientSite:
     return ClientSite(nodes, target.opt, lambda node, port: (addresses[node.name], port), run_id)
 
 
-def _print_comparison(compared: Comparison, as_json: bool) -> None:
+def _print_comparison(comparison: Comparison, as_json: bool) -> None:
     if as_json:
-        print(msgspec.json.encode(compared, enc_hook=str).decode(), flush=True)
+        print(msgspec.json.encode(comparison, enc_hook=str).decode(), flush=True)
         return
-    if compared.differences:
+    if comparison.differences:
         from rich.console import Console
 
-        Console().print(build_difference_table(compared))
-    print("\n".join(summarize_comparison(compared)), flush=True)
+        Console().print(build_difference_table(comparison))
+    print("\n".join(summarize_comparison(comparison)), flush=True)

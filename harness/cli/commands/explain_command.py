@@ -14,7 +14,7 @@ from splitbrain.harness.check.case import Case, CheckRequest, read_case, read_re
 from splitbrain.harness.check.checking import check_case
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.shrink import shrink
-from splitbrain.harness.cli.options import check_question, resolve_history_path
+from splitbrain.harness.cli.options import resolve_history_path, validate_request
 from splitbrain.harness.cli.stored_verdict import use_stored_verdict
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import UntrustedCodeError
@@ -40,39 +40,39 @@ class OutputOptions(NamedTuple):
     dot: Path | None = None
 
 
-def explain_command(path: Path, question: CheckRequest, telling: OutputOptions) -> int:
+def explain_command(path: Path, request: CheckRequest, output: OutputOptions) -> int:
     """Check the history and explain its anomalies, shrinking it first with --minimize. Return the verdict's exit code."""
-    check_question(question)
-    _validate_output_options(telling)
+    validate_request(request)
+    _validate_output_options(output)
     path = resolve_history_path(path)
     try:
-        case, results = _check_history(path, question, telling)
+        case, results = _check_history(path, request, output)
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
-    shown = [found for found in results.anomalies if telling.anomaly in ("", found.type)]
-    if telling.anomaly and not shown:
+    selected = [candidate for candidate in results.anomalies if output.anomaly in ("", candidate.type)]
+    if output.anomaly and not selected:
         present = ", ".join(results.counts) or "none"
-        raise UsageError(f"{path} has no anomaly {telling.anomaly!r}", way_out=f"it has: {present}")
-    if telling.minimize and shown:
-        return _minimize(path, case, results, question, telling, shown[0].type)
-    print(_format_explanation(case, results, telling.most, telling.anomaly))
-    _write_cycle_graphs(results, telling, telling.anomaly)
+        raise UsageError(f"{path} has no anomaly {output.anomaly!r}", way_out=f"it has: {present}")
+    if output.minimize and selected:
+        return _minimize(path, case, results, request, output, selected[0].type)
+    print(_format_explanation(case, results, output.most, output.anomaly))
+    _write_cycle_graphs(results, output, output.anomaly)
     return results.exit_code
 
 
-def _check_history(path: Path, question: CheckRequest, output: OutputOptions) -> tuple[Case, Results]:
+def _check_history(path: Path, request: CheckRequest, output: OutputOptions) -> tuple[Case, Results]:
     """Read and check the history.
 
     If that needs untrusted code from someone else's run, use the stored witnesses instead. Shrinking cannot: it needs the checkers.
     """
     try:
-        case = read_case(path, question)
+        case = read_case(path, request)
     except UntrustedCodeError as refusal:
-        stored = None if output.minimize else use_stored_verdict(path, question, str(refusal))
+        stored = None if output.minimize else use_stored_verdict(path, request, str(refusal))
         if stored is None:
             raise
         return read_recorded_case(path), stored
-    return case, check_case(case, question)
+    return case, check_case(case, request)
 
 
 def _validate_output_options(output: OutputOptions) -> None:
@@ -96,7 +96,7 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
         return
     from splitbrain.harness.report.cycle_picture import format_dot
 
-    text = format_dot([found for found in results.anomalies if type_ in ("", found.type)][: output.most])
+    text = format_dot([candidate for candidate in results.anomalies if type_ in ("", candidate.type)][: output.most])
     if not text:
         print(f"\n{output.dot} is not written: none of these anomalies is a cycle of transactions")
         return
@@ -108,22 +108,22 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
     print(f"\n{output.dot}: {count} {'cycle' if count == 1 else 'cycles'} drawn; dot -Tsvg -O {output.dot} makes images of them")
 
 
-def _format_explanation(case: Case, results: Results, most: int, type_: str) -> str:
-    shown = [found for found in results.anomalies if type_ in ("", found.type)]
-    if not shown:
+def _format_explanation(case: Case, results: Results, max_anomalies: int, type_: str) -> str:
+    selected = [candidate for candidate in results.anomalies if type_ in ("", candidate.type)]
+    if not selected:
         return escape_lines(format_verdict(results, in_full=True))
     parts = format_summary(results)
-    for number, anomaly in enumerate(shown[:most], 1):
+    for number, anomaly in enumerate(selected[:max_anomalies], 1):
         with isolate_failure("the explanation of an anomaly", results.path):
             parts += [
                 "",
-                f"── {number} of {len(shown)} ".ljust(118, "─"),
+                f"── {number} of {len(selected)} ".ljust(118, "─"),
                 "",
                 label_nodes(explain_anomaly(anomaly, case.history), results.nodes),
             ]
             parts += ["", "Messages:", *messages] if (messages := draw_anomaly_messages(Path(case.path), anomaly)) else []
-    if len(shown) > most:
-        parts += ["", f"{len(shown) - most} more: --most {len(shown)} shows them all"]
+    if len(selected) > max_anomalies:
+        parts += ["", f"{len(selected) - max_anomalies} more: --most {len(selected)} shows them all"]
     if results.not_:
         holds = ", ".join(results.holds) or "none that is known"
         parts += ["", f"Weakest models ruled out: {', '.join(results.not_)}. Strongest that still hold: {holds}."]
@@ -139,21 +139,23 @@ def _choose_output(path: Path) -> Path:
     return path / "minimal.jsonl"
 
 
-def _minimize(path: Path, case: Case, results: Results, question: CheckRequest, output: OutputOptions, type_: str) -> int:
+def _minimize(path: Path, case: Case, results: Results, request: CheckRequest, output: OutputOptions, type_: str) -> int:
     out_path = output.out or _choose_output(path)
-    original = next(found for found in results.anomalies if found.type == type_)
-    shrunk = shrink(case, original, question, lambda line: print(line, file=sys.stderr), output.patience)
-    name = question.as_model or infer_model(case.history)
+    original = next(candidate for candidate in results.anomalies if candidate.type == type_)
+    shrunk = shrink(case, original, request, lambda line: print(line, file=sys.stderr), output.patience)
+    name = request.as_model or infer_model(case.history)
     if name and ".py" not in name:
         shrunk.history.header["model"] = name  # the model may not be inferable from fewer operations
     write_history(shrunk.history, out_path)
     before, after = case.history.operations, shrunk.history.operations
-    left = f"{out_path}: {after} of {before} operations, still {type_}"
+    summary = f"{out_path}: {after} of {before} operations, still {type_}"
     end = "Nothing more can be left out" if shrunk.smallest else "It may shrink further with a higher --patience"
-    print(left + f". {end} (asked {format_times(shrunk.asked)}).\n", flush=True)
-    small = case._replace(history=shrunk.history)
-    rechecked = check_case(small.clients_only() if case.context.is_run else small, question)  # the small file lacks the run's plan and logs
+    print(summary + f". {end} (asked {format_times(shrunk.asked)}).\n", flush=True)
+    shrunk_case = case._replace(history=shrunk.history)
+    rechecked = check_case(
+        shrunk_case.clients_only() if case.context.is_run else shrunk_case, request
+    )  # the small file lacks the run's plan and logs
     rechecked.path = str(out_path)
-    print(_format_explanation(small, rechecked, output.most, type_))
+    print(_format_explanation(shrunk_case, rechecked, output.most, type_))
     _write_cycle_graphs(rechecked, output, type_)
     return results.exit_code

@@ -33,7 +33,7 @@ PLACEHOLDER_DRIVER_ARGS: Mapping[str, Any] = {
 
 
 def fault_command(
-    kind: str, plan: Plan, lasts: str, nodes: Sequence[str], target: str, given: Sequence[str], quiet: bool, as_json: bool
+    kind: str, plan: Plan, duration: str, nodes: Sequence[str], target: str, param_texts: Sequence[str], quiet: bool, as_json: bool
 ) -> int:
     """Inject the fault. Return 0 if it was verified and then healed, otherwise 2.
 
@@ -42,16 +42,16 @@ def fault_command(
     from splitbrain.harness.cli.diagnostics.manual_fault import run_manual_fault
     from splitbrain.harness.cli.diagnostics.view import FaultView
 
-    lasts_s = parse_duration_option(lasts, "that a fault can last")
+    duration_s = parse_duration_option(duration, "that a fault can last")
     check_seed(plan.seed)
-    line = _build_schedule_line(kind, target, parse_json_options(given, "-p"))
-    chosen = split_list_option(nodes)
-    if chosen and target:
+    line = _build_schedule_line(kind, target, parse_json_options(param_texts, "-p"))
+    node_names = split_list_option(nodes)
+    if node_names and target:
         raise UsageError("--nodes and --target both choose the nodes", way_out="give one of them")
     _choose_cluster(plan, line)
     view = FaultView(text_only=quiet, silent=as_json)
     try:
-        outcome = run_manual_fault(plan, line, chosen, lasts_s, view)
+        outcome = run_manual_fault(plan, line, node_names, duration_s, view)
     except KeyboardInterrupt:
         print("interrupted before anything was broken", file=sys.stderr)
         return EXIT_INTERRUPTED
@@ -91,8 +91,8 @@ def _build_schedule_line(kind: str, target: str, params: Mapping[str, Any]) -> d
     fault = find("faults", kind)
     for key, value in params.items():
         if key not in fault.params:
-            known = ", ".join(fault.params) or "none"
-            raise UsageError(f"{kind} has no parameter {key!r}", way_out=f"its parameters: {known}; splitbrain list faults")
+            known_params = ", ".join(fault.params) or "none"
+            raise UsageError(f"{kind} has no parameter {key!r}", way_out=f"its parameters: {known_params}; splitbrain list faults")
         if isinstance(value, str) and _FAILOVER_MULTIPLE.search(value):
             raise UsageError(f"-p {key}={value}: T is unknown without a target", way_out="give it in seconds: 5s")
     line = {"fault": fault.name, **({"target": target} if target else {}), **params}

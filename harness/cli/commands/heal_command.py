@@ -13,10 +13,10 @@ from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import format_count
 
 
-def heal_command(everyone: bool, ssh: Ssh) -> int:
+def heal_command(include_running: bool, ssh: Ssh) -> int:
     """Heal every cluster and the given ssh hosts. Return 0 if nothing is left, and 1 if something could not be removed."""
     removed = failed = 0
-    where = ""
+    scope_note = ""
     printed: list[str] = []
 
     def log(line: str) -> None:
@@ -25,24 +25,24 @@ def heal_command(everyone: bool, ssh: Ssh) -> int:
 
     for name in list_registered("clusters"):
         try:
-            done, left = find("clusters", name).heal_leftovers(everyone, log)
+            newly_removed, left = find("clusters", name).heal_leftovers(include_running, log)
         except SplitbrainError as error:
             print(f"{name}: not checked: {error.seen}")
-            where = " on the checked clusters"
+            scope_note = " on the checked clusters"
             continue
-        removed, failed = removed + done, failed + left
+        removed, failed = removed + newly_removed, failed + left
     if ssh:
         from splitbrain.harness.clusters.ssh.leftovers import heal_hosts
 
-        done, left = heal_hosts(ssh, everyone, log)
-        removed, failed = removed + done, failed + left
+        newly_removed, left = heal_hosts(ssh, include_running, log)
+        removed, failed = removed + newly_removed, failed + left
     if failed:
         print(f"{format_count(removed, 'thing')} removed; {failed} could not be removed (see above)")
         return 1
     left = (
-        f"only the damage to files is left{where}: see above"
+        f"only the damage to files is left{scope_note}: see above"
         if any(DAMAGE_REMAINS in line for line in printed)
-        else f"nothing is left{where}"
+        else f"nothing is left{scope_note}"
     )
     print((f"{format_count(removed, 'thing')} removed; " if removed else "") + left)
     return 0

@@ -29,15 +29,15 @@ KINDS = {
 }
 
 
-def list_command(what: str, store: str) -> int:
+def list_command(list_name: str, store: str) -> int:
     """Print the table for one kind, or an overview of all names if no kind is given."""
-    if what and what not in KINDS:
-        raise UsageError(f"there is no list of {what!r}", way_out=f"choose one of: {', '.join(KINDS)}")
+    if list_name and list_name not in KINDS:
+        raise UsageError(f"there is no list of {list_name!r}", way_out=f"choose one of: {', '.join(KINDS)}")
     from rich.console import Console
 
     console = Console()
-    if what:
-        console.print(_build_runs_table(Path(store)) if what == "runs" else _build_registry_table(what))
+    if list_name:
+        console.print(_build_runs_table(Path(store)) if list_name == "runs" else _build_registry_table(list_name))
     else:
         console.print(_build_overview(Path(store)))
         print("\nsplitbrain list KIND says what each is; splitbrain show NAME has its options.")
@@ -53,13 +53,13 @@ def _build_overview(store: Path) -> Any:
 
     table = _make_table("")
     table.show_header = False
-    shipped = {"schedules": find("schedules", "shipped")(), "models": known_models(), "formats": list_format_names()}
+    names_by_kind = {"schedules": find("schedules", "shipped")(), "models": known_models(), "formats": list_format_names()}
     for kind in dict.fromkeys(KINDS[kind] or kind for kind in KINDS):
         if kind == "runs":
-            stored = sum(1 for _ in list_stored_runs(store))
-            table.add_row(kind, f"{stored} in {escape(str(store))}")
+            run_count = sum(1 for _ in list_stored_runs(store))
+            table.add_row(kind, f"{run_count} in {escape(str(store))}")
         else:
-            table.add_row(kind, escape(", ".join(sorted(shipped[kind] if kind in shipped else list_registered(kind)))))
+            table.add_row(kind, escape(", ".join(sorted(names_by_kind[kind] if kind in names_by_kind else list_registered(kind)))))
     return table
 
 
@@ -135,7 +135,7 @@ def _build_runs_table(store: Path) -> Any:
         verdict, kinds = "not judged", ""
         if (results := read_results(folder)) is not None:
             verdict = "valid" if results.valid is True else "invalid" if results.valid is False else "unknown"
-            breaking = results.broken or results.counts  # older runs do not say which of them violate the promised model
-            kinds = ", ".join(f"{kind} ×{count}" for kind, count in results.counts.items() if kind in breaking)
+            violations = results.broken or results.counts  # older runs do not say which of them violate the promised model
+            kinds = ", ".join(f"{kind} ×{count}" for kind, count in results.counts.items() if kind in violations)
         table.add_row(escape(escape_line(folder.name)), verdict, escape(escape_line(kinds)))
     return table

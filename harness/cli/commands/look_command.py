@@ -50,8 +50,8 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
         print(f"{draft_to} is the beginning of a target: fill in what is marked with ..., then: splitbrain show {draft_to}")
         return 0
     detection.unknown = []
-    for found in detection.systems:
-        found.command = format_fault_command(plan) if plan.ssh else format_run_command(plan, found)
+    for system in detection.systems:
+        system.command = format_fault_command(plan) if plan.ssh else format_run_command(plan, system)
     if detection.systems and not plan.ssh:
         probe_possible_faults(detection)
     if as_json:
@@ -65,7 +65,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
         )
     if not detection.systems:
         select_only_system(detection, [])
-    return 0 if any(not found.wrong for found in detection.systems) else 254
+    return 0 if any(not system.wrong for system in detection.systems) else 254
 
 
 def choose_target(plan: Plan) -> None:
@@ -74,39 +74,39 @@ def choose_target(plan: Plan) -> None:
         way_out = f"splitbrain run TARGET (splitbrain list targets), or {PROJECT_HINT}"
         raise UsageError("neither a target nor a project is given", way_out=way_out)
     detection = _detect_systems(plan)
-    found = select_only_system(detection, [format_run_command(plan, each) for each in detection.systems])
-    print(f"{_format_headline(found)}\nthe same by hand: {format_run_command(plan, found)}", file=sys.stderr)
+    system = select_only_system(detection, [format_run_command(plan, each) for each in detection.systems])
+    print(f"{_format_headline(system)}\nthe same by hand: {format_run_command(plan, system)}", file=sys.stderr)
     chosen_by_user = bool(plan.schedule) or (bool(plan.nemesis) and MIXES.isdisjoint(plan.nemesis))
-    _complete_plan(plan, found)
+    _complete_plan(plan, system)
     if not chosen_by_user:
-        _print_kill_exclusion(plan, found)
-    _print_excluded_faults(plan, found)
-    _warn_about_data(plan, found)
+        _print_kill_exclusion(plan, system)
+    _print_excluded_faults(plan, system)
+    _warn_about_data(plan, system)
 
 
-def _print_excluded_faults(plan: Plan, found: SystemReport) -> None:
+def _print_excluded_faults(plan: Plan, system: SystemReport) -> None:
     """Print the faults that are excluded because they could destroy existing data, and the command that includes them."""
-    excluded = {kind: why for kind, why in found.losing.items() if kind not in plan.nemesis}
-    if excluded and plan.schedule in ("", found.schedule):
-        words = f"{_describe_data_risk(found)} are not drawn: {format_exclusions(excluded.items())}"
-        print(f"{words}\nwith these: {format_risky_command(plan, found, list(excluded))}", file=sys.stderr, flush=True)
+    excluded = {kind: why for kind, why in system.losing.items() if kind not in plan.nemesis}
+    if excluded and plan.schedule in ("", system.schedule):
+        message = f"{_describe_data_risk(system)} are not drawn: {format_exclusions(excluded.items())}"
+        print(f"{message}\nwith these: {format_risky_command(plan, system, list(excluded))}", file=sys.stderr, flush=True)
 
 
-def _describe_data_risk(found: SystemReport) -> str:
-    return f"it holds {found.holds}; faults that could cost some of it" if found.holds else "faults that could cost data"
+def _describe_data_risk(system: SystemReport) -> str:
+    return f"it holds {system.holds}; faults that could cost some of it" if system.holds else "faults that could cost data"
 
 
-def _print_kill_exclusion(plan: Plan, found: SystemReport) -> None:
+def _print_kill_exclusion(plan: Plan, system: SystemReport) -> None:
     """Print why containers are not killed, if so, and the command that kills them anyway."""
-    if found.avoided and "kill" not in plan.nemesis and not plan.schedule:
-        _print_notice(f"containers are not killed: {found.avoided['kill']}")
-        _print_notice(f"to kill them anyway: {format_risky_command(plan, found, ['kill'])}")
+    if system.avoided and "kill" not in plan.nemesis and not plan.schedule:
+        _print_notice(f"containers are not killed: {system.avoided['kill']}")
+        _print_notice(f"to kill them anyway: {format_risky_command(plan, system, ['kill'])}")
 
 
-def _warn_about_data(plan: Plan, found: SystemReport) -> None:
+def _warn_about_data(plan: Plan, system: SystemReport) -> None:
     """Warn about requested faults that could destroy existing data, and print the warnings of the target's `survey`."""
-    named = [f"{kind} could cost existing data: {found.losing[kind]}" for kind in plan.nemesis if kind in found.losing]
-    for text in [*named, *([] if _has_preflight(plan) else found.warnings)]:
+    data_warnings = [f"{kind} could cost existing data: {system.losing[kind]}" for kind in plan.nemesis if kind in system.losing]
+    for text in [*data_warnings, *([] if _has_preflight(plan) else system.warnings)]:
         _print_notice(f"warning: {text}")
 
 
@@ -128,22 +128,22 @@ def apply_detected_settings(plan: Plan) -> None:
     if load_target_class(plan.target).survey is Target.survey:
         return
     try:
-        found = next(iter(_detect_systems(plan).systems), None)
+        system = next(iter(_detect_systems(plan).systems), None)
     except SplitbrainError:  # the run will hit the same error and report it
         return
-    if found is None:
+    if system is None:
         return
-    if found.unsafe and not _has_preflight(plan):
-        raise SetupError(f"{found.system}: {found.wrong}", "nothing was touched", found.way_out)
-    if not found.answered and (plan.nemesis or plan.schedule):
-        _print_notice(f"warning: the survey failed, so T and risks to existing data are unknown: {found.wrong}")
-    if found.answered and _exclude_harmful_faults(plan, found):
-        _print_kill_exclusion(plan, found)
-        _print_excluded_faults(plan, found)
-    _warn_about_data(plan, found)
-    if found.failover_s is not None and "T" not in plan.target_options:
-        plan.target_options["T"] = found.failover_s
-        _print_notice(f"T = {found.failover_s:g} s, from the system's settings; -o T= overrides it")
+    if system.unsafe and not _has_preflight(plan):
+        raise SetupError(f"{system.system}: {system.wrong}", "nothing was touched", system.way_out)
+    if not system.answered and (plan.nemesis or plan.schedule):
+        _print_notice(f"warning: the survey failed, so T and risks to existing data are unknown: {system.wrong}")
+    if system.answered and _exclude_harmful_faults(plan, system):
+        _print_kill_exclusion(plan, system)
+        _print_excluded_faults(plan, system)
+    _warn_about_data(plan, system)
+    if system.failover_s is not None and "T" not in plan.target_options:
+        plan.target_options["T"] = system.failover_s
+        _print_notice(f"T = {system.failover_s:g} s, from the system's settings; -o T= overrides it")
 
 
 def _detect_systems(plan: Plan) -> ProjectReport:
@@ -157,128 +157,128 @@ def _detect_systems(plan: Plan) -> ProjectReport:
     return inspect_project(plan.attach, plan.target_options, plan.target)
 
 
-def _complete_plan(plan: Plan, found: SystemReport) -> None:
+def _complete_plan(plan: Plan, system: SystemReport) -> None:
     """Fill in the settings that the command line leaves open from the detected system."""
-    plan.target = found.target
-    plan.workload = plan.workload or found.workload
-    if found.failover_s is not None:
-        plan.target_options.setdefault("T", found.failover_s)
+    plan.target = system.target
+    plan.workload = plan.workload or system.workload
+    if system.failover_s is not None:
+        plan.target_options.setdefault("T", system.failover_s)
     if not plan.nemesis and not plan.schedule:
-        plan.schedule = found.schedule
-        plan.nemesis = [] if found.schedule else found.faults
-    _exclude_harmful_faults(plan, found)
+        plan.schedule = system.schedule
+        plan.nemesis = [] if system.schedule else system.faults
+    _exclude_harmful_faults(plan, system)
 
 
-def _exclude_harmful_faults(plan: Plan, found: SystemReport) -> bool:
+def _exclude_harmful_faults(plan: Plan, system: SystemReport) -> bool:
     """Replace a mix of all faults by the harmless ones if it could destroy data or a container. Return whether it was replaced.
 
     Harmful faults are only injected when requested by name.
     """
     # ALWAYS_DESTRUCTIVE_FAULTS are never part of a mix, so they need no replacement.
-    is_harmful = bool(found.losing.keys() - ALWAYS_DESTRUCTIVE_FAULTS or found.avoided) and not MIXES.isdisjoint(plan.nemesis)
+    is_harmful = bool(system.losing.keys() - ALWAYS_DESTRUCTIVE_FAULTS or system.avoided) and not MIXES.isdisjoint(plan.nemesis)
     if is_harmful:
-        plan.nemesis = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *found.faults]))
+        plan.nemesis = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *system.faults]))
     return is_harmful
 
 
-def format_run_command(plan: Plan, found: SystemReport) -> str:
+def format_run_command(plan: Plan, system: SystemReport) -> str:
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     completed = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
-    _complete_plan(completed, found)
-    words = ["splitbrain", "run", found.target]
-    named = {
+    _complete_plan(completed, system)
+    parts = ["splitbrain", "run", system.target]
+    options = {
         "--compose": completed.compose,
         "--label": completed.label,
         "--containers": completed.containers,
         "--workload": completed.workload,
     }
-    for option, value in {**named, "--schedule": completed.schedule, "--nemesis": completed.nemesis}.items():
+    for option, value in {**options, "--schedule": completed.schedule, "--nemesis": completed.nemesis}.items():
         # These two options take a comma-separated list. Other lists, such as labels, repeat their option.
         for each in [",".join(value)] if option in ("--containers", "--nemesis") else [value] if isinstance(value, str) else value:
-            words += [option, each] if each else []
+            parts += [option, each] if each else []
     if completed.service:
-        words += ["--service", ",".join(completed.service)]
-    declared = get_declared_options(load_target_class(found.target))
+        parts += ["--service", ",".join(completed.service)]
+    declared = get_declared_options(load_target_class(system.target))
     for name, value in completed.target_options.items():
         if name in declared:  # other options belong to another system in the project
-            shown = f"{value:g}" if isinstance(value, float) else str(mask_option(value))
-            words += ["-o", f"{name}=env:NAME" if declared[name].secret and not shown.startswith("env:") else f"{name}={shown}"]
-    return shlex.join([*words, "--time-limit", f"{completed.time_limit:g}"])
+            value_text = f"{value:g}" if isinstance(value, float) else str(mask_option(value))
+            parts += ["-o", f"{name}=env:NAME" if declared[name].secret and not value_text.startswith("env:") else f"{name}={value_text}"]
+    return shlex.join([*parts, "--time-limit", f"{completed.time_limit:g}"])
 
 
-def format_risky_command(plan: Plan, found: SystemReport, kinds: Sequence[str]) -> str:
+def format_risky_command(plan: Plan, system: SystemReport, kinds: Sequence[str]) -> str:
     """Return the command that injects these faults even though they could destroy existing data."""
-    return format_run_command(msgspec.structs.replace(plan, nemesis=list(kinds), schedule=""), found)
+    return format_run_command(msgspec.structs.replace(plan, nemesis=list(kinds), schedule=""), system)
 
 
 def format_fault_command(plan: Plan) -> str:
     """Return the `splitbrain fault` command that partitions the ssh hosts, or "" if there is only one host."""
     if len(parse_hosts(plan.ssh_hosts)) == 1:
         return ""
-    named = {"--ssh-user": plan.ssh_user, "--ssh-key": plan.ssh_key, "--ssh-jump": plan.ssh_jump, "--ssh-password": plan.ssh_password}
-    options = [word for option, value in named.items() if value for word in (option, value)]
+    ssh_options = {"--ssh-user": plan.ssh_user, "--ssh-key": plan.ssh_key, "--ssh-jump": plan.ssh_jump, "--ssh-password": plan.ssh_password}
+    options = [word for option, value in ssh_options.items() if value for word in (option, value)]
     return shlex.join(["splitbrain", "fault", "partition", "--ssh-hosts", ",".join(plan.ssh_hosts), *options, "--for", "30s"])
 
 
-def _format_headline(found: SystemReport) -> str:
+def _format_headline(system: SystemReport) -> str:
     """Return a summary such as "Redis 7.0.15: shop_redis_1 (primary), shop_sentinel_1 (sentinel)" """
-    versions = sorted({row.version for row in found.nodes if row.version})
-    members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in found.nodes)
-    return f"{' '.join([found.system, ' and '.join(versions)]).strip()}: {members}"
+    versions = sorted({row.version for row in system.nodes if row.version})
+    members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in system.nodes)
+    return f"{' '.join([system.system, ' and '.join(versions)]).strip()}: {members}"
 
 
-def _print_systems(detection: ProjectReport, lines: Callable[[SystemReport, ProjectReport], Iterator[str]]) -> None:
+def _print_systems(detection: ProjectReport, format_lines: Callable[[SystemReport, ProjectReport], Iterator[str]]) -> None:
     from rich.console import Console
     from rich.table import Table
 
     console = Console()
-    for found in detection.systems:
-        versions = sorted({row.version for row in found.nodes if row.version})
-        table = Table(title=" ".join([found.system, *versions]), title_justify="left", box=None, pad_edge=False, show_header=False)
-        for row in found.nodes:
+    for system in detection.systems:
+        versions = sorted({row.version for row in system.nodes if row.version})
+        table = Table(title=" ".join([system.system, *versions]), title_justify="left", box=None, pad_edge=False, show_header=False)
+        for row in system.nodes:
             table.add_row(row.name, row.role or "node")
         console.print(table)
-        print("\n".join(lines(found, detection)), end="\n\n")
+        print("\n".join(format_lines(system, detection)), end="\n\n")
     if detection.beside:
         print(f"left out: {format_exclusions(detection.beside.items())}")
     for text in detection.on_restart:
         print(escape_line(f"warning: {text}"))
 
 
-def _format_host_lines(found: SystemReport, detection: ProjectReport) -> Iterator[str]:
-    if found.wrong:
-        yield f"{found.wrong}\nway out: {found.way_out}"
-    if found.holds:
-        yield f"it holds {found.holds}"
+def _format_host_lines(system: SystemReport, detection: ProjectReport) -> Iterator[str]:
+    if system.wrong:
+        yield f"{system.wrong}\nway out: {system.way_out}"
+    if system.holds:
+        yield f"it holds {system.holds}"
     yield "a run cannot test it where it is: on ssh hosts it starts servers of its own"
-    if found.command:
-        yield f"by hand, links between the hosts can be broken:\n\n  {found.command}"
+    if system.command:
+        yield f"by hand, links between the hosts can be broken:\n\n  {system.command}"
 
 
-def _format_project_lines(plan: Plan, found: SystemReport, detection: ProjectReport) -> Iterator[str]:
-    if found.wrong:
-        yield f"no run can begin: {found.wrong}"
-        yield f"way out: {found.way_out}"
+def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectReport) -> Iterator[str]:
+    if system.wrong:
+        yield f"no run can begin: {system.wrong}"
+        yield f"way out: {system.way_out}"
         return
-    yield f"workloads: {', '.join(found.workloads)}"
-    if found.failover_s is not None:
-        yield f"a failover takes about {found.failover_s:g} s, by its own settings"
-    yield f"faults of a run without --nemesis: {found.schedule or ', '.join(found.faults) or 'none'}"
+    yield f"workloads: {', '.join(system.workloads)}"
+    if system.failover_s is not None:
+        yield f"a failover takes about {system.failover_s:g} s, by its own settings"
+    yield f"faults of a run without --nemesis: {system.schedule or ', '.join(system.faults) or 'none'}"
     if detection.not_tried:
         yield f"others were not tried: {detection.not_tried}"
-    elif free := [kind for kind in detection.possible if kind not in {*found.losing, *found.avoided, *found.faults}]:
-        yield f"others by --nemesis: {', '.join(free)}"
-    yield from (escape_line(f"warning: {text}") for text in (*found.warnings, *found.on_restart))
-    if found.avoided:
+    elif harmless := [kind for kind in detection.possible if kind not in {*system.losing, *system.avoided, *system.faults}]:
+        yield f"others by --nemesis: {', '.join(harmless)}"
+    yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
+    if system.avoided:
         yield (
-            f"{', '.join(found.avoided)} are only injected by name: {found.avoided['kill']}\n    "
-            f"{format_risky_command(plan, found, ['kill'])}"
+            f"{', '.join(system.avoided)} are only injected by name: {system.avoided['kill']}\n    "
+            f"{format_risky_command(plan, system, ['kill'])}"
         )
-    if found.losing:
-        intro = f"it holds {found.holds}. These faults could cost some of it" if found.holds else "These faults could cost data"
+    if system.losing:
+        intro = f"it holds {system.holds}. These faults could cost some of it" if system.holds else "These faults could cost data"
         yield f"{intro}, and are only made by name:"
         by_reason: dict[str, list[str]] = {}
-        for kind, why in found.losing.items():
+        for kind, why in system.losing.items():
             by_reason.setdefault(why, []).append(kind)
-        yield from (f"  {', '.join(kinds)}: {why}\n    {format_risky_command(plan, found, kinds)}" for why, kinds in by_reason.items())
-    yield f"\n  {found.command}"
+        yield from (f"  {', '.join(kinds)}: {why}\n    {format_risky_command(plan, system, kinds)}" for why, kinds in by_reason.items())
+    yield f"\n  {system.command}"

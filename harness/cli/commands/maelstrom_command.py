@@ -78,140 +78,144 @@ IGNORED_BY_EXPLORE: Mapping[str, Any] = {
 TYPOGRAPHIC = re.compile("[\u2013\u2014]-?([a-z][a-z-]*)")  # an option that begins with an en dash or em dash
 
 
-def test_command(given: Mapping[str, Any]) -> int:
+def test_command(options: Mapping[str, Any]) -> int:
     """Run the test up to --test-count times. Return the exit code of the first run that is not valid, or 0."""
-    plan = build_maelstrom_plan(given)
-    for line in list_notices(given):
+    plan = build_maelstrom_plan(options)
+    for line in list_notices(options):
         print(escape_line(line), file=sys.stderr)
-    if given["explore"]:
-        return explore_command(plan, given)
-    quiet = given["quiet"] or given["json"] or bool(plan.target_options["log"])  # the live view would draw over the logs
-    for number in range(given["test_count"]):
-        if given["test_count"] > 1:
-            print(f"test {number + 1} of {given['test_count']}", file=sys.stderr, flush=True)
-        repeated = build_maelstrom_plan({**given, "seed": plan.seed + number})
-        if code := run_and_report(repeated, quiet, given["json"], True, given["details"], given["junit"]):
+    if options["explore"]:
+        return explore_command(plan, options)
+    quiet = options["quiet"] or options["json"] or bool(plan.target_options["log"])  # the live view would draw over the logs
+    for number in range(options["test_count"]):
+        if options["test_count"] > 1:
+            print(f"test {number + 1} of {options['test_count']}", file=sys.stderr, flush=True)
+        repeated = build_maelstrom_plan({**options, "seed": plan.seed + number})
+        if code := run_and_report(repeated, quiet, options["json"], True, options["details"], options["junit"]):
             return code
     return 0
 
 
-def list_notices(given: Mapping[str, Any]) -> list[str]:
+def list_notices(options: Mapping[str, Any]) -> list[str]:
     """Return a warning for each given option that has no effect or may not do what the user expects."""
-    api, fixed = given["workload"], _fix_dashes(given)
+    api, fixed = options["workload"], _fix_dashes(options)
     unused = {
-        name: f"with -w {api}" for name, (default, apis) in WORKLOAD_SPECIFIC_OPTIONS.items() if given[name] != default and api not in apis
+        name: f"with -w {api}"
+        for name, (default, apis) in WORKLOAD_SPECIFIC_OPTIONS.items()
+        if options[name] != default and api not in apis
     }
-    if given["explore"]:
-        unused |= {name: "with --explore" for name, default in IGNORED_BY_EXPLORE.items() if given[name] != default}
-    elif given["operations"] != 20:
+    if options["explore"]:
+        unused |= {name: "with --explore" for name, default in IGNORED_BY_EXPLORE.items() if options[name] != default}
+    elif options["operations"] != 20:
         unused["operations"] = "without --explore"
-    if given["nemesis_interval"] != IGNORED_BY_EXPLORE["nemesis_interval"] and not fixed["nemesis"]:
+    if options["nemesis_interval"] != IGNORED_BY_EXPLORE["nemesis_interval"] and not fixed["nemesis"]:
         unused["nemesis_interval"] = "without --nemesis"
-    if given["latency_dist"] != IGNORED_BY_EXPLORE["latency_dist"] and not given["latency"]:
+    if options["latency_dist"] != IGNORED_BY_EXPLORE["latency_dist"] and not options["latency"]:
         unused["latency_dist"] = "without --latency"
-    if given["node_count"]:
-        unused |= {name: "with --node-count" for name in ("nodes", "nodes_file") if given[name]}
+    if options["node_count"]:
+        unused |= {name: "with --node-count" for name in ("nodes", "nodes_file") if options[name]}
     lines = [f"--{name.replace('_', '-')} has no effect {when}" for name, when in unused.items()]
-    if fixed["nemesis"] != given["nemesis"]:
+    if fixed["nemesis"] != options["nemesis"]:
         lines.append("--nemesis begins with a typographic dash and is read as the option; Maelstrom itself would inject no fault")
-    if not given["rate"] and not given["explore"]:
+    if not options["rate"] and not options["explore"]:
         lines.append("--rate 0 sends no requests, so the verdict is unknown unless a node fails")
     return lines
 
 
-def _fix_dashes(given: Mapping[str, Any]) -> Mapping[str, Any]:
+def _fix_dashes(options: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the options, recovering a --nemesis that was parsed as an argument because it starts with a typographic dash.
 
     The command in Gossip Glomers 6c has such a dash. Raise UsageError for any other option with one: it would be passed to the nodes and
     ignored.
     """
-    arguments, nemesis = [], list(given["nemesis"])
-    words = iter(given["arguments"])
+    arguments, nemesis = [], list(options["nemesis"])
+    words = iter(options["arguments"])
     for word in words:
-        found = TYPOGRAPHIC.fullmatch(word)
-        if found is None or found[1].replace("-", "_") not in given:
+        match = TYPOGRAPHIC.fullmatch(word)
+        if match is None or match[1].replace("-", "_") not in options:
             arguments.append(word)
-        elif found[1] == "nemesis" and (faults := next(words, "")):
+        elif match[1] == "nemesis" and (faults := next(words, "")):
             nemesis.append(faults)
         else:
-            raise UsageError(f"{word} begins with a typographic dash", way_out=f"type --{found[1]}")
-    return {**given, "arguments": arguments, "nemesis": nemesis}
+            raise UsageError(f"{word} begins with a typographic dash", way_out=f"type --{match[1]}")
+    return {**options, "arguments": arguments, "nemesis": nemesis}
 
 
-def _read_names(given: Mapping[str, Any]) -> list[str]:
+def _read_names(options: Mapping[str, Any]) -> list[str]:
     """Return the node names from --nodes-file and --nodes, or [] if --node-count overrides them."""
-    if given["node_count"]:
+    if options["node_count"]:
         return []
     try:
-        names = Path(given["nodes_file"]).read_text("utf-8-sig", "replace").split() if given["nodes_file"] else []
+        names = Path(options["nodes_file"]).read_text("utf-8-sig", "replace").split() if options["nodes_file"] else []
     except OSError as error:
-        raise UsageError(f"{given['nodes_file']} cannot be read: {error.strerror}", way_out="--nodes n1,n2,n3") from error
-    names = split_list_option([*names, *given["nodes"]])
-    if not names and (given["nodes_file"] or given["nodes"]):
+        raise UsageError(f"{options['nodes_file']} cannot be read: {error.strerror}", way_out="--nodes n1,n2,n3") from error
+    names = split_list_option([*names, *options["nodes"]])
+    if not names and (options["nodes_file"] or options["nodes"]):
         raise UsageError("the list of nodes is empty", way_out="--nodes n1,n2,n3")
     return names
 
 
-def build_maelstrom_plan(given: Mapping[str, Any]) -> Plan:
+def build_maelstrom_plan(options: Mapping[str, Any]) -> Plan:
     """Build the plan from Maelstrom's options. Raise UsageError for an invalid value."""
-    given = _fix_dashes(given)
-    api, names = given["workload"], _read_names(given)
-    nodes = given["node_count"] or len(names) or DEFAULT_NODE_COUNT
-    known: Mapping[str, str] = find("targets", "maelstrom").apis
-    if api not in known:
-        raise UsageError(f"there is no workload {api!r}", way_out=f"-w {' | '.join(known)}")
-    _check_numbers(given)
-    check_seed(given["seed"])
+    options = _fix_dashes(options)
+    api, names = options["workload"], _read_names(options)
+    nodes = options["node_count"] or len(names) or DEFAULT_NODE_COUNT
+    workload_by_api: Mapping[str, str] = find("targets", "maelstrom").apis
+    if api not in workload_by_api:
+        raise UsageError(f"there is no workload {api!r}", way_out=f"-w {' | '.join(workload_by_api)}")
+    _check_numbers(options)
+    check_seed(options["seed"])
     plan = Plan(
         target="maelstrom",
         nodes=nodes,
-        workload=known[api],
-        nemesis=split_list_option(given["nemesis"]),
-        interval=given["nemesis_interval"],
-        rate=given["rate"],
-        concurrency=given["concurrency"] or _choose_concurrency(given, nodes),
-        time_limit=given["time_limit"],
+        workload=workload_by_api[api],
+        nemesis=split_list_option(options["nemesis"]),
+        interval=options["nemesis_interval"],
+        rate=options["rate"],
+        concurrency=options["concurrency"] or _choose_concurrency(options, nodes),
+        time_limit=options["time_limit"],
         healthy=0.0,
         final_wait=0.0,  # nodes get only --settle to converge; retrying final reads would hide stale ones
-        seed=given["seed"] or random.randint(1, 2**31),
-        op_timeout=_choose_timeout(api, given["latency"]),
-        store=given["store"],
+        seed=options["seed"] or random.randint(1, 2**31),
+        op_timeout=_choose_timeout(api, options["latency"]),
+        store=options["store"],
     )
     plan.target_options = {
-        "bin": str(Path(given["bin"]).absolute()) if given["bin"] else "",
-        "args": shlex.join(given["arguments"]),
+        "bin": str(Path(options["bin"]).absolute()) if options["bin"] else "",
+        "args": shlex.join(options["arguments"]),
         "api": api,
-        "latency": given["latency"],
-        "latency_dist": given["latency_dist"],
-        "loss": max(0.0, given["loss"]),
-        "topology": given["topology"],
-        "settle": given["settle"],
-        "first": 0 if given["node_count"] else 1,
+        "latency": options["latency"],
+        "latency_dist": options["latency_dist"],
+        "loss": max(0.0, options["loss"]),
+        "topology": options["topology"],
+        "settle": options["settle"],
+        "first": 0 if options["node_count"] else 1,
         "names": ",".join(names),
         "timing": "maelstrom",
-        "log": ",".join(kind for option, kind in LOGS.items() if given[option]),
+        "log": ",".join(kind for option, kind in LOGS.items() if options[option]),
         "order": plan.seed,
-        "limits": _format_limits(given),
+        "limits": _format_limits(options),
     }
-    plan.workload_options = _build_workload_options(given)
-    plan.consistency = _choose_consistency(given)
+    plan.workload_options = _build_workload_options(options)
+    plan.consistency = _choose_consistency(options)
     validate_plan(msgspec.structs.replace(plan, rate=1.0))  # the rate was checked above, and may be 0
     return plan
 
 
-def _check_numbers(given: Mapping[str, Any]) -> None:
+def _check_numbers(options: Mapping[str, Any]) -> None:
     """Raise UsageError, using Maelstrom's option name, if a number is out of range."""
-    for name, (least, most) in RANGES.items():
-        if not least <= given[name] <= most:  # also refuses NaN
-            raise UsageError(f"--{name.replace('_', '-')} is {given[name]:g}", way_out=f"give a number from {least:g} to {most:,.10g}")
-    if given["explore"] and (other := [name for name in split_list_option(given["nemesis"]) if name != "partition"]):
-        raise UsageError(f"--explore orders and loses messages, it has no {other[0]}", way_out="leave --explore or --nemesis out")
+    for name, (minimum, maximum) in RANGES.items():
+        if not minimum <= options[name] <= maximum:  # also refuses NaN
+            raise UsageError(
+                f"--{name.replace('_', '-')} is {options[name]:g}", way_out=f"give a number from {minimum:g} to {maximum:,.10g}"
+            )
+    if options["explore"] and (unsupported := [name for name in split_list_option(options["nemesis"]) if name != "partition"]):
+        raise UsageError(f"--explore orders and loses messages, it has no {unsupported[0]}", way_out="leave --explore or --nemesis out")
 
 
-def _choose_concurrency(given: Mapping[str, Any], nodes: int) -> str:
+def _choose_concurrency(options: Mapping[str, Any], nodes: int) -> str:
     """Return Maelstrom's default of 1n, or 2n where needed: its lin-kv rejects less, and a single client's transactions never conflict."""
-    api = given["workload"]
-    return "2n" if api == "lin-kv" or given["explore"] or (api in TRANSACTIONS and nodes == 1) else "1n"
+    api = options["workload"]
+    return "2n" if api == "lin-kv" or options["explore"] or (api in TRANSACTIONS and nodes == 1) else "1n"
 
 
 def _choose_timeout(api: str, latency_ms: float) -> float:
@@ -219,24 +223,24 @@ def _choose_timeout(api: str, latency_ms: float) -> float:
     return max(LIN_KV_TIMEOUT_S, latency_ms / 100) if api == "lin-kv" else DEFAULT_TIMEOUT_S
 
 
-def _build_workload_options(given: Mapping[str, Any]) -> dict[str, Any]:
+def _build_workload_options(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of our workload that corresponds to the Maelstrom workload."""
-    api, operations = given["workload"], max(1.0, given["rate"] * given["time_limit"])
+    api, operations = options["workload"], max(1.0, options["rate"] * options["time_limit"])
     if api in SETS:  # half of the requests are reads, unless the sets grow too large for that
         return {"reads": round(min(0.5, max(0.002, MAX_ELEMENTS_READ / operations**2)), 4)}
     if api in COUNTERS:
         return {"reads": 0.5, "subtract": api == "pn-counter"}
     if api == "lin-kv":
         return {"cas": True}
-    keys, longest, writes = given["key_count"] or DEFAULT_KEY_COUNT, given["max_txn_length"], given["max_writes_per_key"]
+    keys, max_txn_length, writes = options["key_count"] or DEFAULT_KEY_COUNT, options["max_txn_length"], options["max_writes_per_key"]
     if api in TRANSACTIONS:
-        return {"keys": keys, "max_txn_length": longest, "final_txn_length": longest, "max_writes_per_key": writes}
+        return {"keys": keys, "max_txn_length": max_txn_length, "final_txn_length": max_txn_length, "max_writes_per_key": writes}
     return {"topics": keys, "max_writes_per_key": writes} if api == "kafka" else {}
 
 
-def _choose_consistency(given: Mapping[str, Any]) -> str:
+def _choose_consistency(options: Mapping[str, Any]) -> str:
     """Return the consistency model to check, or "" for the workload's default. Raise UsageError if several are given."""
-    api, models = given["workload"], split_list_option(given["consistency_models"])
+    api, models = options["workload"], split_list_option(options["consistency_models"])
     for model in models:
         check_consistency(model)
     if not models or api not in TRANSACTIONS:
@@ -246,19 +250,19 @@ def _choose_consistency(given: Mapping[str, Any]) -> str:
     return models[0]
 
 
-def _format_limits(given: Mapping[str, Any]) -> str:
+def _format_limits(options: Mapping[str, Any]) -> str:
     """Return the availability, latency and message limits in the format of the target's `limits` option."""
-    found: dict[str, float] = {}
-    if requested := given["availability"]:
+    limits: dict[str, float] = {}
+    if requested := options["availability"]:
         try:
-            found["availability"] = 1.0 if requested == "total" else float(requested)
+            limits["availability"] = 1.0 if requested == "total" else float(requested)
         except ValueError:
-            found["availability"] = -1.0
-        if not 0 <= found["availability"] <= 1:
+            limits["availability"] = -1.0
+        if not 0 <= limits["availability"] <= 1:
             raise UsageError(f"--availability is {requested!r}", way_out="say total, or a number from 0 to 1")
-    latency = "spread_ms" if given["workload"] in SETS else "latency_ms"
-    named = {"max_msgs_per_op": "messages_per_op", "max_median_latency": f"{latency}.median", "max_latency": f"{latency}.max"}
-    for option, name in named.items():
-        if given[option]:
-            found[name] = given[option]
-    return ",".join(f"{name}={limit:g}" for name, limit in found.items())
+    latency = "spread_ms" if options["workload"] in SETS else "latency_ms"
+    limit_by_option = {"max_msgs_per_op": "messages_per_op", "max_median_latency": f"{latency}.median", "max_latency": f"{latency}.max"}
+    for option, name in limit_by_option.items():
+        if options[option]:
+            limits[name] = options[option]
+    return ",".join(f"{name}={limit:g}" for name, limit in limits.items())

@@ -47,88 +47,93 @@ class ExploreResult(msgspec.Struct):
     reason: str = ""
 
 
-def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
+def explore_command(plan: Plan, options: Mapping[str, Any]) -> int:
     """Explore message orders and replay the one found, if any. Return the same exit codes as a run."""
     setup = set_up(plan)
     setup.target.recipe()  # raises if the node program is missing
-    loss = DEFAULT_LOSS if given["loss"] < 0 else given["loss"]
-    quiet = given["quiet"] or given["json"]
+    loss = DEFAULT_LOSS if options["loss"] < 0 else options["loss"]
+    quiet = options["quiet"] or options["json"]
     with tempfile.TemporaryDirectory() as folder:
-        result = Path(folder) / "found.json"
+        result_file = Path(folder) / "found.json"
         code = setup.cluster.enclose(
-            lambda: _explore_and_shrink(setup, given["explore"], Order(plan.seed, given["operations"], loss), result, quiet)
+            lambda: _explore_and_shrink(setup, options["explore"], Order(plan.seed, options["operations"], loss), result_file, quiet)
         )
-        if code or not result.is_file():
+        if code or not result_file.is_file():
             return code or EXIT_UNKNOWN
-        found = msgspec.json.decode(result.read_bytes(), type=ExploreResult)
-    if found.order is None:
-        return _report_no_anomaly(found, plan, given["json"])
-    if not given["json"]:
-        print(f"{found.says}\n", flush=True)
-    plan.target_options["replay"] = text = msgspec.json.encode(found.order).decode()
-    if found.played is not None:
+        exploration = msgspec.json.decode(result_file.read_bytes(), type=ExploreResult)
+    if exploration.order is None:
+        return _report_no_anomaly(exploration, plan, options["json"])
+    if not options["json"]:
+        print(f"{exploration.says}\n", flush=True)
+    plan.target_options["replay"] = text = msgspec.json.encode(exploration.order).decode()
+    if exploration.played is not None:
         # Cache the execution, so that the run below records it instead of playing the order again.
-        played_orders[text] = found.played
-    return run_and_report(plan, True, given["json"], True, given["details"], given["junit"])
+        played_orders[text] = exploration.played
+    return run_and_report(plan, True, options["json"], True, options["details"], options["junit"])
 
 
-def _report_no_anomaly(found: ExploreResult, plan: Plan, as_json: bool) -> int:
+def _report_no_anomaly(exploration: ExploreResult, plan: Plan, as_json: bool) -> int:
     """Print the verdict of an exploration that found no anomaly, and return the exit code."""
     # Valid needs an operation that succeeded, an order with a clear verdict, and no witness that its verifier rejected.
-    valid = found.succeeded > 0 and found.undecided < found.orders and REJECTED not in found.reason
+    valid = exploration.succeeded > 0 and exploration.undecided < exploration.orders and REJECTED not in exploration.reason
     if as_json:
-        print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(found)}).decode(), flush=True)
+        print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(exploration)}).decode(), flush=True)
         return 0 if valid else EXIT_UNKNOWN
-    what = f"{format_count(found.orders, 'order')} of {format_count(found.messages, 'message')} in {found.took_s:.1f} s, seed {plan.seed}"
-    undecided = f"{format_count(found.undecided, 'order')} could not be checked: {found.reason}"
-    if not valid and found.succeeded:
-        print(f"UNKNOWN  in {what}, {undecided}", flush=True)
+    totals = (
+        f"{format_count(exploration.orders, 'order')} of {format_count(exploration.messages, 'message')} in {exploration.took_s:.1f} s, "
+        f"seed {plan.seed}"
+    )
+    undecided = f"{format_count(exploration.undecided, 'order')} could not be checked: {exploration.reason}"
+    if not valid and exploration.succeeded:
+        print(f"UNKNOWN  in {totals}, {undecided}", flush=True)
         return EXIT_UNKNOWN
     if not valid:
-        print(f"UNKNOWN  no operation succeeded in {what}, so nothing was observed")
+        print(f"UNKNOWN  no operation succeeded in {totals}, so nothing was observed")
         print("  nodes that first need more than a few seconds, such as for an election, are tested without --explore", flush=True)
         return EXIT_UNKNOWN
-    print(f"VALID    no violation was found in {what}; {format_count(found.succeeded, 'operation')} succeeded", flush=True)
-    if found.undecided:
+    print(f"VALID    no violation was found in {totals}; {format_count(exploration.succeeded, 'operation')} succeeded", flush=True)
+    if exploration.undecided:
         print(f"  {undecided}", flush=True)
     return 0
 
 
-def _explore_and_shrink(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -> int:
+def _explore_and_shrink(setup: Setup, orders: int, base: Order, result_file: Path, quiet: bool) -> int:
     """Explore and shrink inside the namespaces. Write the result to the given file and return an exit code."""
-    from splitbrain.harness.maelstrom.explore.search import Player, pin_to_core, search_orders
+    from splitbrain.harness.maelstrom.explore.search import OrderPlayer, pin_to_core, search_orders
     from splitbrain.harness.maelstrom.explore.shrink import shrink_order
 
     begun = last_printed = time.monotonic()
 
-    def print_progress(played: int, messages: int) -> None:
+    def print_progress(order_count: int, messages: int) -> None:
         nonlocal last_printed
         if not quiet and time.monotonic() > last_printed + PROGRESS_INTERVAL_S:
             last_printed = time.monotonic()
-            print(f"{played:,} of {orders:,} orders, {messages:,} messages, {last_printed - begun:.0f} s", file=sys.stderr, flush=True)
+            print(f"{order_count:,} of {orders:,} orders, {messages:,} messages, {last_printed - begun:.0f} s", file=sys.stderr, flush=True)
 
     try:
         reasons: list[str] = []
-        played, messages, succeeded, outcome = search_orders(setup, orders, base, setup.target.settle_s, print_progress, reasons)
-        reason = max(reasons, key=lambda each: REJECTED in each, default="")
-        found = ExploreResult(played, messages, succeeded, time.monotonic() - begun, undecided=len(reasons), reason=reason)
+        order_count, messages, succeeded, outcome = search_orders(setup, orders, base, setup.target.settle_s, print_progress, reasons)
+        reason = max(reasons, key=lambda candidate: REJECTED in candidate, default="")
+        exploration = ExploreResult(order_count, messages, succeeded, time.monotonic() - begun, undecided=len(reasons), reason=reason)
         if outcome is not None and outcome.error:
             print(outcome.error, file=sys.stderr, flush=True)
             return EXIT_USAGE
         if outcome is not None and outcome.found is not None:
             with pin_to_core(0):
-                shrunk = shrink_order(Player(setup, min(SHRINK_SETTLE_S, setup.target.settle_s)), outcome, SHRINK_S)
-            found.order, found.played = shrunk.outcome.order, shrunk.outcome.played
-            found.says = f"order {played:,} of {orders:,} shows {outcome.found.type} (seed {base.seed}, {found.took_s:.1f} s); "
+                shrunk = shrink_order(OrderPlayer(setup, min(SHRINK_SETTLE_S, setup.target.settle_s)), outcome, SHRINK_S)
+            exploration.order, exploration.played = shrunk.outcome.order, shrunk.outcome.played
+            exploration.says = (
+                f"order {order_count:,} of {orders:,} shows {outcome.found.type} (seed {base.seed}, {exploration.took_s:.1f} s); "
+            )
             size_after = (
                 f"{format_count(len(shrunk.outcome.played.planned), 'operation')} and {format_count(shrunk.outcome.messages, 'message')}"
             )
             if shrunk.again:
-                before = f"{format_count(len(outcome.played.planned), 'operation')} and {format_count(outcome.messages, 'message')}"
-                found.says += f"it needs {size_after} of {before} ({shrunk.tries} tries)"
+                size_before = f"{format_count(len(outcome.played.planned), 'operation')} and {format_count(outcome.messages, 'message')}"
+                exploration.says += f"it needs {size_after} of {size_before} ({shrunk.tries} tries)"
             else:
-                found.says += f"it could not be repeated, so it is kept as it was: {size_after}"
-        result.write_bytes(msgspec.json.encode(found))
+                exploration.says += f"it could not be repeated, so it is kept as it was: {size_after}"
+        result_file.write_bytes(msgspec.json.encode(exploration))
     except SplitbrainError as error:
         print(error, file=sys.stderr, flush=True)
         return error.exit_code

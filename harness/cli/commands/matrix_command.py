@@ -52,8 +52,8 @@ def matrix_command(
     """
     from splitbrain.harness.core.registry import find
 
-    found = find("targets", target)
-    folder = getattr(found, "matrix", None)
+    target_class = find("targets", target)
+    folder = getattr(target_class, "matrix", None)
     if folder is None:
         raise UsageError(f"target {target} has no patterns to switch", way_out="splitbrain matrix quorum_store")
     requested_sides = [side.strip() for side in sides.split(",")]
@@ -68,78 +68,78 @@ def matrix_command(
     rows, all_rows, path = (
         read_matrix_rows(Path(folder), pattern),
         read_matrix_rows(Path(folder)),
-        Path(store) / f"matrix-{found.name}.jsonl",
+        Path(store) / f"matrix-{target_class.name}.jsonl",
     )
-    figures = read_measurements(path, all_rows)
-    wanted = MatrixOptions(range(first_seed, first_seed + seeds), requested_sides, cluster, store, jobs or count_cores())
+    measurements = read_measurements(path, all_rows)
+    options = MatrixOptions(range(first_seed, first_seed + seeds), requested_sides, cluster, store, jobs or count_cores())
     if again:
         patterns = {row.pattern for row in rows}
-        figures = [
+        measurements = [
             f
-            for f in figures
-            if not (f.pattern in patterns and f.side in requested_sides and f.seed in wanted.seeds and f.cluster == cluster)
+            for f in measurements
+            if not (f.pattern in patterns and f.side in requested_sides and f.seed in options.seeds and f.cluster == cluster)
         ]
-        replace(path, figures)
-    _write_page(path, found.name, all_rows, figures)  # before any run, to detect an unwritable folder early
+        replace(path, measurements)
+    _write_page(path, target_class.name, all_rows, measurements)  # before any run, to detect an unwritable folder early
     try:
-        _run_missing(rows, figures, wanted, path)
+        _run_missing(rows, measurements, options, path)
     except KeyboardInterrupt:
-        _write_page(path, found.name, all_rows, figures)
-        following = "the same command without --again" if again else "the same command"
-        print(f"interrupted; the results so far are in {path}, and {following} continues from there", file=sys.stderr)
+        _write_page(path, target_class.name, all_rows, measurements)
+        next_command = "the same command without --again" if again else "the same command"
+        print(f"interrupted; the results so far are in {path}, and {next_command} continues from there", file=sys.stderr)
         return EXIT_INTERRUPTED
-    of_cluster = [figure for figure in figures if figure.cluster == cluster]
-    _print_table(rows, of_cluster)
-    _write_page(path, found.name, all_rows, figures)
-    return {True: 0, False: 1, None: 2}[is_as_expected(rows, of_cluster, requested_sides)]
+    on_cluster = [measurement for measurement in measurements if measurement.cluster == cluster]
+    _print_table(rows, on_cluster)
+    _write_page(path, target_class.name, all_rows, measurements)
+    return {True: 0, False: 1, None: 2}[is_as_expected(rows, on_cluster, requested_sides)]
 
 
-def _write_page(path: Path, target: str, rows: Sequence[Row], figures: Sequence[Measurement]) -> None:
+def _write_page(path: Path, target: str, rows: Sequence[Row], measurements: Sequence[Measurement]) -> None:
     with report_write_errors(path.parent, "figures of finished runs are kept"):
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.with_suffix(".md").write_text(format_matrix_page(target, rows, figures))
+        path.with_suffix(".md").write_text(format_matrix_page(target, rows, measurements))
 
 
-def _run_missing(rows: Sequence[Row], figures: list[Measurement], wanted: MatrixOptions, path: Path) -> None:
+def _run_missing(rows: Sequence[Row], measurements: list[Measurement], options: MatrixOptions, path: Path) -> None:
     """Execute the missing runs in parallel and store each result. On an interrupt, wait until the runs have healed."""
 
     def is_missing(row: Row, side: str, seed: int) -> bool:
-        matching = [f for f in figures if (f.pattern, f.side, f.cluster) == (row.pattern, side, wanted.cluster)]
+        matching = [f for f in measurements if (f.pattern, f.side, f.cluster) == (row.pattern, side, options.cluster)]
         return not any(f.seed == seed or (side in SINGLE_RUN_SIDES and f.promised) for f in matching)
 
     def run_one(row: Row, side: str, seed: int) -> None:
-        figure = None
+        measurement = None
         if is_missing(row, side, seed):  # an earlier seed may have completed a side that needs one run
             view.on_start(row, side)
-            figure = measure_side(row, side, seed, wanted.store, wanted.cluster, wanted.jobs)
-            if figure.exit_code == EXIT_INTERRUPTED:
+            measurement = measure_side(row, side, seed, options.store, options.cluster, options.jobs)
+            if measurement.exit_code == EXIT_INTERRUPTED:
                 return
-            if figure.valid is not None:
-                keep(path, figure)
-                figures.append(figure)
-                judged.append(figure)
-            elif not judged:  # the first run failed to start, so the others would fail too
-                seen, _, way_out = figure.says.partition("\nWay out: ")
-                raise SetupError(f"{row.pattern}, {side}: {seen}", way_out=way_out)
-        view.on_end(row, side, figure)
+            if measurement.valid is not None:
+                keep(path, measurement)
+                measurements.append(measurement)
+                with_verdict.append(measurement)
+            elif not with_verdict:  # the first run failed to start, so the others would fail too
+                message, _, way_out = measurement.says.partition("\nWay out: ")
+                raise SetupError(f"{row.pattern}, {side}: {message}", way_out=way_out)
+        view.on_end(row, side, measurement)
 
-    todo = [(row, side, seed) for seed in wanted.seeds for row in rows for side in row.sides if side in wanted.sides]
-    todo = [each for each in todo if is_missing(*each)]
-    for each in todo:  # report a mistake in any row before the first run
-        make_target(each[0].build_plan(each[1], each[2], wanted.store, wanted.cluster))
-    view = MatrixView(rows, figures, len(todo), wanted.jobs)
-    judged: list[Measurement] = []
-    pool = ThreadPoolExecutor(wanted.jobs)
+    todo = [(row, side, seed) for seed in options.seeds for row in rows for side in row.sides if side in options.sides]
+    todo = [job for job in todo if is_missing(*job)]
+    for job in todo:  # report a mistake in any row before the first run
+        make_target(job[0].build_plan(job[1], job[2], options.store, options.cluster))
+    view = MatrixView(rows, measurements, len(todo), options.jobs)
+    with_verdict: list[Measurement] = []
+    pool = ThreadPoolExecutor(options.jobs)
     with forward_signals():
         try:
             with view.display():
-                for ended in [pool.submit(run_one, *each) for each in todo]:
-                    ended.result()
+                for future in [pool.submit(run_one, *job) for job in todo]:
+                    future.result()
         finally:
             pool.shutdown(cancel_futures=True)
 
 
-def _print_table(rows: Sequence[Row], figures: Sequence[Measurement]) -> None:
+def _print_table(rows: Sequence[Row], measurements: Sequence[Measurement]) -> None:
     """Print each row as several lines, because seven columns are too wide for a terminal."""
     from rich.console import Console
     from rich.markup import escape
@@ -147,16 +147,16 @@ def _print_table(rows: Sequence[Row], figures: Sequence[Measurement]) -> None:
 
     console = Console()
     for row in rows:
-        text = format_matrix_row(row, figures)
+        text = format_matrix_row(row, measurements)
         console.print(f"\n[bold]{text.pop('pattern')}[/]", highlight=False)
-        lines = Table(box=None, pad_edge=False, show_header=False)
-        lines.add_column(style="dim", no_wrap=True)
-        lines.add_column()
-        for name, words in text.items():
-            lines.add_row(f"  {COLUMNS[name]}", words)
-            if name == "off" and (seen := find_witness_run(row, figures)):
-                lines.add_row("  witness", escape(f"seed {seen.seed}: {seen.witness}"))
-        if found := find_unfair_pairs(row, figures):
-            lines.add_row("  not fair", f"{'; '.join(found)} (again: --pattern '{row.pattern}' --first-seed SEED --seeds 1 --again)")
-        console.print(lines, highlight=False)
-    console.print(f"\n{format_matrix_conditions(figures)}", highlight=False)
+        table = Table(box=None, pad_edge=False, show_header=False)
+        table.add_column(style="dim", no_wrap=True)
+        table.add_column()
+        for name, cell in text.items():
+            table.add_row(f"  {COLUMNS[name]}", cell)
+            if name == "off" and (witness_run := find_witness_run(row, measurements)):
+                table.add_row("  witness", escape(f"seed {witness_run.seed}: {witness_run.witness}"))
+        if differences := find_unfair_pairs(row, measurements):
+            table.add_row("  not fair", f"{'; '.join(differences)} (again: --pattern '{row.pattern}' --first-seed SEED --seeds 1 --again)")
+        console.print(table, highlight=False)
+    console.print(f"\n{format_matrix_conditions(measurements)}", highlight=False)

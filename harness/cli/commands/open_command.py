@@ -21,9 +21,9 @@ from splitbrain.harness.store.runs import find_stored_run
 from splitbrain.harness.store.trust import is_own_page, record_page
 
 
-def open_command(what: str, store: str, allow_code: bool = False) -> int:
+def open_command(run_name: str, store: str, allow_code: bool = False) -> int:
     """Print the page's path and open it. Return 0 even if there is no browser."""
-    folder = find_stored_run(Path(store), what)
+    folder = find_stored_run(Path(store), run_name)
     results = load_or_check_results(folder, allow_code)
     if not allow_code:
         warn_about_untrusted_code(folder)
@@ -50,8 +50,8 @@ def ensure_report_page(folder: Path, results: Results | None = None) -> Path:
     from splitbrain.harness.store.plan import is_recorded
 
     results = results or load_or_check_results(folder)
-    path, stored = folder / PAGE_FILE, folder / "results.json"
-    if is_regular_file(stored) and is_own_page(read_regular_file(path)) and path.stat().st_mtime >= stored.stat().st_mtime:
+    path, results_file = folder / PAGE_FILE, folder / "results.json"
+    if is_regular_file(results_file) and is_own_page(read_regular_file(path)) and path.stat().st_mtime >= results_file.stat().st_mtime:
         return path
     try:
         case = read_recorded_case(folder)

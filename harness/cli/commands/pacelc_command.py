@@ -41,7 +41,7 @@ class PacelcOptions(NamedTuple):
     store: str
 
 
-def pacelc_command(asked: PacelcOptions, as_json: bool) -> int:
+def pacelc_command(arguments: PacelcOptions, as_json: bool) -> int:
     """Measure the levels in order. Return 0 if all were classified, and 2 if something is unknown."""
     from rich.console import Console
 
@@ -49,21 +49,23 @@ def pacelc_command(asked: PacelcOptions, as_json: bool) -> int:
     from splitbrain.harness.experiments.pacelc.page import write_pacelc_page
 
     console = Console(stderr=as_json)
-    plans, folder = _prepare_plans(asked)
+    plans, folder = _prepare_plans(arguments)
     seed = next(iter(plans.values())).seed
     levels: list[LevelResult] = []
     conditions = (
-        f"{asked.nodes} nodes ({asked.cluster}), links late by {asked.delay_ms:g} ms ± a third each way, {RATE:g} ops/s, "
-        f"{asked.time_limit:g} s a level, a minority cut off in the second half, seed {seed}."
+        f"{arguments.nodes} nodes ({arguments.cluster}), links late by {arguments.delay_ms:g} ms ± a third each way, {RATE:g} ops/s, "
+        f"{arguments.time_limit:g} s a level, a minority cut off in the second half, seed {seed}."
     )
     for level, plan in plans.items():
         console.print(f"{level} …", style="dim", highlight=False)
         levels.append(measure_level(level, plan))
         console.print(f"  {levels[-1].letters}", highlight=False)
-        page_path = write_pacelc_page(folder, asked.target, conditions, levels)  # after each level, so that an interruption loses nothing
+        page_path = write_pacelc_page(
+            folder, arguments.target, conditions, levels
+        )  # after each level, so that an interruption loses nothing
     if as_json:
-        found = {"schema": 1, "target": asked.target, "conditions": conditions, "page": str(page_path)}
-        sys.stdout.buffer.write(msgspec.json.encode({**found, "levels": [_level_to_json(level) for level in levels]}) + b"\n")
+        header = {"schema": 1, "target": arguments.target, "conditions": conditions, "page": str(page_path)}
+        sys.stdout.buffer.write(msgspec.json.encode({**header, "levels": [_level_to_json(level) for level in levels]}) + b"\n")
     else:
         _print_table(console, levels)
         console.print(f"\npage and picture: {page_path}", highlight=False, soft_wrap=True)
@@ -74,46 +76,46 @@ def _level_to_json(level: Any) -> dict[str, Any]:
     return {"class": level.letters, **msgspec.to_builtins(level)}
 
 
-def _prepare_plans(asked: PacelcOptions) -> tuple[dict[str, Plan], Path]:
+def _prepare_plans(arguments: PacelcOptions) -> tuple[dict[str, Plan], Path]:
     """Build and validate the plans of all levels before any runs. Return them with the folder for the page and the schedule."""
     from splitbrain.harness.core.protocols.target import get_failover_time
     from splitbrain.harness.core.target_loading import load_target_class
     from splitbrain.harness.experiments.pacelc.level import DEADLINE_S, check_time, format_pacelc_schedule
     from splitbrain.harness.store.resolve import check_fit, load_workload_class, make_target
 
-    found = load_target_class(asked.target)
-    if asked.cluster not in CLUSTERS:
-        raise UsageError(f"--cluster {asked.cluster} is not supported here", way_out=f"--cluster {' or '.join(CLUSTERS)}")
-    check_seed(asked.seed)
-    if not 1 <= asked.delay_ms <= 50:
-        raise UsageError(f"--delay {asked.delay_ms:g} is out of range", way_out="give milliseconds from 1 to 50")
-    if asked.nodes < MIN_NODES:
-        raise UsageError(f"--nodes {asked.nodes} has no minority that could be cut off", way_out=f"give at least --nodes {MIN_NODES}")
-    folder = Path(asked.store) / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-pacelc-{found.name}"
+    target_class = load_target_class(arguments.target)
+    if arguments.cluster not in CLUSTERS:
+        raise UsageError(f"--cluster {arguments.cluster} is not supported here", way_out=f"--cluster {' or '.join(CLUSTERS)}")
+    check_seed(arguments.seed)
+    if not 1 <= arguments.delay_ms <= 50:
+        raise UsageError(f"--delay {arguments.delay_ms:g} is out of range", way_out="give milliseconds from 1 to 50")
+    if arguments.nodes < MIN_NODES:
+        raise UsageError(f"--nodes {arguments.nodes} has no minority that could be cut off", way_out=f"give at least --nodes {MIN_NODES}")
+    folder = Path(arguments.store) / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-pacelc-{target_class.name}"
     common = Plan(
-        target=asked.target,
-        cluster=asked.cluster,
-        nodes=asked.nodes,
+        target=arguments.target,
+        cluster=arguments.cluster,
+        nodes=arguments.nodes,
         workload=WORKLOAD,
         rate=RATE,
         concurrency=CONCURRENCY,
-        time_limit=asked.time_limit,
+        time_limit=arguments.time_limit,
         healthy=HEALTHY_S,
         op_timeout=DEADLINE_S,
-        seed=asked.seed or random.SystemRandom().randrange(1, 1 << 31),
-        store=asked.store,
+        seed=arguments.seed or random.SystemRandom().randrange(1, 1 << 31),
+        store=arguments.store,
     )
     validate_plan(common)
     plans = {}
-    for level, options in select_levels(found.levels, asked.levels).items():
-        plan = msgspec.structs.replace(common, target_options={**parse_key_values(list(asked.options), "-o"), **options})
+    for level, options in select_levels(target_class.levels, arguments.levels).items():
+        plan = msgspec.structs.replace(common, target_options={**parse_key_values(list(arguments.options), "-o"), **options})
         target = make_target(plan)
         check_fit(target, load_workload_class(plan, target), {})
         check_time(plan, get_failover_time(target))
         plans[level] = plan
     try:
         folder.mkdir(parents=True)
-        (folder / "schedule.toml").write_text(format_pacelc_schedule(asked.time_limit, asked.delay_ms))
+        (folder / "schedule.toml").write_text(format_pacelc_schedule(arguments.time_limit, arguments.delay_ms))
     except OSError as error:
         raise SetupError(f"{folder} cannot be written: {error.strerror}", "nothing was run", "name another folder: --store DIR") from error
     for plan in plans.values():
@@ -127,11 +129,11 @@ def select_levels(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[
     An empty list means all levels of the target. If the target has none, it means the one level that -o defines.
     """
     available: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
-    named = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
-    for name in named:
+    names = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
+    for name in names:
         if name not in available:
             raise UsageError(f"there is no level {name!r}", way_out=f"--levels {','.join(available)} ({GIVEN}: only what -o says)")
-    return {name: available[name] for name in named}
+    return {name: available[name] for name in names}
 
 
 def _print_table(console: Any, levels: Sequence[Any]) -> None:

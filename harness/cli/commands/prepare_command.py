@@ -38,10 +38,10 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
                 way_out = "to change the fault lengths, give T yourself: -o T=2"
                 raise UsageError(f"{instance.name} reports no primary, so there is no failover to measure", way_out=way_out)
             times = failover.measure_failovers(target, cluster, plan.target_options, get_failover_time(instance))
-            found = failover.save_failover_time(instance.name, cluster, plan.target_options, times)
-            durations = ", ".join(f"{each:.2f}" for each in times)
+            failover_s = failover.save_failover_time(instance.name, cluster, plan.target_options, times)
+            durations = ", ".join(f"{seconds:.2f}" for seconds in times)
             print(
-                f"T = {found:g} s (failovers took {durations} s; declared: {instance.failover_s:g} s); later runs use it, -o T= "
+                f"T = {failover_s:g} s (failovers took {durations} s; declared: {instance.failover_s:g} s); later runs use it, -o T= "
                 "overrides it"
             )
     return 0

@@ -33,51 +33,51 @@ _PLAN_FIELD_BY_OPTION = {
 _NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands", "allow_code", "no_html"}
 
 
-def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
+def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     """Build the plan and run it. The arguments are all options by parameter name, and the names of those that the user typed."""
     try:
-        plan, allowed = _build_plan(given, explicit)
+        plan, commands_allowed = _build_plan(options, explicit)
     except SplitbrainError as error:
         partial_plan = Plan(
-            str(given["target"]), workload=given["workload"], nemesis=split_list_option(given["nemesis"]), compose=given["compose"]
+            str(options["target"]), workload=options["workload"], nemesis=split_list_option(options["nemesis"]), compose=options["compose"]
         )
-        _report_no_verdict(partial_plan, str(error), given["junit"], bool(given["json"]))
+        _report_no_verdict(partial_plan, str(error), options["junit"], bool(options["json"]))
         raise
-    quiet, details = bool(given["quiet"]) or bool(given["json"]), bool(given["details"])
-    return run_and_report(plan, quiet, bool(given["json"]), allowed, details, given["junit"], not given.get("no_html"))
+    quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
+    return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], not options.get("no_html"))
 
 
-def _build_plan(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
+def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
     """Return the plan and whether the commands in its schedule may run."""
-    given, explicit = _expand_stored_run(given, explicit)
-    plan = plan_from_options(given, explicit)
+    options, explicit = _expand_stored_run(options, explicit)
+    plan = plan_from_options(options, explicit)
     if not plan.target or plan.attach:
         from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_target
 
         (apply_detected_settings if plan.target else choose_target)(plan)
-    if not str(given["target"]).endswith(".toml"):  # a plan file is complete
+    if not str(options["target"]).endswith(".toml"):  # a plan file is complete
         _apply_measured_failover(plan)
-    return plan, bool(given["allow_commands"]) or not _is_replay(plan, str(given["target"]))
+    return plan, bool(options["allow_commands"]) or not _is_replay(plan, str(options["target"]))
 
 
-def _expand_stored_run(given: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
+def _expand_stored_run(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
     """Replace a run folder given as the target by that run's plan and, unless other faults are requested, its recorded schedule."""
-    folder = Path(str(given["target"]))
-    if not given["target"] or not (folder / "plan.toml").is_file():
-        return given, explicit
+    folder = Path(str(options["target"]))
+    if not options["target"] or not (folder / "plan.toml").is_file():
+        return options, explicit
     schedule = folder / "schedule.toml"  # a run that replays the steps of a spec has none
     # "folder" is not an option. It tells `plan_from_options` that the plan belongs to a stored run.
-    given, explicit = {**given, "target": str(folder / "plan.toml")}, explicit | {"folder"}
+    options, explicit = {**options, "target": str(folder / "plan.toml")}, explicit | {"folder"}
     if not schedule.is_file() or explicit & {"schedule", "nemesis"}:
-        return given, explicit
-    return {**given, "schedule": str(schedule)}, explicit | {"schedule"}
+        return options, explicit
+    return {**options, "schedule": str(schedule)}, explicit | {"schedule"}
 
 
 def _is_replay(plan: Plan, target: str) -> bool:
     """Return whether the schedule may be someone else's: it came with a plan file or is in a run folder."""
     schedule = Path(plan.schedule)
-    of_run = schedule.is_file() and any((schedule.parent / name).is_file() for name in ("plan.toml", "history.jsonl"))
-    return target.endswith(".toml") or of_run
+    in_run_folder = schedule.is_file() and any((schedule.parent / name).is_file() for name in ("plan.toml", "history.jsonl"))
+    return target.endswith(".toml") or in_run_folder
 
 
 def _apply_measured_failover(plan: Plan) -> None:
@@ -85,12 +85,12 @@ def _apply_measured_failover(plan: Plan) -> None:
     from splitbrain.harness.core.target_loading import load_target_class
     from splitbrain.harness.experiments.failover import load_failover_time
 
-    found = (
+    failover_s = (
         None if "T" in plan.target_options else load_failover_time(load_target_class(plan.target).name, plan.cluster, plan.target_options)
     )
-    if found is not None:
-        plan.target_options["T"] = found
-        print(f"T = {found:g} s, as measured here; -o T= overrides it", file=sys.stderr, flush=True)
+    if failover_s is not None:
+        plan.target_options["T"] = failover_s
+        print(f"T = {failover_s:g} s, as measured here; -o T= overrides it", file=sys.stderr, flush=True)
 
 
 def run_and_report(
@@ -109,22 +109,22 @@ def run_and_report(
     check_junit_path(junit)
     start = time.monotonic()
     try:
-        ended = run_plan(plan, quiet, allow_commands)
+        run_end = run_plan(plan, quiet, allow_commands)
     except SplitbrainError as error:
         _report_no_verdict(plan, str(error), junit, as_json)
         raise
-    if ended.results is not None and as_json:
-        sys.stdout.buffer.write(ended.results.to_json() + b"\n")
+    if run_end.results is not None and as_json:
+        sys.stdout.buffer.write(run_end.results.to_json() + b"\n")
         sys.stdout.buffer.flush()
-    elif ended.results is not None:
-        print(escape_lines(format_run_verdict(ended.folder, ended.results, details)), flush=True)
-    if ended.results is not None:
-        report_to_ci([(ended.results, time.monotonic() - start)], junit, as_json, plan)
+    elif run_end.results is not None:
+        print(escape_lines(format_run_verdict(run_end.folder, run_end.results, details)), flush=True)
+    if run_end.results is not None:
+        report_to_ci([(run_end.results, time.monotonic() - start)], junit, as_json, plan)
         if html:
-            _write_page(ended.folder)
-    elif ended.exit_code != EXIT_INTERRUPTED:
-        _report_no_verdict(plan, ended.error or f"the run ended without a verdict; its log is in {ended.folder}", junit, as_json)
-    return ended.exit_code
+            _write_page(run_end.folder)
+    elif run_end.exit_code != EXIT_INTERRUPTED:
+        _report_no_verdict(plan, run_end.error or f"the run ended without a verdict; its log is in {run_end.folder}", junit, as_json)
+    return run_end.exit_code
 
 
 def _report_no_verdict(plan: Plan, why: str, junit: Path | None, as_json: bool) -> None:
@@ -141,16 +141,16 @@ def _write_page(folder: Path) -> None:
         ensure_report_page(folder)
 
 
-def plan_from_options(given: Mapping[str, Any], explicit: set[str]) -> Plan:
+def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     """Build the plan from the options, or from a plan file overridden by the explicit options."""
-    target = str(given["target"])
+    target = str(options["target"])
     replay = Replay(Path(target), of_run="folder" in explicit) if target.endswith(".toml") else None
     if replay is not None:
-        plan, wanted = replay.plan, explicit - {"target", "folder"}
+        plan, to_apply = replay.plan, explicit - {"target", "folder"}
     else:
-        plan, wanted = Plan(target=target), set(given) - {"target"}
-    for name in wanted - _NOT_IN_PLAN:
-        value = given[name]
+        plan, to_apply = Plan(target=target), set(options) - {"target"}
+    for name in to_apply - _NOT_IN_PLAN:
+        value = options[name]
         if name in ("option", "workload_option"):
             value = {**getattr(plan, _PLAN_FIELD_BY_OPTION[name]), **parse_key_values(value, "-o" if name == "option" else "-w")}
         elif name in ("nemesis", "containers", "ssh_hosts"):
@@ -158,14 +158,14 @@ def plan_from_options(given: Mapping[str, Any], explicit: set[str]) -> Plan:
         elif name == "label":
             value = normalize_labels(value)
         setattr(plan, _PLAN_FIELD_BY_OPTION.get(name, name), value)
-    if target.endswith(".toml") and wanted & {"nemesis", "schedule"} == {"schedule"}:
+    if target.endswith(".toml") and to_apply & {"nemesis", "schedule"} == {"schedule"}:
         plan.nemesis = []  # a replay replaces the plan's random faults
-    elif target.endswith(".toml") and wanted & {"nemesis", "schedule"} == {"nemesis"}:
+    elif target.endswith(".toml") and to_apply & {"nemesis", "schedule"} == {"nemesis"}:
         plan.schedule = ""
-    if given.get("client"):
-        _use_client_program(plan, str(given["client"]))
+    if options.get("client"):
+        _use_client_program(plan, str(options["client"]))
     if replay is not None:
-        replay.confirm(bool(given.get("allow_code")), bool(given.get("allow_commands")))
+        replay.confirm(bool(options.get("allow_code")), bool(options.get("allow_commands")))
     locate_files(plan)  # absolute paths, because the stored plan is used from other folders
     if plan.ssh_hosts:
         _use_ssh_hosts(plan, "nodes" in explicit or target.endswith(".toml"))
@@ -205,7 +205,7 @@ def _use_ssh_hosts(plan: Plan, has_node_count: bool) -> None:
 
 def validate_plan(plan: Plan) -> None:
     """Raise UsageError for an out-of-range number or conflicting options. Switch the cluster to docker if the plan attaches."""
-    for name, least in (
+    for name, minimum in (
         ("nodes", 1),
         ("rate", 0.1),
         ("time_limit", 1),
@@ -216,9 +216,9 @@ def validate_plan(plan: Plan) -> None:
     ):
         value, option = getattr(plan, name), f"--{name.replace('_', '-')}"
         if not math.isfinite(value):
-            raise UsageError(f"{option} {value} is not a valid number", way_out=f"give {option} as a number from {least} up")
-        if value < least:
-            raise UsageError(f"{option} {value} is too small", way_out=f"give at least {option} {least}")
+            raise UsageError(f"{option} {value} is not a valid number", way_out=f"give {option} as a number from {minimum} up")
+        if value < minimum:
+            raise UsageError(f"{option} {value} is too small", way_out=f"give at least {option} {minimum}")
     check_attach(plan)
     if plan.nodes > MAX_NODES and not plan.attach:
         raise UsageError(f"--nodes {plan.nodes} is too many", way_out=f"give at most --nodes {MAX_NODES}")

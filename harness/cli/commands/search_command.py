@@ -49,48 +49,48 @@ class SearchOptions(NamedTuple):
     allow_code: bool = False
 
 
-def search_command(given: Mapping[str, Any], asked: SearchOptions) -> int:
+def search_command(plan_options: Mapping[str, Any], options: SearchOptions) -> int:
     """Search, shrink the anomalies found, and print a summary. Return 0 without anomalies, 1 with some, and 130 if interrupted."""
-    if asked.jobs < 1:
-        raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
-    if "/" in asked.name:
-        raise UsageError(f"--name {asked.name} is a path, not a name", way_out="--store says where searches are kept")
-    limit_s, plan = parse_duration_option(asked.for_, "--for"), _build_plan(given, asked.allow_code)
-    folder = Path(plan.store) / f"search-{asked.name or Path(plan.target.partition('.py')[0]).name}"
-    search = SearchSettings(plan, folder, asked.jobs, asked.random)
+    if options.jobs < 1:
+        raise UsageError(f"--jobs {options.jobs} is not a number of runs", way_out="--jobs 1")
+    if "/" in options.name:
+        raise UsageError(f"--name {options.name} is a path, not a name", way_out="--store says where searches are kept")
+    limit_s, plan = parse_duration_option(options.for_, "--for"), _build_plan(plan_options, options.allow_code)
+    folder = Path(plan.store) / f"search-{options.name or Path(plan.target.partition('.py')[0]).name}"
+    search = SearchSettings(plan, folder, options.jobs, options.random)
     _store_search_plan(plan, folder)
     code = 0
     with _lock_folder(folder):
-        searching = SearchLoop(search, _print_run, _print_line)
-        searching.adopt_orphaned_runs()
-        if searching.corpus.runs:
-            _print_line(f"going on after {format_count(len(searching.corpus.runs), 'run')}")
+        loop = SearchLoop(search, _print_run, _print_line)
+        loop.adopt_orphaned_runs()
+        if loop.corpus.runs:
+            _print_line(f"going on after {format_count(len(loop.corpus.runs), 'run')}")
         try:
             with forward_signals():
-                _search_and_shrink(searching, asked, limit_s)
+                _search_and_shrink(loop, options, limit_s)
         except KeyboardInterrupt:
             code = EXIT_INTERRUPTED
-    _print_summary(searching.corpus, folder)
+    _print_summary(loop.corpus, folder)
     if code:
         print("interrupted; the same command goes on from here", file=sys.stderr)
-    return code or int(bool(searching.corpus.group_by_anomaly()))
+    return code or int(bool(loop.corpus.group_by_anomaly()))
 
 
-def _search_and_shrink(searching: SearchLoop, asked: SearchOptions, limit_s: float) -> None:
+def _search_and_shrink(loop: SearchLoop, options: SearchOptions, limit_s: float) -> None:
     """Search until the time is up. Spend the last part of the time on shrinking, while there is something to shrink."""
-    book, search, end = searching.corpus, searching.search, time.monotonic() + limit_s
+    corpus, search, deadline = loop.corpus, loop.search, time.monotonic() + limit_s
 
     def should_stop() -> bool:
-        return asked.stop and bool(book.group_by_anomaly())
+        return options.stop and bool(corpus.group_by_anomaly())
 
     def should_shrink() -> bool:
-        due = should_stop() or time.monotonic() >= end - limit_s * SHRINK_TIME_SHARE
-        return asked.shrink and not asked.random and due and bool(find_pending_shrinks(book, search.folder))
+        due = should_stop() or time.monotonic() >= deadline - limit_s * SHRINK_TIME_SHARE
+        return options.shrink and not options.random and due and bool(find_pending_shrinks(corpus, search.folder))
 
-    while time.monotonic() < end:
-        searching.run(end, lambda: should_stop() or should_shrink())
+    while time.monotonic() < deadline:
+        loop.run(deadline, lambda: should_stop() or should_shrink())
         if should_shrink():
-            shrink_all(book, search, end, _print_line)
+            shrink_all(corpus, search, deadline, _print_line)
         if should_stop():
             return
 
@@ -110,24 +110,24 @@ def _print_line(line: str) -> None:
     print(line, flush=True)
 
 
-def _build_plan(given: Mapping[str, Any], allow_code: bool = False) -> Plan:
+def _build_plan(plan_options: Mapping[str, Any], allow_code: bool = False) -> Plan:
     """Return the plan that all runs share, built from the options or read from a file."""
-    target = str(given["target"])
+    target = str(plan_options["target"])
     if target.endswith(".toml"):
         replay = Replay(Path(target))
         plan = replay.plan
         plan.schedule, plan.nemesis = "", plan.nemesis or ["default"]
         replay.confirm(allow_code)
     else:
-        plan = Plan(target=target, nemesis=split_list_option(given["nemesis"]) or ["default"])
+        plan = Plan(target=target, nemesis=split_list_option(plan_options["nemesis"]) or ["default"])
         for name in ("cluster", "nodes", "workload", "rate", "interval", "consistency", "time_limit"):
-            setattr(plan, name, given[name])
+            setattr(plan, name, plan_options[name])
         plan.target_options, plan.workload_options = (
-            parse_key_values(given["option"], "-o"),
-            parse_key_values(given["workload_option"], "-w"),
+            parse_key_values(plan_options["option"], "-o"),
+            parse_key_values(plan_options["workload_option"], "-w"),
         )
         locate_files(plan)
-    plan.healthy, plan.seed, plan.store = 2.0, int(given["seed"]), str(given["store"])
+    plan.healthy, plan.seed, plan.store = 2.0, int(plan_options["seed"]), str(plan_options["store"])
     if plan.attach:
         raise UsageError(
             "a search makes hundreds of runs, so it does not attach to somebody's cluster", way_out="let it start one: --cluster"
@@ -141,10 +141,10 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
     """Store the plan of a new search. Raise UsageError if a search with this name has a different plan."""
     path = folder / "plan.toml"
     if path.is_file():
-        before = read_plan(path)
+        stored = read_plan(path)
         compared = (name for name in plan.__struct_fields__ if name not in CHANGEABLE_FIELDS)
-        if other := [name for name in compared if mask_option(getattr(before, name)) != mask_option(getattr(plan, name))]:
-            message = f"{folder} is a search with another {other[0].replace('_', '-')}: {getattr(before, other[0])!r}"
+        if changed := [name for name in compared if mask_option(getattr(stored, name)) != mask_option(getattr(plan, name))]:
+            message = f"{folder} is a search with another {changed[0].replace('_', '-')}: {getattr(stored, changed[0])!r}"
             raise UsageError(message, way_out="give this one a name of its own: --name NAME")
         return
     with report_write_errors(folder.parent, "nothing was run"):
@@ -158,28 +158,28 @@ def _print_run(run: SearchRun, new: list[str]) -> None:
     print(f"{run.at_s:7.0f} s  run {run.number} ({run.how}): {news}{verdict}", flush=True)
 
 
-def _print_summary(book: Corpus, folder: Path) -> None:
+def _print_summary(corpus: Corpus, folder: Path) -> None:
     """Print how many behaviours were seen, whether that number still grows, and each anomaly with its schedule."""
-    if not book.runs:
+    if not corpus.runs:
         print("no run has ended yet")
         return
-    last = max(0.1, *(run.at_s for run in book.runs))
-    parts = [0] * QUARTERS
-    for run in book.runs:
-        parts[min(QUARTERS - 1, int(run.at_s / last * QUARTERS))] += run.new
+    total_s = max(0.1, *(run.at_s for run in corpus.runs))
+    new_by_quarter = [0] * QUARTERS
+    for run in corpus.runs:
+        new_by_quarter[min(QUARTERS - 1, int(run.at_s / total_s * QUARTERS))] += run.new
     print(
-        f"\n{format_count(len(book.runs), 'run')} in {last / 60:.0f} min, {format_count(len(book.seen), 'behaviour')}: "
-        f"{', '.join(map(str, parts))}",
+        f"\n{format_count(len(corpus.runs), 'run')} in {total_s / 60:.0f} min, {format_count(len(corpus.seen), 'behaviour')}: "
+        f"{', '.join(map(str, new_by_quarter))}",
         end="",
     )
-    print(f" new in each quarter of the time; {book.novelty_rate:.1%} of what the next run shows is new")
-    for kind, runs in sorted(book.group_by_anomaly().items(), key=lambda each: -len(each[1])):
+    print(f" new in each quarter of the time; {corpus.novelty_rate:.1%} of what the next run shows is new")
+    for kind, runs in sorted(corpus.group_by_anomaly().items(), key=lambda each: -len(each[1])):
         first = runs[0]
-        print(f"\n{kind} in {len(runs)} of {format_count(len(book.runs), 'run')}, first after {first.at_s:.0f} s (run {first.number})")
+        print(f"\n{kind} in {len(runs)} of {format_count(len(corpus.runs), 'run')}, first after {first.at_s:.0f} s (run {first.number})")
         if first.run:
             print(f"  seen    splitbrain explain {folder}/runs/{first.run}")
         _print_shrunk(folder, kind)
-    if not book.group_by_anomaly():
+    if not corpus.group_by_anomaly():
         print("no anomaly was found")
 
 

@@ -19,17 +19,17 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import find_stored_run
 
 
-def show_command(what: str, store: str, as_json: bool, details: bool = False, allow_code: bool = False) -> int:
+def show_command(name: str, store: str, as_json: bool, details: bool = False, allow_code: bool = False) -> int:
     """Show a run, target, workload or fault. Return the verdict's exit code for a run, otherwise 0."""
-    if what in list_registered("targets"):
-        return _show_target(what)
-    if ".py" in what and not any(os.path.isdir(place) for place in (what, Path(store, what))):  # a run's folder may have any name
-        return _show_user_class(what)
-    if what in list_registered("workloads"):
-        return _show_workload(find("workloads", what))
-    if what in list_registered("faults"):
-        return _show_fault(find("faults", what))
-    folder = find_stored_run(Path(store), what)
+    if name in list_registered("targets"):
+        return _show_target(name)
+    if ".py" in name and not any(os.path.isdir(place) for place in (name, Path(store, name))):  # a run's folder may have any name
+        return _show_user_class(name)
+    if name in list_registered("workloads"):
+        return _show_workload(find("workloads", name))
+    if name in list_registered("faults"):
+        return _show_fault(find("faults", name))
+    folder = find_stored_run(Path(store), name)
     results = load_or_check_results(folder, allow_code)
     if not allow_code:
         warn_about_untrusted_code(folder)
@@ -50,12 +50,12 @@ def load_or_check_results(folder: Path, allow_code: bool = False) -> Results:
     from splitbrain.harness.check.checking import check_case
     from splitbrain.harness.report.failures import isolate_failure
 
-    question = CheckRequest(allow_code=allow_code)
+    request = CheckRequest(allow_code=allow_code)
     try:
-        case = read_case(folder, question)
+        case = read_case(folder, request)
     except OSError as error:
         raise UsageError(f"{folder} cannot be read: {error.strerror}", way_out="give the folder of a whole run") from error
-    results = check_case(case, question)
+    results = check_case(case, request)
     if case.complete:
         with isolate_failure(f"writing {folder / 'results.json'}", results.path):
             replace_file(folder / "results.json", format_results(results))
@@ -64,18 +64,18 @@ def load_or_check_results(folder: Path, allow_code: bool = False) -> Results:
 
 def _show_user_class(name: str) -> int:
     """Show a class from a user's file, whatever its kind."""
-    kind, found = load_user_class(name)
+    kind, cls = load_user_class(name)
     if kind == "targets":
         return _show_target(name)
     if kind == "workloads":
-        return _show_workload(found)
+        return _show_workload(cls)
     if kind == "faults":
-        return _show_fault(found)
+        return _show_fault(cls)
     if kind == "formats":
-        print(f"format {found.__name__}: {found.title}\n\nsplitbrain check HISTORY --format {name}")
+        print(f"format {cls.__name__}: {cls.title}\n\nsplitbrain check HISTORY --format {name}")
         return 0
-    what = "rule or checker" if kind == "checkers" else "model"
-    print(f"{what} {getattr(found, 'name', found.__name__)}\n\nsplitbrain check HISTORY --as {name}")
+    label = "rule or checker" if kind == "checkers" else "model"
+    print(f"{label} {getattr(cls, 'name', cls.__name__)}\n\nsplitbrain check HISTORY --as {name}")
     return 0
 
 
@@ -90,8 +90,8 @@ def _show_workload(cls: Any) -> int:
 def _show_fault(cls: Any) -> int:
     print(f"fault {cls.name}: {cls.title}\n\nneeds: {cls.effect}   (splitbrain doctor says whether it works here)")
     for name, default in cls.params.items():
-        among = f"  ({', '.join(map(str, choices))})" if (choices := getattr(cls, "choices", {}).get(name)) else ""
-        print(f"  -p {name}={default if isinstance(default, str) else msgspec.json.encode(default).decode()}{among}")
+        choices_text = f"  ({', '.join(map(str, choices))})" if (choices := getattr(cls, "choices", {}).get(name)) else ""
+        print(f"  -p {name}={default if isinstance(default, str) else msgspec.json.encode(default).decode()}{choices_text}")
     return 0
 
 

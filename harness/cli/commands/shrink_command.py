@@ -37,36 +37,38 @@ class ShrinkOptions(NamedTuple):
     allow_code: bool = False
 
 
-def shrink_command(run: str, asked: ShrinkOptions) -> int:
+def shrink_command(run: str, options: ShrinkOptions) -> int:
     """Shrink the run and write the result into its folder. Return 0, or 1 if the anomaly could not be reproduced."""
-    if asked.jobs < 1:
-        raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
-    limit_s = parse_duration_option(asked.for_, "--for")
-    folder = find_stored_run(Path(asked.store), run)
-    case, anomaly = _read_test_case(folder, asked.allow_code), _choose_anomaly(folder, asked.anomaly)
-    shrinking = RunShrinker(anomaly, Path(asked.store), asked.jobs, time.monotonic() + limit_s, lambda line: print(f"  {line}", flush=True))
+    if options.jobs < 1:
+        raise UsageError(f"--jobs {options.jobs} is not a number of runs", way_out="--jobs 1")
+    limit_s = parse_duration_option(options.for_, "--for")
+    folder = find_stored_run(Path(options.store), run)
+    case, anomaly = _read_test_case(folder, options.allow_code), _choose_anomaly(folder, options.anomaly)
+    shrinker = RunShrinker(
+        anomaly, Path(options.store), options.jobs, time.monotonic() + limit_s, lambda line: print(f"  {line}", flush=True)
+    )
     print(f"{anomaly} in {folder.name}: {describe_case(case)}", flush=True)
-    small = case
+    shrunk = case
     try:
         with forward_signals():
-            before = shrinking.measure_baseline(case, BASELINE_RUNS)
-            print(f"  as it was: {before}", flush=True)
-            if not before.rate.shown:
+            baseline = shrinker.measure_baseline(case, BASELINE_RUNS)
+            print(f"  as it was: {baseline}", flush=True)
+            if not baseline.rate.shown:
                 print(f"\n{anomaly} did not show again. It may need luck: `splitbrain run {folder}/plan.toml` some more times.")
                 return 1
-            small, after = shrinking.confirm(shrinking.minimize(case, make_target(case.plan).min_nodes))
+            shrunk, confirmed = shrinker.confirm(shrinker.minimize(case, make_target(case.plan).min_nodes))
     except KeyboardInterrupt:
         print("interrupted; nothing is written", file=sys.stderr)
         return EXIT_INTERRUPTED
-    out = _write_result(small, folder / "shrunk")
-    print(f"\nbefore  {describe_case(case)}\nafter   {describe_case(small)}")
-    if not small.lines and case.lines:
+    plan_path = _write_result(shrunk, folder / "shrunk")
+    print(f"\nbefore  {describe_case(case)}\nafter   {describe_case(shrunk)}")
+    if not shrunk.lines and case.lines:
         print("        no fault is needed")
-    for line in small.lines:
+    for line in shrunk.lines:
         print(f"        {describe_fault_line(line)}")
-    print(f"shows   {after}; in at least {after.rate.lower_bound:.0%} of runs, with 95 % confidence")
-    print(f"took    {shrinking.runs} runs{'; the time was up before everything was tried' if shrinking.is_out_of_time else ''}")
-    print(f"again   splitbrain run {out}")
+    print(f"shows   {confirmed}; in at least {confirmed.rate.lower_bound:.0%} of runs, with 95 % confidence")
+    print(f"took    {shrinker.runs} runs{'; the time was up before everything was tried' if shrinker.is_out_of_time else ''}")
+    print(f"again   splitbrain run {plan_path}")
     return 0
 
 
@@ -99,20 +101,20 @@ def _read_lines(path: Path) -> list[dict[str, Any]]:
     return lines
 
 
-def _choose_anomaly(folder: Path, named: str) -> str:
+def _choose_anomaly(folder: Path, requested: str) -> str:
     """Return the requested anomaly type, or the run's worst. Raise UsageError if the run does not have it."""
     results = read_results(folder)
     if results is None or results.valid is not False:
         raise UsageError(f"{folder} is not an invalid run", way_out="`splitbrain list runs` shows each run's verdict")
-    if named and named not in results.counts:
-        raise UsageError(f"{folder} does not show {named}", way_out=f"--anomaly {' or '.join(results.broken)}")
-    return named or results.broken[0]
+    if requested and requested not in results.counts:
+        raise UsageError(f"{folder} does not show {requested}", way_out=f"--anomaly {' or '.join(results.broken)}")
+    return requested or results.broken[0]
 
 
-def _write_result(small: ShrinkCase, folder: Path) -> Path:
+def _write_result(shrunk: ShrinkCase, folder: Path) -> Path:
     with report_write_errors(folder.parent, "the result is shown above"):
         if folder.is_symlink():  # it may lead out of the run's folder
             folder.unlink()
         folder.mkdir(exist_ok=True)
-        write_case(small, folder / "plan.toml", folder / "schedule.toml")
+        write_case(shrunk, folder / "plan.toml", folder / "schedule.toml")
     return folder / "plan.toml"

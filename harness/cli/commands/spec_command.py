@@ -13,51 +13,51 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments import specs
 
 
-def spec_command(name: str, traces: bool, home: str) -> int:
+def spec_command(name: str, traces: bool, specs_folder: str) -> int:
     """Print a line for each position. Return 0 if all are as expected, 1 if some are not, and 2 if some are undecided."""
     from rich.console import Console
 
-    chosen = specs.read_specs(name, home)
+    chosen = specs.read_specs(name, specs_folder)
     java, jar = specs.find_tlc()
     console, codes = Console(), [0]
     for spec in chosen:
         console.print(f"[bold]{spec.name}[/]: {spec.invariant}")
         for position in spec.positions:
-            found = specs.run_tlc(spec, specs.resolve_constants(spec, position), java, jar)
-            actual = "broken" if found.broken else "holds"
-            figures = f"{found.states} states, {found.seconds:.1f} s" + (f", {len(found.steps)} steps" if found.broken else "")
-            if found.error:
-                console.print(f"  [yellow]not decided[/]  {position.name}: {found.error}", highlight=False)
+            result = specs.run_tlc(spec, specs.resolve_constants(spec, position), java, jar)
+            actual = "broken" if result.broken else "holds"
+            statistics = f"{result.states} states, {result.seconds:.1f} s" + (f", {len(result.steps)} steps" if result.broken else "")
+            if result.error:
+                console.print(f"  [yellow]not decided[/]  {position.name}: {result.error}", highlight=False)
                 codes.append(2)
                 continue
-            as_expected = found.broken == position.broken
+            as_expected = result.broken == position.broken
             codes.append(0 if as_expected else 1)
             mark = "[green]as promised[/]" if as_expected else "[red]NOT as promised[/]"
-            console.print(f"  {mark}  {position.name}: {actual} ({figures})", highlight=False)
-            if traces and found.broken:
-                for line in specs.format_counterexample(found.steps):
+            console.print(f"  {mark}  {position.name}: {actual} ({statistics})", highlight=False)
+            if traces and result.broken:
+                for line in specs.format_counterexample(result.steps):
                     console.print("    " + line, highlight=False, markup=False, soft_wrap=True)
     return 1 if 1 in codes else max(codes)
 
 
-def replay_command(name: str, position: str, constants: Sequence[str], store: str, home: str) -> int:
+def replay_command(name: str, position: str, constants: Sequence[str], store: str, specs_folder: str) -> int:
     """Replay each counterexample. Return 0 if the anomaly occurs only without the pattern, 1 if not, and 2 without a verdict."""
     from rich.console import Console
 
     from splitbrain.harness.experiments.spec_replay import replay
 
-    spec = specs.read_specs(name, home)[0]
-    broken = [each for each in spec.positions if each.broken]
-    chosen = [each for each in broken if not position or each.name == position]
+    spec = specs.read_specs(name, specs_folder)[0]
+    broken = [candidate for candidate in spec.positions if candidate.broken]
+    chosen = [candidate for candidate in broken if not position or candidate.name == position]
     if not chosen:
-        known = ", ".join(repr(each.name) for each in broken)
-        raise UsageError(f"{spec.name} has no broken position {position!r}", way_out=f"there are: {known}")
-    given = parse_key_values(list(constants), "-c")
+        available = ", ".join(repr(candidate.name) for candidate in broken)
+        raise UsageError(f"{spec.name} has no broken position {position!r}", way_out=f"there are: {available}")
+    overrides = parse_key_values(list(constants), "-c")
     java, jar = specs.find_tlc()
     console, codes = Console(soft_wrap=True, highlight=False), [0]
-    for each in chosen:
-        console.print(f"[bold]{spec.name}[/], {each.name}")
-        outcome = replay(spec, each, given, java, jar, store)
+    for candidate in chosen:
+        console.print(f"[bold]{spec.name}[/], {candidate.name}")
+        outcome = replay(spec, candidate, overrides, java, jar, store)
         console.print("  " + "\n  ".join(outcome.lines), markup=False)
         codes.append(outcome.code)
     return 1 if 1 in codes else max(codes)

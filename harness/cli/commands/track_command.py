@@ -35,28 +35,28 @@ class TrackOptions(NamedTuple):
     controls: int = 0  # runs of each control, if more than `repeat`
 
 
-def track_command(names: Sequence[str], folder: Path, asked: TrackOptions) -> int:
+def track_command(names: Sequence[str], folder: Path, options: TrackOptions) -> int:
     """Execute the missing runs, then print and store the table.
 
     Return 0 if all results are as expected, 1 if a control was invalid or a finding was missed, and 2 if some runs have no verdict.
     """
-    if asked.repeat < 0 or asked.jobs < 1:
-        option, value = ("--repeat", asked.repeat) if asked.repeat < 0 else ("--jobs", asked.jobs)
+    if options.repeat < 0 or options.jobs < 1:
+        option, value = ("--repeat", options.repeat) if options.repeat < 0 else ("--jobs", options.jobs)
         raise UsageError(f"{option} {value} is not a number of runs", way_out="--repeat 3 --jobs 1; --repeat 0 shows what is stored")
     if not folder.is_dir():
         raise UsageError(f"{folder} is no folder of findings", way_out="leave --findings out for those that are shipped")
     findings, all_findings = read_findings(folder, names), read_findings(folder)
-    rows = read_track_results(asked.figures, all_findings)
-    _write_page(asked.figures, all_findings, rows)  # before any run, to notice a folder that cannot be written
+    rows = read_track_results(options.figures, all_findings)
+    _write_page(options.figures, all_findings, rows)  # before any run, to notice a folder that cannot be written
     interrupted, without_verdict = False, 0
     try:
-        without_verdict = _run_missing(findings, rows, asked)
+        without_verdict = _run_missing(findings, rows, options)
     except KeyboardInterrupt:
         interrupted = True
-    _write_page(asked.figures, all_findings, rows)
+    _write_page(options.figures, all_findings, rows)
     _print_table(findings, rows)
     if interrupted:
-        print(f"interrupted; what was measured is in {asked.figures}, and the same command continues from there", file=sys.stderr)
+        print(f"interrupted; what was measured is in {options.figures}, and the same command continues from there", file=sys.stderr)
         return EXIT_INTERRUPTED
     if without_verdict:
         print(f"{format_count(without_verdict, 'run')} had no verdict; the same command makes what is missing", file=sys.stderr)
@@ -69,58 +69,58 @@ def _compute_exit_code(findings: Sequence[Finding], rows: Sequence[TrackResult])
     Return 0 if every finding was reproduced and every control was valid with coverage, and otherwise 2.
     """
     matching = [row for finding in findings for row in rows if row.finding == finding.name]
-    found = {row.finding for row in matching if row.side == RISKY and row.right}
+    reproduced = {row.finding for row in matching if row.side == RISKY and row.right}
     controls_pass = all(row.valid is not False for row in matching if row.side != RISKY)
-    if not controls_pass or any(row.finding not in found for row in matching if row.side == RISKY and row.valid in (True, False)):
+    if not controls_pass or any(row.finding not in reproduced for row in matching if row.side == RISKY and row.valid in (True, False)):
         return 1
-    return 0 if len(found) == len(findings) and all(row.right and row.is_covered for row in matching if row.side != RISKY) else 2
+    return 0 if len(reproduced) == len(findings) and all(row.right and row.is_covered for row in matching if row.side != RISKY) else 2
 
 
-def _run_missing(findings: Sequence[Finding], rows: list[TrackResult], asked: TrackOptions) -> int:
+def _run_missing(findings: Sequence[Finding], rows: list[TrackResult], options: TrackOptions) -> int:
     """Execute the missing runs, store each result, and return how many had no verdict. On an interrupt, wait until the runs have healed."""
     without_verdict: list[TrackResult] = []
 
     def clusters(finding: Finding) -> set[str]:
-        return {asked.cluster} if asked.cluster else {row.cluster for row in rows if row.finding == finding.name}
+        return {options.cluster} if options.cluster else {row.cluster for row in rows if row.finding == finding.name}
 
     def is_stored(finding: Finding, side: str, seed: int) -> bool:
         key = (finding.name, side, seed)
         return any((row.finding, row.side, row.seed) == key and row.cluster in clusters(finding) for row in rows)
 
     def run_one(finding: Finding, side: str, seed: int) -> None:
-        row = run_side(finding, side, seed, asked.cluster, asked.store)
+        row = run_side(finding, side, seed, options.cluster, options.store)
         if row.exit_code == EXIT_INTERRUPTED:
             return
         if row.valid is None:
-            seen, _, way_out = row.says.partition("\nWay out: ")
+            message, _, way_out = row.says.partition("\nWay out: ")
             if not rows:  # the others would fail, too
-                raise SetupError(f"{finding.name}, {side}: {seen}", way_out=way_out)
-            print(f"{finding.name}, {side}, seed {seed}: no verdict: {seen}", file=sys.stderr, flush=True)
+                raise SetupError(f"{finding.name}, {side}: {message}", way_out=way_out)
+            print(f"{finding.name}, {side}, seed {seed}: no verdict: {message}", file=sys.stderr, flush=True)
             without_verdict.append(row)
             return
-        add_row(asked.figures, row)
+        add_row(options.figures, row)
         rows.append(row)
-        found = ", ".join(f"{name} {count}" for name, count in row.counts.items()) or row.says
-        found += f", but {fact}" if (fact := describe_missed_fact(finding, row)) else ""
-        word = {True: "valid", False: "invalid"}.get(row.valid, "unknown")  # type: ignore[arg-type]
-        print(f"{finding.name}, {side}, seed {seed}: {'' if row.right else 'NOT '}as promised: {word} {found}".rstrip(), flush=True)
+        details = ", ".join(f"{name} {count}" for name, count in row.counts.items()) or row.says
+        details += f", but {fact}" if (fact := describe_missed_fact(finding, row)) else ""
+        verdict = {True: "valid", False: "invalid"}.get(row.valid, "unknown")  # type: ignore[arg-type]
+        print(f"{finding.name}, {side}, seed {seed}: {'' if row.right else 'NOT '}as promised: {verdict} {details}".rstrip(), flush=True)
 
-    runs = {RISKY: asked.repeat, SAFE: max(asked.repeat, asked.controls)}
+    runs = {RISKY: options.repeat, SAFE: max(options.repeat, options.controls)}
     todo = [(finding, side, seed) for seed in range(1, runs[SAFE] + 1) for finding in findings for side in SIDES if seed <= runs[side]]
-    pool = ThreadPoolExecutor(asked.jobs)
+    pool = ThreadPoolExecutor(options.jobs)
     with forward_signals():
         try:
-            for ended in [pool.submit(run_one, *each) for each in todo if not is_stored(*each)]:
-                ended.result()
+            for future in [pool.submit(run_one, *job) for job in todo if not is_stored(*job)]:
+                future.result()
         finally:
             pool.shutdown(cancel_futures=True)
     return len(without_verdict)
 
 
-def _write_page(figures: Path, findings: Sequence[Finding], rows: Sequence[TrackResult]) -> None:
-    with report_write_errors(figures.parent, "figures of finished runs are kept"):
-        figures.parent.mkdir(parents=True, exist_ok=True)
-        figures.with_suffix(".md").write_text("\n".join(["# Track record", "", *format_track_table(findings, rows), ""]))
+def _write_page(results_file: Path, findings: Sequence[Finding], rows: Sequence[TrackResult]) -> None:
+    with report_write_errors(results_file.parent, "figures of finished runs are kept"):
+        results_file.parent.mkdir(parents=True, exist_ok=True)
+        results_file.with_suffix(".md").write_text("\n".join(["# Track record", "", *format_track_table(findings, rows), ""]))
 
 
 def _print_table(findings: Sequence[Finding], rows: Sequence[TrackResult]) -> None:
@@ -133,11 +133,11 @@ def _print_table(findings: Sequence[Finding], rows: Sequence[TrackResult]) -> No
     for finding in findings:
         text = format_track_row(finding, rows)
         console.print(f"\n[bold]{escape(finding.name)}[/]: {escape(finding.about)}", highlight=False)
-        lines = Table(box=None, pad_edge=False, show_header=False)
-        lines.add_column(style="dim", no_wrap=True)
-        lines.add_column()
+        table = Table(box=None, pad_edge=False, show_header=False)
+        table.add_column(style="dim", no_wrap=True)
+        table.add_column()
         for name in PRINTED_COLUMNS:
-            lines.add_row(f"  {name}", escape(text[name].strip("`")))
-        console.print(lines, highlight=False)
+            table.add_row(f"  {name}", escape(text[name].strip("`")))
+        console.print(table, highlight=False)
         print(f"  again           {text['command'].strip('`')}")  # in one line, to be copied
     console.print(f"\n{escape(summarize_track_runs(findings, rows))}", highlight=False)

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
-from splitbrain.harness.clusters.detection import System, adopt_instance_options, describe_undetected, detect_systems, find_system
+from splitbrain.harness.clusters.detection import DetectedSystem, adopt_instance_options, describe_undetected, detect_systems, find_system
 from splitbrain.harness.clusters.docker.project import Project, open_project
 from splitbrain.harness.clusters.ssh.inspector import HostServices, open_hosts
 from splitbrain.harness.core.aliases import format_exclusions
@@ -109,15 +109,15 @@ def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> Pro
         return asyncio.run(_inspect_systems(environment, options, target))
 
 
-def probe_possible_faults(looked: ProjectReport) -> None:
+def probe_possible_faults(project: ProjectReport) -> None:
     """Find out which faults this Docker Engine supports by trying them on a node of our own, and add the result to the report."""
     from splitbrain.harness.cli.diagnostics.probing import build_support_rows, probe_clusters
 
     probed = probe_clusters(["docker"])
-    looked.not_tried = probed["docker"].why
-    left_out = EFFECTS_NEEDING_VOLUME | {"command"}  # we do not own the user's disks, and do not know which command to run
+    project.not_tried = probed["docker"].why
+    excluded_effects = EFFECTS_NEEDING_VOLUME | {"command"}  # we do not own the user's disks, and do not know which command to run
     possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
-    looked.possible = [name for name in possible if find("faults", name).effect not in left_out]
+    project.possible = [name for name in possible if find("faults", name).effect not in excluded_effects]
 
 
 async def _inspect_attached(attach: Attach, options: Mapping[str, Any], target: str) -> ProjectReport:
@@ -129,34 +129,34 @@ async def _inspect_systems(environment: Project | HostServices, options: Mapping
     """Detect the systems among the containers or hosts, and inspect each one."""
     # Client libraries may leave failed tasks behind after a refused connection. Their errors have already been reported.
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)
-    known = list(filter(None, [find_system(target, environment.seen)])) if target else detect_systems(environment.seen)
-    found = [await _inspect_system(environment, system, options) for system in known]
-    for system, each in zip(known, found, strict=True):
+    systems = list(filter(None, [find_system(target, environment.seen)])) if target else detect_systems(environment.seen)
+    reports = [await _inspect_system(environment, system, options) for system in systems]
+    for system, each in zip(systems, reports, strict=True):
         _note_restart_risks(each, [environment.seen[node] for node in system.instances])
-    recognised = {node for system in known for node in system.instances}
+    recognised = {node for system in systems for node in system.instances}
     unknown = [each for node, each in environment.seen.items() if node not in recognised]
     other_containers = {each.name: describe_undetected(each) for each in unknown} | {each.name: each.why for each in environment.left_out}
     return ProjectReport(
-        found,
+        reports,
         other_containers,
         unknown=unknown,
         on_restart=[text for each in unknown for text in (each.no_restart, *each.on_restart) if text],
     )
 
 
-async def _inspect_system(environment: Project | HostServices, system: System, options: Mapping[str, Any]) -> SystemReport:
+async def _inspect_system(environment: Project | HostServices, system: DetectedSystem, options: Mapping[str, Any]) -> SystemReport:
     """Describe one system from its containers and from its own answers. Failures are recorded in the report, not raised."""
     cls = load_target_class(system.target)
     nodes = [node for node in environment.nodes if node.name in system.instances]
     rows = [NodeRow(node.name, node.label, system.instances[node.name].role, system.instances[node.name].version) for node in nodes]
-    found = SystemReport(system.target, system.title, rows)
+    report = SystemReport(system.target, system.title, rows)
     deadline = Deadline(INSPECT_TIMEOUT_S)
     try:
         declared = get_declared_options(cls)
         target = cls(read_target_options(cls, {name: value for name, value in options.items() if name in declared}))
         adopt_instance_options(target, system.instances)
-        found.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
-        found.workload = next(iter(target.workloads), "")
+        report.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
+        report.workload = next(iter(target.workloads), "")
         site = await environment.site(system.instances, cls.ports, target.opt)
         deadline = Deadline(INSPECT_TIMEOUT_S)
         survey = await deadline.run(call_hook(target.survey, site))
@@ -164,61 +164,61 @@ async def _inspect_system(environment: Project | HostServices, system: System, o
             raise UsageError(f"the survey of {cls.name} returned {type(survey).__name__}", way_out="return a Survey: docs/target-look.md")
         if not survey.faults and not survey.schedule and system.target not in list_registered("targets"):
             survey = survey._replace(faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in survey.losing))
-        _apply_survey(found, survey)
+        _apply_survey(report, survey)
     except SplitbrainError as error:
-        found.wrong, found.way_out = error.seen, error.way_out
+        report.wrong, report.way_out = error.seen, error.way_out
     except TimeoutError:
-        found.wrong, found.way_out = f"it did not answer within {deadline.limit_s:g} s", "see its logs"
+        report.wrong, report.way_out = f"it did not answer within {deadline.limit_s:g} s", "see its logs"
     except (Definite, Indefinite, OSError) as error:
-        found.wrong, found.way_out = f"it does not answer all questions: {str(error) or type(error).__name__}", "see its logs"
+        report.wrong, report.way_out = f"it does not answer all questions: {str(error) or type(error).__name__}", "see its logs"
     except Exception as error:
         if (user_error := to_user_error(error)) is None:
             raise
-        found.wrong, found.way_out = user_error.seen, user_error.way_out
+        report.wrong, report.way_out = user_error.seen, user_error.way_out
     for helper in system.helpers:
-        if not found.wrong and (trouble := await _find_helper_problem(environment, helper)):
-            found.wrong, found.way_out = f"{BROKEN_PREFIX}it needs {helper.title} for failovers, and {trouble}", REPAIR_HINT
-    return found
+        if not report.wrong and (problem := await _find_helper_problem(environment, helper)):
+            report.wrong, report.way_out = f"{BROKEN_PREFIX}it needs {helper.title} for failovers, and {problem}", REPAIR_HINT
+    return report
 
 
-async def _find_helper_problem(environment: Project | HostServices, helper: System) -> str:
+async def _find_helper_problem(environment: Project | HostServices, helper: DetectedSystem) -> str:
     """Return why a helper system (such as Patroni's etcd) is broken; "" if it works or cannot be queried."""
-    wrong = (await _inspect_system(environment, helper, {})).wrong
-    return wrong.removeprefix(BROKEN_PREFIX) if wrong.startswith(BROKEN_PREFIX) else ""
+    problem = (await _inspect_system(environment, helper, {})).wrong
+    return problem.removeprefix(BROKEN_PREFIX) if problem.startswith(BROKEN_PREFIX) else ""
 
 
-def _apply_survey(found: SystemReport, survey: Survey) -> None:
+def _apply_survey(report: SystemReport, survey: Survey) -> None:
     """Copy a target's survey into the system's report."""
-    for row in found.nodes:
+    for row in report.nodes:
         row.role = survey.roles.get(row.node, row.role)
         row.version = survey.versions.get(row.node, row.version)
-    found.workload = survey.workload or found.workload
-    found.faults, found.schedule, found.failover_s = list(survey.faults), survey.schedule, survey.failover_s
-    if len(found.nodes) == 1:  # one node has no peers to be partitioned from
-        found.faults = ["clients" if kind == "partition" else kind for kind in found.faults]
-    found.holds, found.losing = survey.holds, {**(ALWAYS_DESTRUCTIVE_FAULTS if survey.holds else {}), **survey.losing}
-    found.warnings, found.answered, found.unsafe = list(survey.warnings), True, bool(survey.unsafe)
-    found.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
-    found.way_out = found.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
+    report.workload = survey.workload or report.workload
+    report.faults, report.schedule, report.failover_s = list(survey.faults), survey.schedule, survey.failover_s
+    if len(report.nodes) == 1:  # one node has no peers to be partitioned from
+        report.faults = ["clients" if kind == "partition" else kind for kind in report.faults]
+    report.holds, report.losing = survey.holds, {**(ALWAYS_DESTRUCTIVE_FAULTS if survey.holds else {}), **survey.losing}
+    report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
+    report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
+    report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 
 
-def _note_restart_risks(found: SystemReport, containers: Sequence[Container]) -> None:
+def _note_restart_risks(report: SystemReport, containers: Sequence[Container]) -> None:
     """Remove faults that stop containers from the default faults if some container would not come back."""
-    found.on_restart = [text for each in containers for text in each.on_restart]
+    report.on_restart = [text for each in containers for text in each.on_restart]
     if why := "; ".join(each.no_restart for each in containers if each.no_restart):
-        found.avoided = dict.fromkeys(RESTARTING_FAULTS, why)
-        found.faults = [kind for kind in found.faults if kind not in found.avoided]
+        report.avoided = dict.fromkeys(RESTARTING_FAULTS, why)
+        report.faults = [kind for kind in report.faults if kind not in report.avoided]
 
 
-def select_only_system(looked: ProjectReport, commands: Sequence[str]) -> SystemReport:
+def select_only_system(project: ProjectReport, commands: Sequence[str]) -> SystemReport:
     """Return the system to test. Raise SetupError if there is none, more than one, or one that cannot be tested now."""
-    if not looked.systems:
-        other_containers = format_exclusions(looked.beside.items())
+    if not project.systems:
+        other_containers = format_exclusions(project.beside.items())
         way_out = "splitbrain look … --write mydb.py begins a target for it; docs/write-a-target.md says the rest"
         raise SetupError(f"Splitbrain recognises no system there: {other_containers}", "nothing was touched", way_out)
-    if len(looked.systems) > 1:
-        system_names = " and ".join(found.system for found in looked.systems)
+    if len(project.systems) > 1:
+        system_names = " and ".join(system.system for system in project.systems)
         raise SetupError(f"there are {system_names}", "nothing was touched", f"test one: {'; or '.join(commands)}")
-    if looked.systems[0].wrong:
-        raise SetupError(f"{looked.systems[0].system}: {looked.systems[0].wrong}", "nothing was touched", looked.systems[0].way_out)
-    return looked.systems[0]
+    if project.systems[0].wrong:
+        raise SetupError(f"{project.systems[0].system}: {project.systems[0].wrong}", "nothing was touched", project.systems[0].way_out)
+    return project.systems[0]

@@ -155,13 +155,13 @@ class ManualFault:
     async def _inject_and_heal(self, cluster: Cluster) -> None:
         """Inject the fault through a schedule of one line, hold it for its duration, and heal it."""
         names = [node.name for node in cluster.nodes]
-        known = [each._replace(name=self.result.nodes[each.key]) for each in list_node_aliases(cluster.nodes)]
+        aliases = [each._replace(name=self.result.nodes[each.key]) for each in list_node_aliases(cluster.nodes)]
         if self.requested_nodes:
-            self.line["target"] = _resolve_node_names(self.requested_nodes, known, getattr(cluster, "left_out", ()))
+            self.line["target"] = _resolve_node_names(self.requested_nodes, aliases, getattr(cluster, "left_out", ()))
         for pair in self.line.get("pairs") or ():  # their format has been checked before
-            _resolve_node_names(pair, known, getattr(cluster, "left_out", ()))
-        plan = {"interval_s": 1.0, "seed": self.seed, "failover_s": ASSUMED_FAILOVER_S, "time_limit_s": 1e6, "nodes": names}
-        driver = find("schedules", "driver")(nemesis=[], schedule="", lines=[{**self.line, "at": 0}], known=known, **plan)
+            _resolve_node_names(pair, aliases, getattr(cluster, "left_out", ()))
+        driver_arguments = {"interval_s": 1.0, "seed": self.seed, "failover_s": ASSUMED_FAILOVER_S, "time_limit_s": 1e6, "nodes": names}
+        driver = find("schedules", "driver")(nemesis=[], schedule="", lines=[{**self.line, "at": 0}], known=aliases, **driver_arguments)
         kind = self.result.fault
         possible = driver.possible(await cluster.plane.mechanisms())[kind]
         if not possible["possible"]:
@@ -178,8 +178,8 @@ class ManualFault:
         (worker,) = driver.workers(cluster.plane, view).values()
         # Call the nemesis worker directly, with the op that the schedule would generate. Its index, 0, is the id by which
         # the heal refers to it.
-        turn = driver.lines[0].injection(0)
-        value = {"line": 0, "target": turn.target, "params": dict(turn.params)}
+        planned = driver.lines[0].injection(0)
+        value = {"line": 0, "target": planned.target, "params": dict(planned.params)}
         instant = bool(getattr(driver.faults[kind], "instant", False))
         began = time.monotonic()
         injection = asyncio.ensure_future(worker.invoke(Op(0, 0, "nemesis:0", INVOKE, kind, value)))
@@ -198,14 +198,14 @@ class ManualFault:
         stopped.cancel()
         return injection.result() if injection.done() else None
 
-    def _record_injection(self, done: Op | None) -> None:
-        value = done.value if done is not None else {}
-        self.result.in_place = done is not None and done.type == OK
+    def _record_injection(self, completion: Op | None) -> None:
+        value = completion.value if completion is not None else {}
+        self.result.in_place = completion is not None and completion.type == OK
         self.result.evidence = value.get("evidence") or {}
         self.result.mechanism = str(value.get("mechanism", ""))
         self.result.struck = value.get("pairs") or value.get("nodes")
         timeout_reason = "it was interrupted" if self.stop.is_set() else f"it did not complete within {scale_limit(OP_TIMEOUT_S):g} s"
-        self.result.why = str(done.error or "") if done is not None else timeout_reason
+        self.result.why = str(completion.error or "") if completion is not None else timeout_reason
         self.view.show_injection(self.result)
 
     async def _hold_fault(self, cluster: Cluster, instant: bool) -> None:
@@ -214,19 +214,23 @@ class ManualFault:
             return
         with self.view.live_display(self.result, self.lasts_s):
             end = time.monotonic() + self.lasts_s
-            while not self.stop.is_set() and (left := end - time.monotonic()) > 0:
-                self.view.show_effects(await cluster.plane.traces(), left)
+            while not self.stop.is_set() and (remaining_s := end - time.monotonic()) > 0:
+                self.view.show_effects(await cluster.plane.traces(), remaining_s)
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self.stop.wait(), min(REFRESH_INTERVAL_S, left))
+                    await asyncio.wait_for(self.stop.wait(), min(REFRESH_INTERVAL_S, remaining_s))
 
     async def _heal(self, cluster: Cluster, worker: Any, instant: bool) -> None:
         """Heal this fault to collect its evidence, then heal everything and check that nothing is left."""
         heal: Mapping[str, Any] = {}
         if self.result.in_place and not instant:
-            done = await _await_with_timeout(worker.invoke(Op(1, 0, "nemesis:0", INVOKE, "heal", {"of": 0})), "the heal did not complete")
-            heal = (done.value.get("evidence") or {}) if done is not None else {}
+            completion = await _await_with_timeout(
+                worker.invoke(Op(1, 0, "nemesis:0", INVOKE, "heal", {"of": 0})), "the heal did not complete"
+            )
+            heal = (completion.value.get("evidence") or {}) if completion is not None else {}
             self.result.why = (
-                str(done.error or "") if done is not None else f"the heal did not complete within {scale_limit(OP_TIMEOUT_S):g} s"
+                str(completion.error or "")
+                if completion is not None
+                else f"the heal did not complete within {scale_limit(OP_TIMEOUT_S):g} s"
             )
         final_heal = await _await_with_timeout(cluster.plane.heal(closing=True), "the final heal did not complete")
         self.result.healed = final_heal is not None and bool(final_heal["healed"])
@@ -273,15 +277,15 @@ async def _await_with_timeout(step: Any, message: str) -> Any:
         return None
 
 
-def _resolve_node_names(requested: Sequence[str], known: Sequence[Aliases], left_out: Sequence[ExcludedContainer]) -> list[str]:
+def _resolve_node_names(requested: Sequence[str], aliases: Sequence[Aliases], left_out: Sequence[ExcludedContainer]) -> list[str]:
     """Resolve node, container or host names to node names. Raise UsageError for a name that is unknown or is not a node."""
-    found, missing = resolve_names(requested, known)
+    resolved, missing = resolve_names(requested, aliases)
     if missing:
         excluded = resolve_name(missing[0], [Aliases(each.why, each.name, also=each.also) for each in left_out])
         message = f"{excluded[0].name} is not a node: {excluded[0].key}" if excluded else f"there is no node {missing[0]}"
-        available = ", ".join(f"{each.key} ({each.name})" if each.name != each.key else each.key for each in known)
+        available = ", ".join(f"{each.key} ({each.name})" if each.name != each.key else each.key for each in aliases)
         raise UsageError(message, "nothing was broken", f"there are: {available}")
-    return list(dict.fromkeys(each.key for each in found))
+    return list(dict.fromkeys(each.key for each in resolved))
 
 
 def run_manual_fault(plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], lasts_s: float, view: FaultView) -> FaultResult:

@@ -64,7 +64,7 @@ def _read_probe_result(process: subprocess.Popen[str]) -> ProbeResult:
     limit_s = scale_limit(PROBE_TIMEOUT_S)
     try:
         out, err = process.communicate(timeout=limit_s)
-        found = json.loads(out.strip().rpartition("\n")[2])
+        answer = json.loads(out.strip().rpartition("\n")[2])
     except subprocess.TimeoutExpired:
         process.terminate()  # lets it remove its containers, volumes and loop devices, which SIGKILL would leave behind
         try:
@@ -75,9 +75,9 @@ def _read_probe_result(process: subprocess.Popen[str]) -> ProbeResult:
         return ProbeResult({}, f"it did not answer within {limit_s:g} s", "try again; splitbrain heal removes what is left")
     except ValueError:
         return ProbeResult({}, err.strip().rpartition("\n")[2] or "it gave no answer", "see the tables above")
-    if "mechanisms" not in found:
-        return ProbeResult({}, found["why"], found["mend"])
-    return ProbeResult(msgspec.convert(found["mechanisms"], dict[str, Mechanism]))
+    if "mechanisms" not in answer:
+        return ProbeResult({}, answer["why"], answer["mend"])
+    return ProbeResult(msgspec.convert(answer["mechanisms"], dict[str, Mechanism]))
 
 
 TARGET_DEPENDENT_EFFECTS: Mapping[str, str] = {  # these depend on the target, not on the machine
@@ -95,11 +95,11 @@ class FaultSupportRow(NamedTuple):
 
 def build_support_rows(probed: Mapping[str, ProbeResult]) -> list[FaultSupportRow]:
     """Return a row for each registered fault, with its mechanism on each cluster."""
-    found = []
+    rows = []
     for name in list_registered("faults"):
         fault = find("faults", name)
-        found.append(FaultSupportRow(name, {cluster: _build_cell(answer, fault.effect) for cluster, answer in probed.items()}))
-    return found
+        rows.append(FaultSupportRow(name, {cluster: _build_cell(answer, fault.effect) for cluster, answer in probed.items()}))
+    return rows
 
 
 def _build_cell(answer: ProbeResult, effect: str) -> tuple[bool, str]:
@@ -149,8 +149,8 @@ async def _probe(cls: Any) -> dict[str, Any]:
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, probing.cancel)
         try:
-            found = await probing
-            return {"mechanisms": {effect: msgspec.to_builtins(mechanism) for effect, mechanism in found.items()}}
+            mechanisms = await probing
+            return {"mechanisms": {effect: msgspec.to_builtins(mechanism) for effect, mechanism in mechanisms.items()}}
         except SplitbrainError as error:
             return {"why": error.seen, "mend": error.way_out}
         except asyncio.CancelledError:

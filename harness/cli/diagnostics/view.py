@@ -52,8 +52,8 @@ class FaultView:
             print(f"{result.fault} is in place, by {result.mechanism}; nodes: {_format_nodes(result)}", flush=True)
             self._print_rows(format_evidence_rows(result.evidence))
 
-    def _print_rows(self, shown: Sequence[Sequence[str]]) -> None:
-        for row in shown:
+    def _print_rows(self, rows: Sequence[Sequence[str]]) -> None:
+        for row in rows:
             print(label_nodes("  " + "  ".join(row), self.names), flush=True)
 
     @contextlib.contextmanager
@@ -73,12 +73,12 @@ class FaultView:
             finally:
                 self._live = None
 
-    def show_effects(self, traces: Sequence[str], left_s: float) -> None:
+    def show_effects(self, effects: Sequence[str], left_s: float) -> None:
         """Show the effects that the agent measures now."""
         if self._live is not None:
-            self._live.update(self._build_panel(traces, left_s), refresh=True)
+            self._live.update(self._build_panel(effects, left_s), refresh=True)
 
-    def _build_panel(self, traces: Sequence[str], left_s: float) -> Any:
+    def _build_panel(self, effects: Sequence[str], left_s: float) -> Any:
         from rich.console import Group
         from rich.panel import Panel
         from rich.table import Table
@@ -87,7 +87,7 @@ class FaultView:
         table = Table(box=None, pad_edge=False, show_header=False)
         for row in format_evidence_rows(self._result.evidence)[:MAX_ROWS_SHOWN]:
             table.add_row(*(Text(label_nodes(cell, self.names)) for cell in row))
-        effect_lines = [Text(f"● {label_nodes(trace, self.names)}", style="red") for trace in traces[:MAX_ROWS_SHOWN]] or [
+        effect_lines = [Text(f"● {label_nodes(effect_text, self.names)}", style="red") for effect_text in effects[:MAX_ROWS_SHOWN]] or [
             Text("no effect is measured", style="dim")
         ]
         notes = [Text(note, style="yellow") for note in self._notes[-4:]]
@@ -111,13 +111,17 @@ class FaultView:
             print(f"an address has changed: {label_nodes(message, self.names)}", flush=True)
         for message in result.left_behind:
             print(escape_line(f"left: {message}"), flush=True)
-        files = f"{DAMAGE_REMAINS}: {format_damaged_files(result.damaged, result.nodes)}" if result.damaged else ""
+        damage_note = f"{DAMAGE_REMAINS}: {format_damaged_files(result.damaged, result.nodes)}" if result.damaged else ""
         if result.healed:
-            rest = [files] * bool(files) + ["not everything is as it was (see above)"] * bool(result.left_behind or result.moved)
-            print(f"healed, but {'; '.join(rest)}" if rest else "healed: nothing is left", flush=True)
+            caveats = [damage_note] * bool(damage_note) + ["not everything is as it was (see above)"] * bool(
+                result.left_behind or result.moved
+            )
+            print(f"healed, but {'; '.join(caveats)}" if caveats else "healed: nothing is left", flush=True)
             return
         print(
-            f"NOT healed: {label_nodes(result.why, self.names)}" + (f"; {files}" if files else "") + "\nWay out: splitbrain heal",
+            f"NOT healed: {label_nodes(result.why, self.names)}"
+            + (f"; {damage_note}" if damage_note else "")
+            + "\nWay out: splitbrain heal",
             flush=True,
         )
 
@@ -129,16 +133,16 @@ def _format_nodes(result: Any) -> str:
 
 def format_evidence_rows(evidence: Mapping[str, Any]) -> list[list[str]]:
     """Return the evidence as table rows: a node or a pair of nodes, followed by what was measured there."""
-    found = []
+    rows = []
     for pair in _get_node_pairs(evidence):
-        found.append([f"{pair['src']} → {pair['dst']}", *_format_proof(pair)])
+        rows.append([f"{pair['src']} → {pair['dst']}", *_format_proof(pair)])
     nodes = evidence.get("nodes")
     for node, proof in nodes.items() if isinstance(nodes, dict) else ():
         if isinstance(proof, dict) and (cells := _format_proof(proof)):
-            found.append([node, *cells])
-    found += [[node, f"not changed: {why}"] for node, why in (evidence.get("left_whole") or {}).items()]
-    found += [[node, f"struck with it: {', '.join(names)}"] for node, names in (evidence.get("along") or {}).items()]
-    return found
+            rows.append([node, *cells])
+    rows += [[node, f"not changed: {why}"] for node, why in (evidence.get("left_whole") or {}).items()]
+    rows += [[node, f"struck with it: {', '.join(names)}"] for node, names in (evidence.get("along") or {}).items()]
+    return rows
 
 
 def _get_node_pairs(evidence: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -88,8 +88,8 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
             results = read_stored_results(folder) if folder is not None else None
             if folder is None or results is None:
                 raise HTTPException(404, "no such run is stored and judged")
-            (verdict, first), *rest = build_summary_parts(results)
-            summary_lines = [(verdict, first.partition(": ")[2]), *rest]
+            (verdict, headline), *rest = build_summary_parts(results)
+            summary_lines = [(verdict, headline.partition(": ")[2]), *rest]
             sides.append(
                 {"name": name, "said": summary_lines, "details": "\n".join(format_details(RunData(results))), "plan": list_settings(folder)}
             )
@@ -139,4 +139,4 @@ def _write_zip(folder: Path) -> Path:
 def _mask_errors(history: Path) -> Iterator[bytes]:
     with history.open("rb") as file:
         for line in file:
-            yield _ERROR_FIELD.sub(lambda found: mask_bytes(found[0]), line) if b"://" in line else line
+            yield _ERROR_FIELD.sub(lambda match: mask_bytes(match[0]), line) if b"://" in line else line

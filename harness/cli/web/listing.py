@@ -52,13 +52,13 @@ class Row(NamedTuple):
 
 def format_csv(rows: Iterable[Row]) -> str:
     """Format the rows as CSV. Cells that a spreadsheet would evaluate as formulas get a leading apostrophe."""
-    written = io.StringIO()
-    table = csv.writer(written)
+    buffer = io.StringIO()
+    table = csv.writer(buffer)
     table.writerow(Row._fields)
     for row in rows:
         texts = (escape_line(str(cell)) for cell in row)
         table.writerow([f"'{text}" if text.startswith(FORMULA_PREFIXES) else text for text in texts])
-    return written.getvalue()
+    return buffer.getvalue()
 
 
 class Listing:
@@ -89,20 +89,24 @@ class Listing:
 def _read_row(folder: Path) -> Row:
     try:
         plan = read_plan(folder / "plan.toml", locate=False)
-        about = (Path(plan.target).name, plan.workload, ", ".join(plan.nemesis) or Path(plan.schedule).name, plan.seed)
+        plan_cells = (Path(plan.target).name, plan.workload, ", ".join(plan.nemesis) or Path(plan.schedule).name, plan.seed)
     except (SplitbrainError, OSError):
-        about = ("", "", "", 0)
-    verdict, says = "not judged", ""
+        plan_cells = ("", "", "", 0)
+    verdict, headline = "not judged", ""
     results = read_stored_results(folder)
     if results is not None:
         verdict = "valid" if results.valid is True else "invalid" if results.valid is False else "unknown"
         with contextlib.suppress(LookupError, TypeError, AttributeError, ValueError):  # one damaged run must not hide the others
-            says = build_summary_parts(results)[0][1].partition(": ")[2]
+            headline = build_summary_parts(results)[0][1].partition(": ")[2]
     elif is_running(folder):
         verdict = "running"
-    at = folder.name[:15]
-    when = f"{at[:4]}-{at[4:6]}-{at[6:8]} {at[9:11]}:{at[11:13]}:{at[13:15]}" if at[:8].isdigit() else ""
-    return Row(folder.name, when, *about, verdict, says)
+    timestamp = folder.name[:15]
+    when = (
+        f"{timestamp[:4]}-{timestamp[4:6]}-{timestamp[6:8]} {timestamp[9:11]}:{timestamp[11:13]}:{timestamp[13:15]}"
+        if timestamp[:8].isdigit()
+        else ""
+    )
+    return Row(folder.name, when, *plan_cells, verdict, headline)
 
 
 def list_settings(folder: Path) -> list[str]:
@@ -138,9 +142,9 @@ def read_live_state(folder: Path) -> dict[str, Any]:
     counts: Counter[str] = Counter()
     last_invoked: dict[Any, int] = {}  # nemesis process -> history index of its latest invocation
     active: dict[Any, str] = {}  # active faults by that index, which the heal operation refers to
-    last, last_ok = 0, dict[str, int]()  # node -> time of its last successful operation
+    latest_ns, last_ok = 0, dict[str, int]()  # node -> time of its last successful operation
     for op in _read_latest_ops(folder / "history.jsonl"):
-        last = max(last, op.get("time", 0))
+        latest_ns = max(latest_ns, op.get("time", 0))
         if isinstance(op.get("process"), int):
             counts[op["type"]] += op["type"] != "invoke"
             if node := op.get("node"):
@@ -152,15 +156,15 @@ def read_live_state(folder: Path) -> dict[str, Any]:
             last_invoked[op["process"]] = op["index"]
         elif op["f"] == "heal":
             healed = value.get("of")
-            active = {} if healed == "all" else {at: text for at, text in active.items() if at != healed}
+            active = {} if healed == "all" else {index: text for index, text in active.items() if index != healed}
         elif op["type"] == "ok" and not value.get("over"):
             active[last_invoked.get(op["process"], op["index"])] = label_nodes(f"{op['f']} {describe_value(value)}", names)
     return {
         "running": is_running(folder),
         "phase": phases[-1]["phase"] if phases else "preparing",
-        "seconds": round(last / 1e9, 1),
+        "seconds": round(latest_ns / 1e9, 1),
         "latest": {name: counts[name] for name in ("ok", "fail", "info")},
-        "nodes": {names.get(node, node): last - since < SILENT_NS for node, since in sorted(last_ok.items())},
+        "nodes": {names.get(node, node): latest_ns - ok_ns < SILENT_NS for node, ok_ns in sorted(last_ok.items())},
         "faults": list(active.values())[-8:],
     }
 

@@ -33,8 +33,8 @@ def serve_command(store: str, host: str, port: int) -> int:
         raise SetupError(
             f"{host}:{port} cannot be listened on: {error.strerror}", "nothing was started", "--port 0 takes a free one"
         ) from error
-    shown = f"[{host}]" if ":" in host else host
-    print(f"http://{shown}:{listening.getsockname()[1]}/   (Ctrl-C ends it)", flush=True)
-    hosts = [*LOOPBACK_HOSTS, shown] if host not in ("0.0.0.0", "::") else ["*"]
+    url_host = f"[{host}]" if ":" in host else host
+    print(f"http://{url_host}:{listening.getsockname()[1]}/   (Ctrl-C ends it)", flush=True)
+    hosts = [*LOOPBACK_HOSTS, url_host] if host not in ("0.0.0.0", "::") else ["*"]
     uvicorn.Server(uvicorn.Config(create_app(folder, hosts), log_level="warning", lifespan="off")).run(sockets=[listening])
     return 0

@@ -28,7 +28,7 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.backends.disks import DiskFaults
-from splitbrain.harness.clusters.backends.kills import Kill, kill_evidence, merge_undo_evidence
+from splitbrain.harness.clusters.backends.kills import KilledNodes, kill_evidence, merge_undo_evidence
 from splitbrain.harness.clusters.backends.link_selection import LINK_EFFECTS, dependent_nodes, select_links, select_networks
 from splitbrain.harness.clusters.backends.other_harnesses import OtherHarnesses
 from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as relay_mechanisms
@@ -47,7 +47,7 @@ START_RETRY_DELAY_S = 1.0
 UNSUPPORTED_REASON = "not supported by this version"
 
 
-class AgentPlane:
+class AgentBackend:
     """The `FaultPlane` of one run. Call `open` before use and `close` afterwards. `timing` shortens timeouts and leases in tests."""
 
     def __init__(self, host: AgentHost, emit: Emit, say: Say, timing: Mapping[str, float] | None = None) -> None:
@@ -59,7 +59,7 @@ class AgentPlane:
         self._mechanisms: dict[str, Mechanism] = {}
         self._in_agent: dict[str, list[str]] = {}  # fault id -> its nodes, while the agent holds its effects
         self._lost: set[str] = set()  # faults that a watchdog healed because their agent died
-        self._down: dict[str, Kill] = {}
+        self._down: dict[str, KilledNodes] = {}
         self._pending_undo = PendingUndo(emit)
         self._disks = DiskFaults(self)
         self._injections = 0  # injections in progress
@@ -81,8 +81,8 @@ class AgentPlane:
     async def _open(self, sweep: Mapping[str, Sequence[int]] | None = None) -> None:
         """Start an agent and ask it which effects work. `sweep` (node -> pids) lists the processes to clean up after a lost agent."""
         link: AgentLink = getattr(self.host, "agent_link", AgentLink)()
-        known = {name: getattr(self.host, name, None) for name in ("volumes", "record")}
-        settings = {"links": self._relay is None, "slowdown": measure_slowdown(), **known, **({"sweep": sweep} if sweep else {})}
+        host_settings = {name: getattr(self.host, name, None) for name in ("volumes", "record")}
+        settings = {"links": self._relay is None, "slowdown": measure_slowdown(), **host_settings, **({"sweep": sweep} if sweep else {})}
         try:
             await link.start(self.host.agent_argv())
             answer = await link.call("open", run=self.host.run_id, **settings, **self.timing)
@@ -91,10 +91,10 @@ class AgentPlane:
             raise
         self._link = link  # only once it answers; until then commands wait for the replacement
         self.agent_pids = (answer["pid"], answer["watchdog"])
-        self._mechanisms = {effect: Mechanism(effect, **found) for effect, found in answer["mechanisms"].items()}
+        self._mechanisms = {effect: Mechanism(effect, **fields) for effect, fields in answer["mechanisms"].items()}
         # What the cluster and the relays know about their own abilities overrides the agent's answer.
-        lacks: Mapping[str, str] = getattr(self.host, "lacks", {})
-        self._mechanisms.update({effect: Mechanism(effect, works=False, why=why) for effect, why in lacks.items()})
+        unsupported: Mapping[str, str] = getattr(self.host, "lacks", {})
+        self._mechanisms.update({effect: Mechanism(effect, works=False, why=why) for effect, why in unsupported.items()})
         if self._relay is not None:
             self._mechanisms["links"] = Mechanism("links", self._relay.mechanism)
             self._mechanisms.update(relay_mechanisms(self._relay.mechanism, getattr(self.host.links, "lossy", False)))
@@ -134,7 +134,7 @@ class AgentPlane:
 
     async def renew(self, nodes: Sequence[str]) -> None:
         """Apply the active faults to the new processes and addresses of nodes that something else restarted."""
-        affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
+        affected = [node for node in nodes if any(node in fault_nodes for fault_nodes in self._in_agent.values())]
         if affected:
             with contextlib.suppress(AgentError, LostError, OSError):
                 await self._call("renew", nodes=await self._places(affected))
@@ -145,7 +145,7 @@ class AgentPlane:
             dependents = dependent_nodes(self.host, nodes)
             before = await self._places(nodes := [*nodes, *dependents])
             start = time.monotonic()
-            self._down[token] = Kill({node: bool(before[node]["pids"]) for node in nodes}, start)
+            self._down[token] = KilledNodes({node: bool(before[node]["pids"]) for node in nodes}, start)
             await self._other_harnesses.sync_down_nodes(self.held_down())
             with self._stopping.mark(nodes):
                 await self.host.kill(nodes)
@@ -164,17 +164,17 @@ class AgentPlane:
             dependents = dependent_nodes(self.host, nodes)
             before = await self._places(nodes := [*nodes, *dependents])
             start = time.monotonic()
-            self._down[token] = Kill({node: bool(before[node]["pids"]) for node in nodes}, start)
+            self._down[token] = KilledNodes({node: bool(before[node]["pids"]) for node in nodes}, start)
             await self._other_harnesses.sync_down_nodes(self.held_down())
             with self._stopping.mark(nodes):
-                late = await self.host.stop(nodes, limit_s)
+                timed_out = await self.host.stop(nodes, limit_s)
             took_ms = (time.monotonic() - start) * 1e3
-            reports, reasons = {}, [f"{node} did not end within {limit_s:g} s of SIGTERM, and was killed" for node in late]
+            reports, reasons = {}, [f"{node} did not end within {limit_s:g} s of SIGTERM, and was killed" for node in timed_out]
             for node in nodes:
                 running = (await self.host.status(node)).running
                 pids = before[node]["pids"]
-                ended = {"in_place": not running and node not in late, "graceful": node not in late}
-                reports[node] = {"pids": pids, "was_up": bool(pids), **ended}
+                outcome = {"in_place": not running and node not in timed_out, "graceful": node not in timed_out}
+                reports[node] = {"pids": pids, "was_up": bool(pids), **outcome}
                 reasons += [f"{node} still runs after SIGTERM and SIGKILL"] if running else []
             return kill_evidence("SIGTERM", reports, reasons, took_ms, dependents)
 
@@ -185,8 +185,8 @@ class AgentPlane:
     async def _restart_exited(self, token: str) -> list[Evidence]:
         """Start the services that exited under a fault. Only later exits are findings, since Docker may report exits late."""
         held = self.held_down()
-        ended = [node for node in self._pending_undo.allowed_to_exit(token) if node not in held and await has_exited(self.host, node)]
-        started = await self._start(ended) if ended else None
+        exited = [node for node in self._pending_undo.allowed_to_exit(token) if node not in held and await has_exited(self.host, node)]
+        started = await self._start(exited) if exited else None
         self._pending_undo.forget(token)
         return [{"exercised": True, "in_place": started["in_place"], "started_again": sorted(started["nodes"])}] if started else []
 
@@ -200,9 +200,9 @@ class AgentPlane:
     async def shape(self, token: str, pairs: Sequence[Pair], **quality: Any) -> Evidence:
         """Degrade the link from the first to the second node of each pair."""
         effects = [LINK_EFFECTS[name] for name, value in quality.items() if value and name in LINK_EFFECTS] or ["shape:delay"]
-        async with contextlib.AsyncExitStack() as every:
+        async with contextlib.AsyncExitStack() as injections:
             for effect in effects:
-                await every.enter_async_context(self._injecting(effect))
+                await injections.enter_async_context(self._injecting(effect))
             if self._relay is not None:
                 return await self._relay.shape(token, pairs, quality)
             return await self._inject_links(effects[0], "shape", token, pairs, quality=quality)
@@ -224,8 +224,8 @@ class AgentPlane:
     async def dns(self, token: str, nodes: Sequence[str]) -> Evidence:
         """Drop name servers' answers to these nodes."""
         async with self._injecting("dns"):
-            found = await select_networks(nodes, self._places)
-            return found.annotate(await self._inject("dns", "dns", {"token": token, "nodes": found.places}))
+            selection = await select_networks(nodes, self._places)
+            return selection.annotate(await self._inject("dns", "dns", {"token": token, "nodes": selection.places}))
 
     async def limit(self, token: str, nodes: Sequence[str], **limits: Any) -> Evidence:
         """Limit resources of the nodes' processes."""
@@ -237,8 +237,8 @@ class AgentPlane:
         """Inject a disk fault on the nodes."""
         (effect,) = (f"disk:{name}" for name in what)
         async with self._injecting(effect):
-            ((name, how),) = what.items()
-            return {"mechanism": self._mechanisms[effect].name, **await self._disks.inject(token, nodes, name, how)}
+            ((name, settings),) = what.items()
+            return {"mechanism": self._mechanisms[effect].name, **await self._disks.inject(token, nodes, name, settings)}
 
     async def settle_disks(self) -> None:
         """Sync the nodes' disks, so that a power fault loses only later data."""
@@ -277,43 +277,56 @@ class AgentPlane:
         # An injection that is still in progress could take effect after its undo.
         while self._injections and time.monotonic() < deadline:
             await asyncio.sleep(0.01)
-        held = self._pending_undo.tokens
-        held += [*self._in_agent, *self._lost, *self._down, *self._disks.tokens, *(self._relay.tokens if self._relay is not None else ())]
-        ordered = sorted(dict.fromkeys(held), key=self._pending_undo.has_undo)  # undo functions need a working target: last
+        fault_ids = self._pending_undo.tokens
+        fault_ids += [
+            *self._in_agent,
+            *self._lost,
+            *self._down,
+            *self._disks.tokens,
+            *(self._relay.tokens if self._relay is not None else ()),
+        ]
+        ordered = sorted(dict.fromkeys(fault_ids), key=self._pending_undo.has_undo)  # undo functions need a working target: last
         # Note these before a successful undo unregisters them. If an undo function fails, the target is to blame, not the
         # harness.
         with_undo_function = {token for token in ordered if self._pending_undo.has_undo(token)}
-        results, ours = {}, []
+        results, harness_problems = {}, []
         for token in ordered:
             try:
                 results[token] = await self.undo(token)
             except (SplitbrainError, OSError, TimeoutError) as error:  # continue with everything else, including nodes that are down
-                ours.append(str(error).partition("\n")[0] or type(error).__name__)
+                harness_problems.append(str(error).partition("\n")[0] or type(error).__name__)
         try:
             # As a safety net, let the agent undo whatever it still holds.
             await self._call("heal")
         except (AgentError, LostError) as error:
-            ours.append(str(error))
+            harness_problems.append(str(error))
         started = await self._start(names := [node.name for node in self.host.nodes])
         # Collect the remaining problems: first the harness's own, then the target's.
         reasons = {token: str(each["why"]) for token, each in results.items() if each.get("why") and not each["in_place"]}
-        ours += [why for token, why in reasons.items() if token not in with_undo_function]
-        ours += await self.traces()
-        left = [*ours, *(why for token, why in reasons.items() if token in with_undo_function)]
-        left += [f"{node} did not start" for node, found in started["nodes"].items() if not found["in_place"]]
+        harness_problems += [why for token, why in reasons.items() if token not in with_undo_function]
+        harness_problems += await self.traces()
+        problems = [*harness_problems, *(why for token, why in reasons.items() if token in with_undo_function)]
+        problems += [f"{node} did not start" for node, report in started["nodes"].items() if not report["in_place"]]
         others = await self._other_harnesses.active_faults(await self._places(names))
-        return {"healed": not left, "left": left, "ours": ours, "tokens": results, "damaged": self._disks.damaged, "others": others}
+        return {
+            "healed": not problems,
+            "left": problems,
+            "ours": harness_problems,
+            "tokens": results,
+            "damaged": self._disks.damaged,
+            "others": others,
+        }
 
     async def traces(self) -> list[str]:
         """Describe all effects that are still active."""
-        found = [f"{node} is killed" for kill in self._down.values() for node in kill.nodes] + self._disks.traces()
+        active = [f"{node} is killed" for kill in self._down.values() for node in kill.nodes] + self._disks.traces()
         if self._relay is not None:
-            found += self._relay.traces()
+            active += self._relay.traces()
         try:
-            found += (await self._call("traces"))["traces"]
+            active += (await self._call("traces"))["traces"]
         except (AgentError, LostError) as error:
-            found.append(str(error))
-        return found
+            active.append(str(error))
+        return active
 
     @contextlib.asynccontextmanager
     async def _injecting(self, effect: str) -> AsyncIterator[None]:
@@ -356,41 +369,43 @@ class AgentPlane:
     async def _undo_kill(self, token: str) -> Evidence:
         """Start the nodes that this fault keeps down, except those that another fault keeps down too."""
         kill = self._down.pop(token)
-        held = {node for other in self._down.values() for node in other.nodes}
-        mine = [node for node in kill.nodes if node not in held]
-        stayed = {node: not (await self.host.status(node)).running for node in mine}
-        evidence = await self._start(mine) if mine else {"nodes": {}, "in_place": True}
-        stay = {node: {"was_up": was_up, "stayed_down": stayed.get(node, True)} for node, was_up in kill.nodes.items()}
+        held_by_others = {node for other in self._down.values() for node in other.nodes}
+        to_start = [node for node in kill.nodes if node not in held_by_others]
+        stayed = {node: not (await self.host.status(node)).running for node in to_start}
+        evidence = await self._start(to_start) if to_start else {"nodes": {}, "in_place": True}
+        reports = {node: {"was_up": was_up, "stayed_down": stayed.get(node, True)} for node, was_up in kill.nodes.items()}
         return {
             **evidence,
-            "exercised": any(each["was_up"] and each["stayed_down"] for each in stay.values()),
-            "killed": stay,
+            "exercised": any(each["was_up"] and each["stayed_down"] for each in reports.values()),
+            "killed": reports,
             "lasted_s": round(time.monotonic() - kill.since, 3),
         }
 
     async def _start(self, nodes: Sequence[str]) -> Evidence:
         """Start the nodes that are down. On shared nodes try twice, since another harness may kill one in the meantime."""
         started = await self._start_now(nodes)
-        ended = [node for node, found in started["nodes"].items() if not found["in_place"]]
-        if ended and getattr(self.host, "shared", False):
+        failed = [node for node, report in started["nodes"].items() if not report["in_place"]]
+        if failed and getattr(self.host, "shared", False):
             await asyncio.sleep(START_RETRY_DELAY_S)
-            started["nodes"].update((await self._start_now(ended))["nodes"])
-        return {**started, "in_place": all(found["in_place"] for found in started["nodes"].values())}
+            started["nodes"].update((await self._start_now(failed))["nodes"])
+        return {**started, "in_place": all(report["in_place"] for report in started["nodes"].values())}
 
     async def _start_now(self, nodes: Sequence[str]) -> Evidence:
         """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
         await self._stopping.wait_for(nodes)
         nodes = [node for node in nodes if node not in getattr(self.host, "finished", ())]  # do not start finished jobs again
-        held = await self._other_harnesses.sync_down_nodes(self.held_down())
+        held_by_others = await self._other_harnesses.sync_down_nodes(self.held_down())
         was_running = {node: (await self.host.status(node)).running for node in nodes}
         # A node stays down while its disk is dead, or while another harness keeps it down.
-        waits = dict.fromkeys((node for node in self._disks.dead_nodes() if not was_running.get(node, True)), "its disk")  # until mounted
-        waits |= {node: holder for node, holder in held.items() if not was_running.get(node, True)}
-        nodes = [node for node in nodes if node not in waits]
+        waits_for = dict.fromkeys(
+            (node for node in self._disks.dead_nodes() if not was_running.get(node, True)), "its disk"
+        )  # until mounted
+        waits_for |= {node: holder for node, holder in held_by_others.items() if not was_running.get(node, True)}
+        nodes = [node for node in nodes if node not in waits_for]
         # A restarted node has new processes and perhaps a new network namespace, which its active faults do not cover yet.
         # So keep telling the agent where the node is while it starts, and once more afterwards.
         starting = asyncio.ensure_future(self.host.start([node for node in nodes if not was_running[node]]))
-        affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
+        affected = [node for node in nodes if any(node in fault_nodes for fault_nodes in self._in_agent.values())]
         try:
             while affected and not starting.done():
                 await asyncio.wait({starting}, timeout=RENEW_EVERY_S)
@@ -402,8 +417,8 @@ class AgentPlane:
             with contextlib.suppress(AgentError):
                 await self._call("renew", nodes=await self._places(affected))
         reports: dict[str, Any] = {
-            node: {"pids": [], "started": False, "in_place": True, "waits_for": what, "note": f"it stays down, waiting for {what}"}
-            for node, what in sorted(waits.items())
+            node: {"pids": [], "started": False, "in_place": True, "waits_for": blocker, "note": f"it stays down, waiting for {blocker}"}
+            for node, blocker in sorted(waits_for.items())
         }
         for node in nodes:
             status = await self.host.status(node)
@@ -412,9 +427,9 @@ class AgentPlane:
 
     async def _inject_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
         """Have the agent inject a fault on the links that only nodes use. Raise Unsupported if there are none."""
-        found = await select_links(pairs, self._places)
-        asked = {"token": token, "pairs": [list(pair) for pair in found.pairs], **more, "nodes": found.places}
-        return found.annotate(await self._inject(effect, do, asked))
+        selection = await select_links(pairs, self._places)
+        request = {"token": token, "pairs": [list(pair) for pair in selection.pairs], **more, "nodes": selection.places}
+        return selection.annotate(await self._inject(effect, do, request))
 
     async def _places(self, nodes: Sequence[str] | set[str] | Mapping[str, Any]) -> dict[str, dict[str, Any]]:
         """Return node -> its current `Place`, as the dict that the agent expects."""
@@ -455,7 +470,7 @@ class AgentPlane:
 
     async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
         """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
-        self._down[token] = Kill(dict.fromkeys(nodes, True), time.monotonic())
+        self._down[token] = KilledNodes(dict.fromkeys(nodes, True), time.monotonic())
         await self._other_harnesses.sync_down_nodes(self.held_down())
 
     async def start_again(self, nodes: Sequence[str]) -> Evidence:

@@ -45,8 +45,8 @@ class AgentLink:
         self._process: asyncio.subprocess.Process | None = None
         self._waiting: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._tasks: list[asyncio.Task[None]] = []
-        self._number = 0
-        self._answered = 0.0  # time of the last answer (time.monotonic)
+        self._last_command_id = 0
+        self._last_answer_at = 0.0  # time of the last answer (time.monotonic)
 
     async def start(self, argv: Sequence[str], keep: Sequence[int] = ()) -> None:
         """Start the heartbeat process and the agent, which inherits the file descriptors in `keep`. Raise OSError on failure."""
@@ -61,26 +61,26 @@ class AgentLink:
         """Send a command and return its answer. Raise AgentError if it fails, and AgentGone if the agent is lost."""
         if self.gone.is_set():
             raise AgentGone(self.exit_message())
-        self._number += 1
-        number = self._number
-        answer = self._waiting[number] = asyncio.get_running_loop().create_future()
-        self._write({"id": number, "do": do, **fields})
+        self._last_command_id += 1
+        command_id = self._last_command_id
+        answer = self._waiting[command_id] = asyncio.get_running_loop().create_future()
+        self._write({"id": command_id, "do": do, **fields})
         sent_at, limit_s = time.monotonic(), OPEN_LIMIT_S if do == "open" else COMMAND_LIMIT_S
         try:
             while not answer.done():  # the agent is sequential, so each answer to another command restarts the timeout
                 allowed_s = scale_limit(limit_s)
-                left = max(sent_at, self._answered) + allowed_s - time.monotonic()
-                if left <= 0:
+                remaining_s = max(sent_at, self._last_answer_at) + allowed_s - time.monotonic()
+                if remaining_s <= 0:
                     self.close_stdin()  # then the agent heals, or its watchdog if it cannot
                     raise AgentGone(f"the fault agent did not answer {do} within {allowed_s:g} s")
-                await asyncio.wait({answer}, timeout=left)
+                await asyncio.wait({answer}, timeout=remaining_s)
             reply = answer.result()
         finally:
-            self._waiting.pop(number, None)
+            self._waiting.pop(command_id, None)
         if "error" in reply:
             raise AgentError(reply["error"])
-        done: dict[str, Any] = reply["ok"]
-        return done
+        result: dict[str, Any] = reply["ok"]
+        return result
 
     def close_stdin(self) -> None:
         """Close the agent's stdin, which makes it heal everything and exit."""
@@ -106,16 +106,16 @@ class AgentLink:
         """Return a message about the agent's exit, with its last lines on stderr."""
         return f"the fault agent has ended: {'; '.join(list(self.stderr_lines)[-3:]) or 'without a message'}"
 
-    def _write(self, line: dict[str, Any]) -> None:
+    def _write(self, message: dict[str, Any]) -> None:
         assert self._process is not None and self._process.stdin is not None
         with contextlib.suppress(OSError, RuntimeError):  # the reader notices its end
-            self._process.stdin.write(msgspec.json.encode(line) + b"\n")
+            self._process.stdin.write(msgspec.json.encode(message) + b"\n")
 
     async def _read(self) -> None:
         assert self._process is not None and self._process.stdout is not None
         while line := await self._process.stdout.readline():
             reply = msgspec.json.decode(line)
-            self._answered = time.monotonic()
+            self._last_answer_at = time.monotonic()
             future = self._waiting.get(reply["id"])
             if future is not None and not future.done():
                 future.set_result(reply)

@@ -19,29 +19,29 @@ MAX_FILES_SHOWN = 12  # files per node in output for people; the evidence has al
 def damaged_by(evidence: Any) -> dict[str, list[str]]:
     """Return node -> the files that one fault damaged, as paths on the node."""
     nodes = evidence.get("nodes") if isinstance(evidence, Mapping) else None
-    found = (
+    files_by_node = (
         {node: report.get("damaged") for node, report in nodes.items() if isinstance(report, Mapping)} if isinstance(nodes, Mapping) else {}
     )
-    return {str(node): [str(name) for name in names] for node, names in found.items() if isinstance(names, list) and names}
+    return {str(node): [str(name) for name in names] for node, names in files_by_node.items() if isinstance(names, list) and names}
 
 
-def damaged_in(done: Iterable[Op | None]) -> dict[str, list[str]]:
+def damaged_in(completions: Iterable[Op | None]) -> dict[str, list[str]]:
     """Return node -> all files that a run damaged, from the completions of its nemesis operations."""
-    found: list[Mapping[str, Sequence[str]]] = []
-    for op in done:
+    parts: list[Mapping[str, Sequence[str]]] = []
+    for op in completions:
         evidence = op.value.get("evidence") if op is not None and isinstance(op.value, Mapping) else None
         if isinstance(evidence, Mapping):
-            found += [damaged_by(evidence), evidence.get("damaged") or {}]  # the last heal also includes interrupted faults
-    return merge_damaged_files(found)
+            parts += [damaged_by(evidence), evidence.get("damaged") or {}]  # the last heal also includes interrupted faults
+    return merge_damaged_files(parts)
 
 
 def merge_damaged_files(parts: Iterable[Mapping[str, Sequence[str]]]) -> dict[str, list[str]]:
     """Merge the files of several faults into node -> sorted names without duplicates."""
-    found: dict[str, set[str]] = {}
+    merged: dict[str, set[str]] = {}
     for part in parts:
         for node, names in part.items():
-            found.setdefault(node, set()).update(names)
-    return {node: sorted(names) for node, names in sorted(found.items())}
+            merged.setdefault(node, set()).update(names)
+    return {node: sorted(names) for node, names in sorted(merged.items())}
 
 
 def format_damaged_files(files: Mapping[str, Sequence[str]], called: Mapping[str, str] | None = None) -> str:
@@ -51,8 +51,8 @@ def format_damaged_files(files: Mapping[str, Sequence[str]], called: Mapping[str
 
 def format_file_names(names: Sequence[str]) -> str:
     """Format the first few names, and count the rest."""
-    report = ", ".join(escape_file_name(name) for name in names[:MAX_FILES_SHOWN])
-    return report + (f" and {len(names) - MAX_FILES_SHOWN} more" if len(names) > MAX_FILES_SHOWN else "")
+    listed = ", ".join(escape_file_name(name) for name in names[:MAX_FILES_SHOWN])
+    return listed + (f" and {len(names) - MAX_FILES_SHOWN} more" if len(names) > MAX_FILES_SHOWN else "")
 
 
 def escape_file_name(name: str) -> str:

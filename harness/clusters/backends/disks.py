@@ -80,10 +80,10 @@ class DiskFaults:
         self._damaged_nodes: set[str] = set()  # nodes that count against the minority limit
         self._helix = False  # whether any damage so far used the helix layout
 
-    async def inject(self, token: str, nodes: Sequence[str], name: str, how: Mapping[str, Any]) -> Evidence:
+    async def inject(self, token: str, nodes: Sequence[str], name: str, settings: Mapping[str, Any]) -> Evidence:
         """Inject the disk effect `name` (power, eio, full, slow or damage). Effects that need a process skip nodes without one."""
         if name == "damage":
-            return await self._damage(token, nodes, dict(how))
+            return await self._damage(token, nodes, dict(settings))
         places = await self._backend.places(nodes)
         up = {node: place for node, place in places.items() if place["pids"]}
         down = sorted(set(places) - set(up))
@@ -97,13 +97,13 @@ class DiskFaults:
             self._allow_exits(token, list(up), name)
         if name in ("power", "eio"):
             self.dead[token] = dict(up)  # assume the worst: an agent that dies in this call may have shut them all down
-        evidence = await self._backend.inject(f"disk:{name}", "disk", {"token": token, "what": {name: dict(how)}, "nodes": up})
+        evidence = await self._backend.inject(f"disk:{name}", "disk", {"token": token, "what": {name: dict(settings)}, "nodes": up})
         if name in ("power", "eio"):
             self._backend.let_go(token)  # there is nothing for the agent to undo
             # Keep as dead only the disks whose shutdown call returned 0, or all of them if the agent reported nothing.
             reports = evidence.get("nodes", {})
-            died = {node: {**place, "open_files": reports.get(node, {}).get("open_files", 0)} for node, place in up.items()}
-            self.dead[token] = {node: place for node, place in died.items() if not reports or reports[node].get("returned") == 0}
+            dead_places = {node: {**place, "open_files": reports.get(node, {}).get("open_files", 0)} for node, place in up.items()}
+            self.dead[token] = {node: place for node, place in dead_places.items() if not reports or reports[node].get("returned") == 0}
             if not self.dead[token]:
                 del self.dead[token]
         if name == "power" and evidence["in_place"]:
@@ -117,8 +117,8 @@ class DiskFaults:
         await self._backend.host.kill(list(up))
         killed_ms = (time.monotonic() - start) * 1e3
         results, reasons = await self._remount(token)
-        for node, found in results.items():
-            evidence["nodes"][node].update(found)
+        for node, result in results.items():
+            evidence["nodes"][node].update(result)
         evidence["killed_ms"] = round(killed_ms, 1)
         return {**evidence, "in_place": False, "why": "; ".join(reasons)} if reasons else evidence
 
@@ -126,24 +126,24 @@ class DiskFaults:
         """Remount the fault's dead disks while their nodes are down. Return node -> result, and the reasons for failures."""
         dead = self.dead.get(token, {})
         results: dict[str, Any] = {}
-        lost: list[str] = []
+        errors: list[str] = []
         deadline = time.monotonic() + scale_limit(BUSY_TIMEOUT_S)
-        while dead and len(lost) < MAX_REMOUNT_ERRORS:
+        while dead and len(errors) < MAX_REMOUNT_ERRORS:
             try:
-                found = (await self._backend.ask("disk_revive", token=token, nodes=dead))["nodes"]
+                attempt = (await self._backend.ask("disk_revive", token=token, nodes=dead))["nodes"]
             except (AgentError, LostError) as error:  # a dead agent is replaced, and mounting does not need its state
-                lost.append(str(error).partition("\n")[0])
+                errors.append(str(error).partition("\n")[0])
                 continue
-            results.update(found)
-            for node in [node for node, each in found.items() if each["in_place"]]:
+            results.update(attempt)
+            for node in [node for node, each in attempt.items() if each["in_place"]]:
                 dead.pop(node)
             # Only a busy disk is worth another attempt.
-            if time.monotonic() > deadline or not any(each.get("busy") for each in found.values()):
+            if time.monotonic() > deadline or not any(each.get("busy") for each in attempt.values()):
                 break
         if not dead:
             self.dead.pop(token, None)
         reasons = [str(each["why"]) for each in results.values() if each.get("why")]
-        return results, reasons or (lost[-1:] if dead else [])
+        return results, reasons or (errors[-1:] if dead else [])
 
     async def undo(self, token: str) -> Evidence:
         """Restore dead disks: kill their nodes, remount the disks and start the nodes.
@@ -152,25 +152,25 @@ class DiskFaults:
         """
         dead = dict(self.dead[token])
         held = self._backend.held_down()
-        ended = [node for node in dead if node not in held and not (await self._backend.host.status(node)).running]
+        exited = [node for node in dead if node not in held and not (await self._backend.host.status(node)).running]
         await self._backend.host.kill(list(dead))
         results, reasons = await self._remount(token)
         started = await self._backend.start_again([node for node in dead if node not in self.dead.get(token, {})])
-        nodes = {node: {**results.get(node, {}), **started["nodes"].get(node, {}), "ended_by_itself": node in ended} for node in dead}
-        exercised = bool(ended) or any(place.get("open_files") for place in dead.values())
+        nodes = {node: {**results.get(node, {}), **started["nodes"].get(node, {}), "ended_by_itself": node in exited} for node in dead}
+        exercised = bool(exited) or any(place.get("open_files") for place in dead.values())
         evidence = {"exercised": exercised, "in_place": not reasons and started["in_place"], "nodes": nodes}
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    async def _damage(self, token: str, nodes: Sequence[str], how: dict[str, Any]) -> Evidence:
+    async def _damage(self, token: str, nodes: Sequence[str], settings: dict[str, Any]) -> Evidence:
         """Damage files, either with the services running, or with them killed until the fault is undone.
 
         The settings used here are `service` ("down" kills it), `layout`, `majority_too`, `kind`, `age` (seconds) and `files`.
         """
-        names = [node.name for node in self._backend.host.nodes]
-        self._require_intact_majority(nodes, how, names)
-        dependents = dependent_nodes(self._backend.host, nodes) if how["service"] == "down" else {}
-        slots = {node: number for number, node in enumerate(names)}
-        what = {**how, "slots": slots, "nodes": len(names), "most": max(1, (len(names) - 1) // 2)}
+        all_nodes = [node.name for node in self._backend.host.nodes]
+        self._require_intact_majority(nodes, settings, all_nodes)
+        dependents = dependent_nodes(self._backend.host, nodes) if settings["service"] == "down" else {}
+        slots = {node: number for number, node in enumerate(all_nodes)}
+        request = {**settings, "slots": slots, "nodes": len(all_nodes), "most": max(1, (len(all_nodes) - 1) // 2)}
         start = time.monotonic()
         places = await self._backend.places(nodes)
         down = sorted(node for node, place in places.items() if not place["pids"])
@@ -187,7 +187,7 @@ class DiskFaults:
                 reachable[node]["whose"] = folders
         try:
             # The agent first only opens the files. Nothing is changed until every node has passed the checks.
-            opened = (await self._backend.ask("disk_open", token=token, nodes=reachable, what=what))["nodes"]
+            opened = (await self._backend.ask("disk_open", token=token, nodes=reachable, what=request))["nodes"]
             if refused := {node: each["refused"] for node, each in opened.items() if each.get("refused")}:
                 labels = {node.name: f"{node.name} ({node.label})" if node.label else node.name for node in self._backend.host.nodes}
                 raise Unsupported("; ".join(f"{labels[node]}: {why}" for node, why in refused.items()))
@@ -198,31 +198,31 @@ class DiskFaults:
                     "nodes": {node: {**each, "pids": reachable[node]["pids"]} for node, each in opened.items()},
                     "why": "; ".join(reasons),
                 }
-            await self._check_shared_files(token, opened, how, names)
-            self._helix = self._helix or how["layout"] == "helix"
+            await self._check_shared_files(token, opened, settings, all_nodes)
+            self._helix = self._helix or settings["layout"] == "helix"
             self._allow_exits(token, list(reachable), "damage")
-            await asyncio.sleep(float(how["age"]) if how["kind"] == "restore" else 0)
-            if how["service"] == "down":
+            await asyncio.sleep(float(settings["age"]) if settings["kind"] == "restore" else 0)
+            if settings["service"] == "down":
                 to_kill = [*reachable, *dependents]
                 await self._backend.hold_down(token, [node for node in to_kill if node not in down])
                 await self._backend.host.kill(to_kill)
-            evidence = await self._apply_damage(token, reachable, what)
+            evidence = await self._apply_damage(token, reachable, request)
         except AgentError as error:
             return {"in_place": False, "why": str(error), "nodes": {}}
-        for node, found in evidence["nodes"].items():
-            found.update({"shared": opened[node]["shared"]} if opened[node].get("shared") else {})
+        for node, report in evidence["nodes"].items():
+            report.update({"shared": opened[node]["shared"]} if opened[node].get("shared") else {})
         # List the changes that were really made, so that a replay can repeat exactly those.
-        exact = {node: [each["act"] for each in found["damage"] if each["changed"]] for node, found in evidence["nodes"].items()}
+        exact = {node: [each["act"] for each in report["damage"] if each["changed"]] for node, report in evidence["nodes"].items()}
         took_ms = round((time.monotonic() - start) * 1e3, 2)
         return {**evidence, "mechanism": "writes to the node's files", "replay": {"exact": exact}, "took_ms": took_ms}
 
-    async def _apply_damage(self, token: str, places: Mapping[str, Any], what: Mapping[str, Any]) -> Evidence:
+    async def _apply_damage(self, token: str, places: Mapping[str, Any], request: Mapping[str, Any]) -> Evidence:
         """Damage the files that the agent has opened, and record which they were."""
         try:
-            evidence: Evidence = dict(await self._backend.ask("disk", token=token, what={"damage": what}, nodes=places))
+            evidence: Evidence = dict(await self._backend.ask("disk", token=token, what={"damage": request}, nodes=places))
         except LostError:
             await self._record_damage(
-                {node: [f"some matching {what['files']} (the fault agent was lost before it reported which)"] for node in places}
+                {node: [f"some matching {request['files']} (the fault agent was lost before it reported which)"] for node in places}
             )
             raise
         await self._record_damage(damaged_by(evidence))
@@ -234,28 +234,32 @@ class DiskFaults:
         if files and (note := getattr(self._backend.host, "note_damage", None)):
             await note(files)
 
-    async def _check_shared_files(self, token: str, opened: Mapping[str, Any], how: Mapping[str, Any], names: Sequence[str]) -> None:
+    async def _check_shared_files(
+        self, token: str, opened: Mapping[str, Any], settings: Mapping[str, Any], all_nodes: Sequence[str]
+    ) -> None:
         """Apply the minority limit to all nodes that share the opened files, and count them as damaged."""
         by_label = {node.label: node.name for node in self._backend.host.nodes}
-        reached = {by_label[name] for each in opened.values() for name in each.get("shared", ()) if name in by_label}
+        sharing = {by_label[name] for each in opened.values() for name in each.get("shared", ()) if name in by_label}
         try:
-            if reached - set(opened) and how.get("judged", True):
-                self._require_intact_majority(sorted(reached | set(opened)), how, names, ", which share these files,")
-            if reached and how["layout"] == "helix" and not how["majority_too"]:
-                shared = ", ".join(sorted(reached | set(opened)))
+            if sharing - set(opened) and settings.get("judged", True):
+                self._require_intact_majority(sorted(sharing | set(opened)), settings, all_nodes, ", which share these files,")
+            if sharing and settings["layout"] == "helix" and not settings["majority_too"]:
+                shared = ", ".join(sorted(sharing | set(opened)))
                 raise Unsupported(f"{shared} share these files, but the helix layout needs separate copies: use layout = any")
         except Unsupported:
             await self._backend.ask("disk_close", token=token)
             raise
-        self._damaged_nodes |= reached | set(opened)
+        self._damaged_nodes |= sharing | set(opened)
 
-    def _require_intact_majority(self, nodes: Sequence[str], how: Mapping[str, Any], names: Sequence[str], who: str = "") -> None:
+    def _require_intact_majority(
+        self, nodes: Sequence[str], settings: Mapping[str, Any], all_nodes: Sequence[str], message_aside: str = ""
+    ) -> None:
         """Raise Unsupported unless a majority keeps intact data after these nodes are damaged."""
-        if how["majority_too"]:
+        if settings["majority_too"]:
             return
-        max_damaged = (len(names) - 1) // 2
+        max_damaged = (len(all_nodes) - 1) // 2
         affected = self._damaged_nodes | set(nodes)
-        if how["layout"] == "helix":
+        if settings["layout"] == "helix":
             if self._damaged_nodes and not self._helix:
                 raise Unsupported(
                     f"the files of {', '.join(sorted(self._damaged_nodes))} are already damaged, and the helix layout could hit them again"
@@ -263,7 +267,8 @@ class DiskFaults:
         elif self._helix or len(affected) > max_damaged:
             before = f"{', '.join(sorted(self._damaged_nodes)) or 'no node'} so far"
             raise Unsupported(
-                f"{', '.join(sorted(nodes))}{who} besides {before} would be more than a minority ({max_damaged} of {len(names)}) "
+                f"{', '.join(sorted(nodes))}{message_aside} besides {before} would be more than a minority ({max_damaged} of "
+                f"{len(all_nodes)}) "
                 "with damaged "
                 "files in this run, so a data loss could be the fault's own; target the same nodes, or use "
                 "majority_too = true (by hand: -p majority_too=true)"
@@ -274,18 +279,18 @@ class DiskFaults:
         nodes = [node.name for node in self._backend.host.nodes]
         await self._backend.ask("disk_flush", nodes=await self._backend.places(nodes))
 
-    def _allow_exits(self, token: str, nodes: list[str], name: str) -> None:
+    def _allow_exits(self, token: str, nodes: list[str], effect: str) -> None:
         """Allow these services to exit on their own during this effect, which is correct behaviour."""
-        self._allowed_exits[token] = nodes, name
-        self._backend.emit("may-exit", {"token": token, "nodes": nodes, "why": EXIT_REASONS[name], "for_good": name == "damage"})
+        self._allowed_exits[token] = nodes, effect
+        self._backend.emit("may-exit", {"token": token, "nodes": nodes, "why": EXIT_REASONS[effect], "for_good": effect == "damage"})
 
     async def end_allowed_exits(self, token: str) -> list[Evidence]:
         """Start the services that exited under a fault that is now undone. Later exits are findings."""
         if token not in self._allowed_exits:
             return []
         nodes, name = self._allowed_exits.pop(token)
-        ended = [node for node in nodes if not (await self._backend.host.status(node)).running]
-        started = await self._backend.start_again(ended)
+        exited = [node for node in nodes if not (await self._backend.host.status(node)).running]
+        started = await self._backend.start_again(exited)
         self._backend.emit("may-exit-no-more", {"token": token, "nodes": nodes})
         results = {"ended_by_themselves": sorted(started["nodes"])} if started["nodes"] else {}
         return [{"exercised": name == "damage", "in_place": started["in_place"], **results}]

@@ -77,33 +77,36 @@ class AgentFleet:
         return merge_evidence(await self._call_each(do, split_command(do, fields, list(self._links))))
 
     async def _open(self, fields: Answer) -> Answer:
-        own = fields.get("volumes") or {}  # node -> state of its disk
+        volumes = fields.get("volumes") or {}  # node -> state of its disk
         common = {**fields, "links": "receiver", "record": fields.get("record") or "host"}
-        requests = {node: {**common, "keep": [list(self._connections(node))], "volumes": own.get(node)} for node in self._links}
+        requests = {node: {**common, "keep": [list(self._connections(node))], "volumes": volumes.get(node)} for node in self._links}
         for node, swept in fields.get("sweep", {}).items():  # pids are valid only on their own host
             requests[node]["sweep"] = {node: swept}
         answers = await self._call_each("open", requests)
         self.pids = {node: (answer["pid"], answer["watchdog"]) for node, answer in answers.items()}
-        every = [*(self._connections(node) for node in self._links), *(answer["ssh"] for answer in answers.values() if answer["ssh"])]
-        keep = {"connections": [list(each) for each in every]}  # for all hosts, since one may be the jump host of another
+        ssh_connections = [
+            *(self._connections(node) for node in self._links),
+            *(answer["ssh"] for answer in answers.values() if answer["ssh"]),
+        ]
+        keep = {"connections": [list(each) for each in ssh_connections]}  # for all hosts, since one may be the jump host of another
         await self._call_each("keep", dict.fromkeys(self._links, keep))
         first = next(iter(answers.values()))
-        found = merge_mechanisms({node: answer["mechanisms"] for node, answer in answers.items()})
-        return {**first, "mechanisms": found}
+        mechanisms = merge_mechanisms({node: answer["mechanisms"] for node, answer in answers.items()})
+        return {**first, "mechanisms": mechanisms}
 
     async def _cut(self, fields: Answer) -> Answer:
         pairs = [(source, destination) for source, destination in fields["pairs"]]
-        already = {pair for held, _ in self._partitions.values() for pair in held}
+        already_blocked = {pair for fault_pairs, _ in self._partitions.values() for pair in fault_pairs}
         # Silence after the block is proof only for a pair whose probes arrived before it.
-        before = await self._probe([pair for pair in pairs if pair not in already], fields["nodes"], OPEN_PROBE_TIMEOUT_S)
-        proved = self._probed_open = before | (self._probed_open & already)
+        open_before = await self._probe([pair for pair in pairs if pair not in already_blocked], fields["nodes"], OPEN_PROBE_TIMEOUT_S)
+        probed_open = self._probed_open = open_before | (self._probed_open & already_blocked)
         self._partitions[fields["token"]] = (pairs, fields["nodes"])
         answer = merge_evidence(await self._call_each("cut", split_command("cut", fields, list(self._links))))
-        through = await self._probe(pairs, fields["nodes"], BLOCKED_PROBE_TIMEOUT_S)
+        arrived = await self._probe(pairs, fields["nodes"], BLOCKED_PROBE_TIMEOUT_S)
         for pair in answer["pairs"]:
             ends = (pair["src"], pair["dst"])
-            pair["proof"] = "probe" if ends in proved else "rule"
-            if pair["in_place"] and ends in through:
+            pair["proof"] = "probe" if ends in probed_open else "rule"
+            if pair["in_place"] and ends in arrived:
                 pair.update(in_place=False, why=f"{ends[0]} to {ends[1]}: the probes still got through")
         return summarize_parts(answer, "pairs")
 
@@ -116,7 +119,7 @@ class AgentFleet:
         if self._degraded.holds(token):
             return await self._degraded.verify_healed(token, answer, self._blocked_pairs)
         pairs, places = self._partitions.pop(token, ([], {}))
-        still_blocked = {pair for held, _ in self._partitions.values() for pair in held}
+        still_blocked = {pair for fault_pairs, _ in self._partitions.values() for pair in fault_pairs}
         freed = [pair for pair in pairs if pair not in still_blocked]
         if not freed:
             return answer
@@ -151,7 +154,7 @@ class AgentFleet:
             return set()
         # The nonce tells this round's datagrams from late ones of an earlier round.
         nonce = secrets.token_hex(8)
-        ends = sorted({(node, address) for (one, other), a, b in paths for node, address in ((one, a), (other, b))})
+        ends = sorted({(node, address) for (source, destination), a, b in paths for node, address in ((source, a), (destination, b))})
         bound = await self._call_each(
             "listen", {n: {"addresses": [address for node, address in ends if node == n]} for n in {n for n, _ in ends}}
         )
@@ -165,17 +168,17 @@ class AgentFleet:
         sent = {(node, a, b): number for node, answer in send_reports.items() for a, b, number in answer["sent"]}
         requests: dict[str, Answer] = {}
         for (source, destination), a, b in sorted(paths):
-            share = requests.setdefault(destination, {"nonce": nonce, "wait_s": wait_s, "sent": []})
-            share["sent"].append([a, b, sent.get((source, a, b), 0)])
+            request = requests.setdefault(destination, {"nonce": nonce, "wait_s": wait_s, "sent": []})
+            request["sent"].append([a, b, sent.get((source, a, b), 0)])
         receive_reports = await self._call_each("heard", requests)
         arrived = {(node, a, b) for node, answer in receive_reports.items() for a, b in answer["arrived"]}
         return {pair for pair, a, b in paths if (pair[1], a, b) in arrived}
 
     async def _call_each(self, do: str, requests: Mapping[str, Answer]) -> dict[str, Answer]:
         """Send each host's agent its request concurrently, and return node -> answer. When all are done, raise the first error."""
-        found = await asyncio.gather(*(self._links[node].call(do, **fields) for node, fields in requests.items()), return_exceptions=True)
+        results = await asyncio.gather(*(self._links[node].call(do, **fields) for node, fields in requests.items()), return_exceptions=True)
         answers: dict[str, Answer] = {}
-        for node, result in zip(requests, found, strict=True):
+        for node, result in zip(requests, results, strict=True):
             if isinstance(result, AgentError | AgentGone):
                 raise type(result)(f"{node}: {result}") from result
             if isinstance(result, BaseException):
@@ -207,19 +210,19 @@ def split_command(do: str, fields: Answer, nodes: Sequence[str]) -> dict[str, An
     A pair goes to the receiver's host, with the locations of both nodes. A command without nodes goes to all hosts.
     """
     if "pairs" in fields:
-        ends = {destination for _, destination in fields["pairs"]}
-        return {node: {**fields, "pairs": [pair for pair in fields["pairs"] if pair[1] == node]} for node in nodes if node in ends}
+        receivers = {destination for _, destination in fields["pairs"]}
+        return {node: {**fields, "pairs": [pair for pair in fields["pairs"] if pair[1] == node]} for node in nodes if node in receivers}
     if "nodes" not in fields:
         return {node: dict(fields) for node in nodes}
-    found = {}
+    requests = {}
     # A field that maps exactly the command's nodes to values is narrowed to the host's own entry.
     for node in nodes:
         if node in fields["nodes"]:
-            found[node] = {
+            requests[node] = {
                 name: {node: value[node]} if isinstance(value, Mapping) and set(value) == set(fields["nodes"]) else value
                 for name, value in fields.items()
             }
-    return found
+    return requests
 
 
 def merge_evidence(answers: Mapping[str, Answer]) -> Answer:
@@ -227,8 +230,8 @@ def merge_evidence(answers: Mapping[str, Answer]) -> Answer:
     merged: Answer = {}
     reasons: list[str] = []
     for node, answer in answers.items():
-        for name, found in answer.items():
-            value = [f"{node}: {message}" for message in found] if name in ("traces", "left") else found
+        for name, raw_value in answer.items():
+            value = [f"{node}: {message}" for message in raw_value] if name in ("traces", "left") else raw_value
             previous = merged.get(name)
             if name == "why":
                 reasons.append(str(value))
@@ -253,10 +256,10 @@ def merge_evidence(answers: Mapping[str, Answer]) -> Answer:
     return merged
 
 
-def summarize_parts(answer: Answer, what: str) -> Answer:
+def summarize_parts(answer: Answer, key: str) -> Answer:
     """Recompute the overall `in_place` and `why` from the parts in `answer[what]`, after those were checked again."""
-    reasons = [part["why"] for part in answer[what] if part.get("why")]
-    answer["in_place"] = all(part["in_place"] for part in answer[what])
+    reasons = [part["why"] for part in answer[key] if part.get("why")]
+    answer["in_place"] = all(part["in_place"] for part in answer[key])
     return {**answer, **({"why": "; ".join(dict.fromkeys(reasons))} if reasons else {})}
 
 
@@ -265,14 +268,14 @@ def merge_mechanisms(by_node: Mapping[str, Mapping[str, Answer]]) -> dict[str, A
     effects = list(dict.fromkeys(effect for found in by_node.values() for effect in found))
     merged: dict[str, Answer] = {}
     for effect in effects:
-        each = {node: found.get(effect, {"works": False, "why": "unknown there"}) for node, found in by_node.items()}
-        unsupported = {node: found for node, found in each.items() if not found.get("works", True)}
+        offers = {node: found.get(effect, {"works": False, "why": "unknown there"}) for node, found in by_node.items()}
+        unsupported = {node: found for node, found in offers.items() if not found.get("works", True)}
         if unsupported:
             why = "; ".join(f"{node}: {found.get('why', '')}" for node, found in unsupported.items())
             merged[effect] = {"works": False, "why": why, "mend": next(iter(unsupported.values())).get("mend", "")}
             continue
-        names = list(dict.fromkeys(found.get("name", "") for found in each.values()))
-        reasons = [f"{node}: {found['why']}" for node, found in each.items() if found.get("why")]
+        names = list(dict.fromkeys(found.get("name", "") for found in offers.values()))
+        reasons = [f"{node}: {found['why']}" for node, found in offers.items() if found.get("why")]
         merged[effect] = {"name": " | ".join(names), "works": True, "why": "; ".join(reasons)}
     return merged
 

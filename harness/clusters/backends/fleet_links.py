@@ -43,27 +43,29 @@ class FleetLinks:
         sources = {source for source, _ in fields["pairs"]}
         return {node: {**fields, "pairs": [pair for pair in fields["pairs"] if pair[0] == node]} for node in sorted(sources)}
 
-    async def verify(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
+    async def verify(self, token: str, answer: Answer, blocked_pairs: Collection[Pair]) -> Answer:
         """Measure the degraded pairs, except blocked ones, and add the results to the evidence."""
         # The senders list the paths to probe. Each entry holds the four fields of a ProbePath and then the link's expected
         # quality.
         paths = {ProbePath(*found[:4]): found[4] for found in answer.pop("prove", [])}
         self._degraded[token] = dict.fromkeys(paths, False)
-        seen = await self._send_bursts({path: quality for path, quality in paths.items() if path[:2] not in cut}, whole=False)
+        measurements = await self._send_bursts(
+            {path: quality for path, quality in paths.items() if path[:2] not in blocked_pairs}, whole=False
+        )
         # Ask the senders whether the probes really passed through their degrading rules.
         counted = await self._call_each("shape-proved", {source: {"token": token} for source in sorted({path.source for path in paths})})
         passed = {(node, own, peer) for node, found in counted.items() for own, peer, number in found["seen"] if number}
-        for path, found in seen.items():
+        for path, found in measurements.items():
             self._degraded[token][path] = found["reached"]
             if not found["why"] and (path.source, path.own, path.peer) not in passed:
                 found["why"] = f"{path.own} to {path.peer}: probes did not pass through the degraded link"
         # A pair is verified if none of its paths has a problem. Without a measurement, the only proof is the installed
         # rule.
         for pair in answer["pairs"]:
-            mine = [found for path, found in seen.items() if path[:2] == (pair["src"], pair["dst"])]
-            why = pair.get("why") or next((found["why"] for found in mine if found["why"]), "")
-            proved = bool(mine) and all(found["proof"] == "probe" for found in mine)
-            measured = {"measured": mine[0]["measured"]} if mine and "measured" in mine[0] else {}
+            of_pair = [found for path, found in measurements.items() if path[:2] == (pair["src"], pair["dst"])]
+            why = pair.get("why") or next((found["why"] for found in of_pair if found["why"]), "")
+            proved = bool(of_pair) and all(found["proof"] == "probe" for found in of_pair)
+            measured = {"measured": of_pair[0]["measured"]} if of_pair and "measured" in of_pair[0] else {}
             pair.update(in_place=not why, proof="probe" if proved else "rule", **measured, **({"why": why} if why else {}))
         return answer
 
@@ -75,18 +77,18 @@ class FleetLinks:
         """Forget all faults, after everything has been healed."""
         self._degraded.clear()
 
-    async def verify_healed(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
+    async def verify_healed(self, token: str, answer: Answer, blocked_pairs: Collection[Pair]) -> Answer:
         """Verify that the fault's links work normally again, except those that other faults affect."""
         paths = self._degraded.pop(token)
-        still = {path for others in self._degraded.values() for path in others}
-        left: dict[ProbePath, Answer] = {path: {} for path in paths if path not in still and path[:2] not in cut}
+        still_degraded = {path for others in self._degraded.values() for path in others}
+        unverified: dict[ProbePath, Answer] = {path: {} for path in paths if path not in still_degraded and path[:2] not in blocked_pairs}
         why = ""
         for _ in range(MAX_PROBE_ATTEMPTS):
-            seen = await self._send_bursts(left, whole=True)
-            reasons = {path: found["why"] or _unreachable_message(path, found, paths[path]) for path, found in seen.items()}
-            left = {path: {} for path, words in reasons.items() if words}
-            why = next((words for words in reasons.values() if words), "")
-            if not left:
+            measurements = await self._send_bursts(unverified, whole=True)
+            reasons = {path: found["why"] or _unreachable_message(path, found, paths[path]) for path, found in measurements.items()}
+            unverified = {path: {} for path, reason in reasons.items() if reason}
+            why = next((reason for reason in reasons.values() if reason), "")
+            if not unverified:
                 return answer
         return {**answer, "in_place": False, "why": "; ".join([*filter(None, [answer.get("why")]), why])}
 
@@ -105,35 +107,35 @@ class FleetLinks:
         send: dict[str, Answer] = {}
         for index, path in enumerate(ordered):
             if path.peer in ports[path.destination]:
-                share = send.setdefault(path.source, {"nonce": nonce, "paths": []})
-                share["paths"].append([index, path.own, path.peer, ports[path.destination][path.peer], paths[path]])
+                request = send.setdefault(path.source, {"nonce": nonce, "paths": []})
+                request["paths"].append([index, path.own, path.peer, ports[path.destination][path.peer], paths[path]])
         send_reports = await self._call_each("train-send", send)
         sent = {index: number for found in send_reports.values() for index, number in found["sent"]}
         deadline = time.monotonic() + max((found["within_s"] for found in send_reports.values()), default=0.0)
         report_requests: dict[str, Answer] = {}
         for index, path in enumerate(ordered):
-            share = report_requests.setdefault(path.destination, {"nonce": nonce, "paths": [], "whole": whole})
-            share["paths"].append([index, paths[path], sent.get(index, 0), f"{path.own} to {path.peer}"])
+            request = report_requests.setdefault(path.destination, {"nonce": nonce, "paths": [], "whole": whole})
+            request["paths"].append([index, paths[path], sent.get(index, 0), f"{path.own} to {path.peer}"])
         found: dict[ProbePath, Answer] = {}
         # Poll each receiver until it reports. After the deadline, `last` makes it report whatever it has.
         while report_requests:
             last = time.monotonic() > deadline
             receive_reports = await self._call_each(
-                "train-heard", {node: {**share, "last": last} for node, share in report_requests.items()}
+                "train-heard", {node: {**request, "last": last} for node, request in report_requests.items()}
             )
-            found |= {ordered[index]: words for answer in receive_reports.values() for index, words in answer["paths"]}
-            report_requests = {node: share for node, share in report_requests.items() if not receive_reports[node]["paths"]}
+            found |= {ordered[index]: measurement for answer in receive_reports.values() for index, measurement in answer["paths"]}
+            report_requests = {node: request for node, request in report_requests.items() if not receive_reports[node]["paths"]}
             await asyncio.sleep(POLL_INTERVAL_S if report_requests else 0)
         return found
 
-    async def reset(self, pairs: Sequence[Pair], places: Mapping[str, Any], cut: Collection[Pair]) -> Answer:
+    async def reset(self, pairs: Sequence[Pair], places: Mapping[str, Any], blocked_pairs: Collection[Pair]) -> Answer:
         """Reset every connection between these nodes from both sides, and return the evidence."""
         start = time.monotonic()
         wanted = sorted({(min(pair), max(pair)) for pair in pairs})
         addresses = {node: [address for _, address in place["addresses"]] for node, place in places.items()}
-        blocked = {(min(pair), max(pair)) for pair in cut}  # no connection is possible there
+        blocked = {(min(pair), max(pair)) for pair in blocked_pairs}  # no connection is possible there
         tried = [pair for pair in wanted if pair not in blocked]
-        opened = await self._connectable_pairs(tried, places) | blocked  # a firewall may forbid some pairs even without a fault
+        connectable_before = await self._connectable_pairs(tried, places) | blocked  # a firewall may forbid some pairs even without a fault
         before = after = await self._connections_between(wanted, addresses)
         # Repeat until the original connections are gone. Connections opened in the meantime do not count.
         for _ in range(MAX_RESET_ATTEMPTS):
@@ -148,12 +150,12 @@ class FleetLinks:
                     break
                 await asyncio.sleep(POLL_INTERVAL_S)
         # A reset must not keep the nodes from connecting again.
-        again = await self._connectable_pairs(tried, places)
+        connectable_after = await self._connectable_pairs(tried, places)
         reports: list[Answer] = []
         for a, b in wanted:
             had, left = len(before[a, b]), len(after[a, b])
             why = f"{left} of {had} connections between {a} and {b} still exist" if left else ""
-            why = why or (f"a new connection from {a} to {b} fails" if (a, b) in opened - again else "")
+            why = why or (f"a new connection from {a} to {b} fails" if (a, b) in connectable_before - connectable_after else "")
             reports.append({"src": a, "dst": b, "before": had, "after": left, "in_place": not why, **({"why": why} if why else {})})
         reasons = [each["why"] for each in reports if each.get("why")]
         evidence = {
@@ -184,12 +186,12 @@ class FleetLinks:
 
     async def _connectable_pairs(self, pairs: Sequence[Pair], places: Mapping[str, Any]) -> set[Pair]:
         """Return the pairs between which a new connection succeeds."""
-        shared = {
+        peer_addresses = {
             node: [str(address) for network, address in place["addresses"] if network == PEER_NETWORK] for node, place in places.items()
         }
-        paths = [(a, b, x, y) for a, b in pairs for x in shared[a] for y in shared[b] if (":" in x) == (":" in y)]
+        paths = [(a, b, x, y) for a, b in pairs for x in peer_addresses[a] for y in peer_addresses[b] if (":" in x) == (":" in y)]
         # "door" makes an agent listen on the given addresses (on none, to stop), and "knock" makes it try to connect.
-        listeners = {b: {"addresses": shared[b]} for _, b, _, _ in paths}
+        listeners = {b: {"addresses": peer_addresses[b]} for _, b, _, _ in paths}
         ports = {node: found["ports"] for node, found in (await self._call_each("door", listeners)).items()}
         connect_requests: dict[str, Answer] = {}
         for a, b, x, y in paths:
@@ -200,16 +202,16 @@ class FleetLinks:
         return {(a, b) for a, b, x, y in paths if (a, x, y) in connected}
 
 
-def _unreachable_message(path: ProbePath, found: Answer, arrived_before: bool) -> str:
+def _unreachable_message(path: ProbePath, measurement: Answer, arrived_before: bool) -> str:
     """Return an error message if probes do not arrive now, although they did while the link was degraded."""
-    return f"probes from {path.own} to {path.peer} still do not arrive" if arrived_before and not found["reached"] else ""
+    return f"probes from {path.own} to {path.peer} still do not arrive" if arrived_before and not measurement["reached"] else ""
 
 
-def _reset_requests(left: Mapping[Pair, set[tuple[Any, ...]]]) -> dict[str, Answer]:
+def _reset_requests(remaining: Mapping[Pair, set[tuple[Any, ...]]]) -> dict[str, Answer]:
     """Return node -> the connections, as it sees them, whose remote ends its agent must reset."""
     requests: dict[str, Answer] = {}
-    for (a, b), found in left.items():
-        for each in sorted(found):
-            requests.setdefault(a, {"connections": []})["connections"].append(each)
-            requests.setdefault(b, {"connections": []})["connections"].append((*each[2:], *each[:2]))
+    for (a, b), connections in remaining.items():
+        for connection in sorted(connections):
+            requests.setdefault(a, {"connections": []})["connections"].append(connection)
+            requests.setdefault(b, {"connections": []})["connections"].append((*connection[2:], *connection[:2]))
     return requests

@@ -27,9 +27,9 @@ def relay(agent: subprocess.Popen[bytes]) -> int:
     """Forward lines both ways and send heartbeats until either side exits. Return the agent's exit code."""
     assert agent.stdin is not None and agent.stdout is not None
     to_agent, from_agent = agent.stdin.fileno(), agent.stdout.fileno()
-    alive_until, beat_at, rest = 0.0, 0.0, b""
+    alive_until, next_beat_at, partial_line = 0.0, 0.0, b""
     while True:
-        ready = select.select([0, from_agent], [], [], max(0.0, beat_at - time.monotonic()))[0]
+        ready = select.select([0, from_agent], [], [], max(0.0, next_beat_at - time.monotonic()))[0]
         try:
             if from_agent in ready:
                 data = os.read(from_agent, 65536)
@@ -40,15 +40,15 @@ def relay(agent: subprocess.Popen[bytes]) -> int:
                 data = os.read(0, 65536)
                 if not data:
                     break
-                *lines, rest = (rest + data).split(b"\n")
+                *lines, partial_line = (partial_line + data).split(b"\n")
                 for line in lines:
                     if line.startswith(LEASE_PREFIX):
                         alive_until = json.loads(line)["alive_until"]
                     else:
                         _write(to_agent, line + b"\n")
             now = time.monotonic()
-            if now >= beat_at:
-                beat_at = now + HEARTBEAT_INTERVAL_S
+            if now >= next_beat_at:
+                next_beat_at = now + HEARTBEAT_INTERVAL_S
                 # Once the lease has expired, heartbeats stop and the agent heals.
                 if now < alive_until:
                     _write(to_agent, HEARTBEAT)

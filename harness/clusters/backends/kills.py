@@ -8,18 +8,18 @@ from typing import Any
 from splitbrain.harness.core.protocols.fault_backend import Evidence
 
 
-class Kill:
+class KilledNodes:
     """The nodes that one fault keeps down, each with whether it was up before, and the time of the kill."""
 
     def __init__(self, nodes: dict[str, bool], since: float) -> None:
         self.nodes, self.since = nodes, since
 
 
-def kill_evidence(mechanism: str, nodes: dict[str, Any], whys: list[str], took_ms: float, along: Mapping[str, str]) -> Evidence:
+def kill_evidence(mechanism: str, nodes: dict[str, Any], reasons: list[str], took_ms: float, along: Mapping[str, str]) -> Evidence:
     """Build the evidence for nodes that were taken down. `along` maps those that went down with another one to the reason."""
     nodes = {node: {**shown, "note": f"it ended too: {along[node]}"} if node in along else shown for node, shown in nodes.items()}
-    shown: Evidence = {"mechanism": mechanism, "in_place": not whys, "nodes": nodes, "took_ms": round(took_ms, 2)}
-    return {**shown, "why": "; ".join(whys)} if whys else shown
+    shown: Evidence = {"mechanism": mechanism, "in_place": not reasons, "nodes": nodes, "took_ms": round(took_ms, 2)}
+    return {**shown, "why": "; ".join(reasons)} if reasons else shown
 
 
 def merge_undo_evidence(parts: Sequence[Evidence]) -> Evidence:

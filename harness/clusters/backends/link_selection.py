@@ -55,8 +55,8 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
         raise Unsupported("only a run's own clients can be cut off, and here there are none")
     places = await places_of({node for pair in requested for node in pair})
     mates = {node: [node, *place["mates"]] for node, place in places.items()}
-    if more := {mate for each in mates.values() for mate in each} - set(places):
-        places.update(await places_of(more))
+    if unlocated := {mate for each in mates.values() for mate in each} - set(places):
+        places.update(await places_of(unlocated))
     eligible = {
         (a, b)
         for a, b in requested
@@ -67,10 +67,10 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
     ends = {node for pair in affected for node in pair}
     skipped = {node: _skip_reason(node, requested, places, mates) for pair in requested for node in pair if node not in ends}
     if not affected:
-        nothing = "; ".join(
+        no_link_message = "; ".join(
             sorted({f"{min(pair)} and {max(pair)} share no network, so there is no link between them" for pair in requested})
         )
-        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or nothing)
+        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or no_link_message)
     return LinkSelection(
         affected,
         {node: places[node] for node in sorted(ends)},
@@ -82,11 +82,11 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
 def dependent_nodes(host: Any, nodes: Sequence[str]) -> dict[str, str]:
     """Return the other nodes that go down with these, with the reasons. Raise Unsupported if a container that is not a node would."""
     find = getattr(host, "fall_with", None)  # only containers share namespaces
-    found, others = find(nodes) if find is not None else ({}, {})
-    if others:
-        reasons = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in others.items())
+    dependents, non_nodes = find(nodes) if find is not None else ({}, {})
+    if non_nodes:
+        reasons = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in non_nodes.items())
         raise Unsupported(f"{reasons}. Include it (--service, --containers), and both are ended and started")
-    return dict(found)
+    return dict(dependents)
 
 
 async def select_networks(nodes: Iterable[str], places_of: Callable[[set[str]], Awaitable[Places]]) -> LinkSelection:
@@ -108,13 +108,13 @@ def _share_network(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
 
 def _namespace_groups(places: Places, affected: Iterable[str]) -> dict[str, list[str]]:
     """Return each group of containers that share a network namespace, keyed by its first node."""
-    found = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(affected)}
-    return {node: names for node, names in found.items() if names and node <= min([node, *places[node]["mates"]])}
+    groups = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(affected)}
+    return {node: names for node, names in groups.items() if names and node <= min([node, *places[node]["mates"]])}
 
 
 def _skip_reason(node: str, requested: Sequence[Pair], places: Places, mates: Mapping[str, Sequence[str]]) -> str:
     """Return why a node's links cannot be affected, or "" if the reason lies with another node."""
     if places[node]["not_its"]:
         return str(places[node]["not_its"])
-    near = [b if a == node else a for a, b in requested if node in (a, b) and b in mates[a]]
-    return f"it shares a network with {near[0]}, so there is no link between them" if near else ""
+    namespace_mates = [b if a == node else a for a, b in requested if node in (a, b) and b in mates[a]]
+    return f"it shares a network with {namespace_mates[0]}, so there is no link between them" if namespace_mates else ""

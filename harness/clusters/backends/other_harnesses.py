@@ -22,21 +22,21 @@ class OtherHarnesses:
     def __init__(self, host: AgentHost, call: Callable[..., Awaitable[Mapping[str, Any]]]) -> None:
         self._host, self._call = host, call
 
-    async def sync_down_nodes(self, ours: Collection[str]) -> dict[str, str]:
+    async def sync_down_nodes(self, held_down: Collection[str]) -> dict[str, str]:
         """Publish which nodes this harness keeps down. Return node -> a description of another harness that keeps it down."""
         container: Callable[[str], str] | None = getattr(self._host, "container", None)
         if container is None:
             return {}
-        names = {container(node.name): node.name for node in self._host.nodes}
-        found: Mapping[str, Any] = {}
+        node_of_container = {container(node.name): node.name for node in self._host.nodes}
+        answer: Mapping[str, Any] = {}
         with contextlib.suppress(AgentError, LostError, OSError):  # this must not prevent a kill or a start
-            found = await self._call("down", names=sorted(container(node) for node in ours))
-        held = {names[name]: run for name, run in found.get("others", {}).items() if name in names}
+            answer = await self._call("down", names=sorted(container(node) for node in held_down))
+        held = {node_of_container[name]: run for name, run in answer.get("others", {}).items() if name in node_of_container}
         return {node: f"another harness (run {run}), which keeps it down" for node, run in held.items()}
 
     async def active_faults(self, places: Mapping[str, Any]) -> list[str]:
         """Describe other harnesses' active faults on these nodes."""
         with contextlib.suppress(AgentError, LostError, OSError):
-            found: list[str] = (await self._call("others", nodes=places))["others"]
-            return found
+            faults: list[str] = (await self._call("others", nodes=places))["others"]
+            return faults
         return []

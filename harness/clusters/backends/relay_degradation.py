@@ -35,14 +35,14 @@ class _Degradation(NamedTuple):
 def mechanisms(name: str, lossy: bool = False) -> dict[str, Mechanism]:
     """Return the relays' mechanisms other than partitions. `lossy` is for a network that carries messages and can lose them."""
     works = ("delay", "rate", "loss") if lossy else ("delay", "rate")
-    found = {f"shape:{kind}": Mechanism(f"shape:{kind}", name) for kind in works}
+    result = {f"shape:{kind}": Mechanism(f"shape:{kind}", name) for kind in works}
     for kind in {"loss", "duplicate", "reorder", "corrupt"}.difference(works):
-        found[f"shape:{kind}"] = Mechanism(f"shape:{kind}", works=False, why=MESSAGE_NETWORK_LIMITS if lossy else NO_PACKETS)
+        result[f"shape:{kind}"] = Mechanism(f"shape:{kind}", works=False, why=MESSAGE_NETWORK_LIMITS if lossy else NO_PACKETS)
     if lossy:
         unsupported = {kind: Mechanism(kind, works=False, why=MESSAGE_NETWORK_LIMITS) for kind in ("reset", "flap")}
-        return {**found, **unsupported}
+        return {**result, **unsupported}
     flap = Mechanism("flap", works=False, why="relays have no timer of their own, so flapping would depend on the harness's event loop")
-    return {**found, "reset": Mechanism("reset", RESET_MECHANISM), "flap": flap}
+    return {**result, "reset": Mechanism("reset", RESET_MECHANISM), "flap": flap}
 
 
 class RelayDegradations:
@@ -72,16 +72,16 @@ class RelayDegradations:
 
     def _combined(self) -> dict[Pair, dict[str, float]]:
         """Combine all faults per pair: delays and jitter add up, losses are independent, and the lowest rate wins."""
-        found: dict[Pair, dict[str, float]] = {}
+        by_pair: dict[Pair, dict[str, float]] = {}
         for degradation in self._degradations.values():
             for pair in degradation.pairs:
-                known = found.setdefault(pair, {"delay_ms": 0.0, "jitter_ms": 0.0, "rate_kbit": 0.0, "loss": 0.0})
-                known["loss"] = 1 - (1 - known["loss"]) * (1 - degradation.quality.get("loss", 0.0))
+                total = by_pair.setdefault(pair, {"delay_ms": 0.0, "jitter_ms": 0.0, "rate_kbit": 0.0, "loss": 0.0})
+                total["loss"] = 1 - (1 - total["loss"]) * (1 - degradation.quality.get("loss", 0.0))
                 for name in ("delay_ms", "jitter_ms"):
-                    known[name] += degradation.quality.get(name, 0.0)
-                rates = [rate for rate in (known["rate_kbit"], degradation.quality.get("rate_kbit", 0.0)) if rate]
-                known["rate_kbit"] = min(rates, default=0.0)
-        return found
+                    total[name] += degradation.quality.get(name, 0.0)
+                rates = [rate for rate in (total["rate_kbit"], degradation.quality.get("rate_kbit", 0.0)) if rate]
+                total["rate_kbit"] = min(rates, default=0.0)
+        return by_pair
 
     async def shape(self, token: str, pairs: Sequence[Pair], quality: Mapping[str, float], cut: Sequence[Pair]) -> Evidence:
         """Degrade these pairs, and measure each with a probe unless it is blocked."""
@@ -101,10 +101,10 @@ class RelayDegradations:
         }
         return {**evidence, "why": "; ".join(reasons)} if reasons else evidence
 
-    async def _verify(self, pair: Pair, degradation: Mapping[str, float], cut: bool) -> dict[str, Any]:
+    async def _verify(self, pair: Pair, degradation: Mapping[str, float], is_blocked: bool) -> dict[str, Any]:
         """Time one probe on the pair, and check that it took at least as long as the degradation demands."""
         report: dict[str, Any] = {"src": pair[0], "dst": pair[1], "in_place": True, "proof": "rule"}
-        if cut:
+        if is_blocked:
             return report
         # A rate limit shows only in a probe that is large enough. The least time is the shortest delay plus the time to
         # transmit it.
@@ -142,17 +142,17 @@ class RelayDegradations:
         """Close both ends of every connection between these nodes."""
         start = time.monotonic()
         report: list[dict[str, Any]] = []
-        number = 0
+        total_reset = 0
         for a, b in sorted({(min(pair), max(pair)) for pair in pairs}):
             before = await self._links.reset([(a, b)])
-            number += before
+            total_reset += before
             report.append({"src": a, "dst": b, "before": before, "after": 0, "in_place": True})
         took_ms = round((time.monotonic() - start) * 1e3, 2)
         return {
             "mechanism": RESET_MECHANISM,
             "in_place": True,
-            "exercised": number > 0,
-            "connections": number,
+            "exercised": total_reset > 0,
+            "connections": total_reset,
             "pairs": report,
             "took_ms": took_ms,
         }

@@ -55,10 +55,10 @@ class RelayPartitions:
         self._partitions[token] = _Partition(tuple(pairs), start, dict(await self._links.dropped()))
         await self._links.set_cut(sorted(self._blocked_pairs()))
         took_ms = (time.monotonic() - start) * 1e3
-        through = await asyncio.gather(*(self._links.probe(*pair) for pair in pairs))
+        arrivals = await asyncio.gather(*(self._links.probe(*pair) for pair in pairs))
         reports: list[dict[str, Any]] = [
             {"src": source, "dst": destination, "in_place": not arrived, "proof": "probe"}
-            for (source, destination), arrived in zip(pairs, through, strict=True)
+            for (source, destination), arrived in zip(pairs, arrivals, strict=True)
         ]
         leaks = [f"{pair['src']} to {pair['dst']}: the probes still got through" for pair in reports if not pair["in_place"]]
         evidence: Evidence = {"mechanism": self.mechanism, "in_place": not leaks, "pairs": reports, "took_ms": round(took_ms, 2)}
@@ -74,25 +74,25 @@ class RelayPartitions:
             down = {node for pair in self.shapes.pairs(token) for node in pair if not (await self._status(node)).running}
             unsure = [pair for pair in self.shapes.pairs(token) if pair in self._blocked_pairs() or set(pair) & down]
             return await self.shapes.undo(token, unsure)
-        cut = self._partitions.pop(token)
+        partition = self._partitions.pop(token)
         counts = await self._links.dropped()
         await self._links.set_cut(sorted(self._blocked_pairs()))
         reports = []
-        for pair in cut.pairs:
-            count, base = counts.get(pair, 0), cut.base.get(pair, 0)
+        for pair in partition.pairs:
+            count, base = counts.get(pair, 0), partition.base.get(pair, 0)
             reports.append({"src": pair[0], "dst": pair[1], "dropped": count - base if count >= base else count})
         # Probe only the pairs that no other fault still affects.
-        unblocked = [pair for pair in cut.pairs if pair not in self._blocked_pairs() and pair not in self.shapes.degraded_pairs]
-        through = await asyncio.gather(*(self._links.probe(*pair) for pair in unblocked))
+        unblocked = [pair for pair in partition.pairs if pair not in self._blocked_pairs() and pair not in self.shapes.degraded_pairs]
+        arrivals = await asyncio.gather(*(self._links.probe(*pair) for pair in unblocked))
         down = {node for pair in unblocked for node in pair if not (await self._status(node)).running}
         # A node that is down answers no probe, so its silence is not a failure.
-        silent = [pair for pair, arrived in zip(unblocked, through, strict=True) if not arrived and not down & set(pair)]
+        silent = [pair for pair, arrived in zip(unblocked, arrivals, strict=True) if not arrived and not down & set(pair)]
         idle = [[pair["src"], pair["dst"]] for pair in reports if not pair["dropped"]]
         evidence: Evidence = {
             "exercised": len(idle) < len(reports) or getattr(self._links, "silent", False),
             "in_place": not silent,
             "pairs": reports,
             "idle": idle,
-            "lasted_s": round(time.monotonic() - cut.since, 3),
+            "lasted_s": round(time.monotonic() - partition.since, 3),
         }
         return {**evidence, "why": f"a probe from {silent[0][0]} still does not reach {silent[0][1]}"} if silent else evidence

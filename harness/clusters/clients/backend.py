@@ -65,10 +65,10 @@ class ClientFaultBackend:
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
         """Block the client links first and then the links between nodes, so that no client writes to a node that was just isolated."""
-        clients = [pair for pair in pairs if involves_clients([pair])]
-        nodes = [pair for pair in pairs if pair not in clients]
-        if not clients:
-            return await self._backend.cut(token, nodes)
+        client_pairs = [pair for pair in pairs if involves_clients([pair])]
+        node_pairs = [pair for pair in pairs if pair not in client_pairs]
+        if not client_pairs:
+            return await self._backend.cut(token, node_pairs)
         if self._relay is None:
             raise Unsupported(
                 client_partition_mechanism().why or "clients were not connected so that they can be cut off, since no fault had said so"
@@ -78,32 +78,32 @@ class ClientFaultBackend:
         # Wait only until the client links are blocked (or that fails). Their probes then overlap with the partition between
         # nodes.
         begun = asyncio.Event()
-        cutting = asyncio.ensure_future(self._relay.cut(token, clients, begun))
-        begins = asyncio.ensure_future(begun.wait())
-        await asyncio.wait({cutting, begins}, return_when=asyncio.FIRST_COMPLETED)
-        begins.cancel()
+        cutting = asyncio.ensure_future(self._relay.cut(token, client_pairs, begun))
+        begun_waiter = asyncio.ensure_future(begun.wait())
+        await asyncio.wait({cutting, begun_waiter}, return_when=asyncio.FIRST_COMPLETED)
+        begun_waiter.cancel()
         try:
-            between = [await self._backend.cut(token, nodes)] if nodes else []
-            parts = [*between, await cutting]
+            node_evidence = [await self._backend.cut(token, node_pairs)] if node_pairs else []
+            parts = [*node_evidence, await cutting]
         except BaseException:
             # Let the client partition finish before undoing it, or it could take effect after its undo.
             await asyncio.wait({cutting})
             await self._relay.undo(token)
             raise
         reasons = [str(part["why"]) for part in parts if part.get("why")]
-        whole: Evidence = {**parts[0], "in_place": all(part["in_place"] for part in parts), "pairs": _concatenate_field(parts, "pairs")}
-        whole["mechanism"] = " | ".join(part["mechanism"] for part in parts)
-        return {**whole, "why": "; ".join(reasons)} if reasons else whole
+        merged: Evidence = {**parts[0], "in_place": all(part["in_place"] for part in parts), "pairs": _concatenate_field(parts, "pairs")}
+        merged["mechanism"] = " | ".join(part["mechanism"] for part in parts)
+        return {**merged, "why": "; ".join(reasons)} if reasons else merged
 
     async def undo(self, token: str) -> Evidence:
         """Undo the effects of one fault: first between nodes, then for clients."""
         if self._relay is None or token not in self._relay.fault_ids:
             return await self._backend.undo(token)
         try:
-            between = await self._backend.undo(token)
+            node_evidence = await self._backend.undo(token)
         finally:
             clients = await self._relay.undo(token)
-        return _merge_undo_evidence([between, clients])
+        return _merge_undo_evidence([node_evidence, clients])
 
     async def heal(self, closing: bool = False) -> Evidence:
         """Undo everything."""
@@ -116,8 +116,8 @@ class ClientFaultBackend:
         for token, undo_evidence in clients.items():
             tokens[token] = _merge_undo_evidence([tokens[token], undo_evidence]) if token in tokens else undo_evidence
         left = [str(undo_evidence["why"]) for undo_evidence in clients.values() if not undo_evidence["in_place"]]
-        both = {name: [*evidence[name], *left] for name in ("left", "ours")}
-        return {**evidence, **both, "tokens": tokens, "healed": evidence["healed"] and not left}
+        concatenated = {name: [*evidence[name], *left] for name in ("left", "ours")}
+        return {**evidence, **concatenated, "tokens": tokens, "healed": evidence["healed"] and not left}
 
     async def traces(self) -> list[str]:
         """Describe all effects that are still active."""
@@ -127,8 +127,8 @@ class ClientFaultBackend:
 def _merge_undo_evidence(parts: Sequence[Evidence]) -> Evidence:
     """Merge the evidence from undoing a fault between nodes and for clients."""
     reasons = [str(part["why"]) for part in parts if part.get("why")]
-    both = {name: _concatenate_field(parts, name) for name in ("pairs", "idle")}
-    return {**merge_undo_evidence(parts), **both, **({"why": "; ".join(reasons)} if reasons else {})}
+    concatenated = {name: _concatenate_field(parts, name) for name in ("pairs", "idle")}
+    return {**merge_undo_evidence(parts), **concatenated, **({"why": "; ".join(reasons)} if reasons else {})}
 
 
 def _concatenate_field(parts: Sequence[Evidence], name: str) -> list[Any]:

@@ -32,11 +32,11 @@ def set_client_site(site: Site) -> None:
 
 def node_aliases(node: Node, site: Site) -> set[str]:
     """Return all names and addresses, on any network, by which other nodes may refer to this node."""
-    known = {node.name, node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ())}
+    aliases = {node.name, node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ())}
     for address in (site.address, site.listen):
         with contextlib.suppress(LookupError, OSError):  # a container that is down has none
-            known.add(address(node))
-    return known - {""}
+            aliases.add(address(node))
+    return aliases - {""}
 
 
 def redirect_address(address: Any) -> Any:
@@ -44,8 +44,8 @@ def redirect_address(address: Any) -> Any:
     site = _site.get()
     if site is None or not isinstance(address, tuple) or not isinstance(address[0], str) or not isinstance(address[1], int):
         return address
-    found = [node for node in site.nodes if address[0] in node_aliases(node, site)]
-    return (*site.endpoint(found[0], address[1]), *address[2:]) if len(found) == 1 else address
+    matching_nodes = [node for node in site.nodes if address[0] in node_aliases(node, site)]
+    return (*site.endpoint(matching_nodes[0], address[1]), *address[2:]) if len(matching_nodes) == 1 else address
 
 
 @contextlib.contextmanager
@@ -67,12 +67,12 @@ def redirect_connections() -> Iterator[None]:
 @contextlib.contextmanager
 def _patched(owner: Any, name: str, wrap: Callable[[Any], Any]) -> Iterator[None]:
     """Replace the attribute with `wrap(original)` inside the `with` block. An inherited attribute is restored by deleting the override."""
-    own, original = name in vars(owner), getattr(owner, name)
+    defined_here, original = name in vars(owner), getattr(owner, name)
     setattr(owner, name, functools.wraps(original)(wrap(original)))
     try:
         yield
     finally:
-        if own:
+        if defined_here:
             setattr(owner, name, original)
         else:
             delattr(owner, name)
@@ -80,21 +80,21 @@ def _patched(owner: Any, name: str, wrap: Callable[[Any], Any]) -> Iterator[None
 
 def _wrap_create_connection(create: Any) -> Any:
     async def create_connection(loop: Any, factory: Any, host: Any = None, port: Any = None, **more: Any) -> Any:
-        to = redirect_address((host, port))
-        if to != (host, port) and more.get("ssl") and not more.get("server_hostname"):
+        destination = redirect_address((host, port))
+        if destination != (host, port) and more.get("ssl") and not more.get("server_hostname"):
             # TLS must still check the certificate against the node's name, not the relay's.
             more["server_hostname"] = host
-        return await create(loop, factory, *to, **more)
+        return await create(loop, factory, *destination, **more)
 
     return create_connection
 
 
 def _wrap_connect(connect: Any) -> Any:
     def redirected_connect(sock: socket.socket, address: Any) -> Any:
-        to = redirect_address(address) if sock.type == socket.SOCK_STREAM else address
-        if to != address and sock.family == socket.AF_INET6 and ":" not in to[0]:
-            to = (f"::ffff:{to[0]}", to[1])  # the relay listens on IPv4 alone
-        return connect(sock, to)
+        destination = redirect_address(address) if sock.type == socket.SOCK_STREAM else address
+        if destination != address and sock.family == socket.AF_INET6 and ":" not in destination[0]:
+            destination = (f"::ffff:{destination[0]}", destination[1])  # the relay listens on IPv4 alone
+        return connect(sock, destination)
 
     return redirected_connect
 

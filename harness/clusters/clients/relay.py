@@ -66,13 +66,13 @@ class Relay:
     node), `node` and `to` (the node's current address). `lapsed` is True if blocks were lifted because the harness was silent.
     """
 
-    def __init__(self, doors: socket.socket, silence_s: float) -> None:
+    def __init__(self, listener_channel: socket.socket, silence_s: float) -> None:
         self.poll = select.epoll()
         self.silence_s, self.last_command_at, self.lapsed = silence_s, time.monotonic(), False
         self.listeners: dict[int, Listener] = {}
         self.blocked: set[tuple[str, str]] = set()
-        doors.setblocking(False)
-        self._listener_channel, self._commands = doors, b""
+        listener_channel.setblocking(False)
+        self._listener_channel, self._commands = listener_channel, b""
         self._handlers: dict[int, Callable[[int], None]] = {}
         self._filtered: dict[socket.socket, tuple[Direction, int]] = {}  # blocked socket -> (direction, drop count when it was blocked)
         self._counts: Counter[Direction] = Counter()
@@ -104,8 +104,8 @@ class Relay:
     def _forget(self, sock: socket.socket) -> None:
         """Stop tracking a socket that is about to be closed, and keep its count of dropped packets."""
         if sock in self._filtered:
-            direction, before = self._filtered.pop(sock)
-            self._counts[direction] += count_dropped(sock) - before
+            direction, drops_before = self._filtered.pop(sock)
+            self._counts[direction] += count_dropped(sock) - drops_before
         self._handlers.pop(sock.fileno(), None)
 
     def _call_later(self, after_s: float, callback: Callable[[], None]) -> None:
@@ -208,7 +208,7 @@ class Relay:
             return
         node_side = self._connect(listener)
 
-        def answered(events: int) -> None:
+        def on_connect_result(events: int) -> None:
             self.poll.unregister(node_side)
             self._forget(node_side)
             if listener.open or events & FAILED:
@@ -219,7 +219,7 @@ class Relay:
             self._call_later(SPARE_LIFETIME_S, partial(self._drop_spare, listener, node_side))
             self._open(listener)
 
-        self._watch(node_side, OUT, answered)
+        self._watch(node_side, OUT, on_connect_result)
 
     def _drop_spare(self, listener: Listener, node_side: socket.socket) -> None:
         if listener.spare is node_side:
@@ -231,7 +231,9 @@ class Relay:
     def _blocked_directions(self, listener: Listener) -> tuple[bool, bool]:
         """Return whether requests through this listener are blocked, and whether responses are."""
         groups = (ALL_CLIENTS, clients_of(listener.home))
-        return any((each, listener.node) in self.blocked for each in groups), any((listener.node, each) in self.blocked for each in groups)
+        return any((group, listener.node) in self.blocked for group in groups), any(
+            (listener.node, group) in self.blocked for group in groups
+        )
 
     def _set_blocked(self, pairs: Iterable[Sequence[str]]) -> None:
         """Replace the set of blocked pairs."""
@@ -241,18 +243,22 @@ class Relay:
 
     def _apply(self, listener: Listener) -> None:
         """Attach or remove the drop filters of a listener and its connections, to match the blocked pairs."""
-        requests, answers = self._blocked_directions(listener)
+        requests_blocked, answers_blocked = self._blocked_directions(listener)
         # A handshake needs both directions, so blocking either one filters the listening socket.
-        self._filter(listener.socket, (listener.home, listener.node, "requests" if requests else "answers"), requests or answers)
-        if (requests or answers) and not listener.open:  # a refusal could not cross a blocked link
+        self._filter(
+            listener.socket,
+            (listener.home, listener.node, "requests" if requests_blocked else "answers"),
+            requests_blocked or answers_blocked,
+        )
+        if (requests_blocked or answers_blocked) and not listener.open:  # a refusal could not cross a blocked link
             self._open(listener)
         for stream in listener.streams:
-            self._apply_to(listener, stream, requests, answers)
+            self._apply_to(listener, stream, requests_blocked, answers_blocked)
 
-    def _apply_to(self, listener: Listener, stream: Stream, requests: bool, answers: bool) -> None:
+    def _apply_to(self, listener: Listener, stream: Stream, requests_blocked: bool, answers_blocked: bool) -> None:
         """Set the filters of one connection. Requests arrive on the client's socket, and answers on the node's."""
-        self._filter(stream.near.socket, (listener.home, listener.node, "requests"), requests)
-        self._filter(stream.far.socket, (listener.home, listener.node, "answers"), answers)
+        self._filter(stream.near.socket, (listener.home, listener.node, "requests"), requests_blocked)
+        self._filter(stream.far.socket, (listener.home, listener.node, "answers"), answers_blocked)
 
     def _filter(self, sock: socket.socket, direction: Direction, blocked: bool) -> None:
         """Attach or remove one socket's drop filter. On removal, add the packets that it dropped to the count for `direction`."""
@@ -262,8 +268,8 @@ class Relay:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
             attach_drop_filter(sock)
         elif not blocked and sock in self._filtered:
-            direction, before = self._filtered.pop(sock)
-            self._counts[direction] += count_dropped(sock) - before
+            direction, drops_before = self._filtered.pop(sock)
+            self._counts[direction] += count_dropped(sock) - drops_before
             detach_filter(sock)
             # Use keepalives to find out whether the peer is still there: its RST may have been dropped.
             for option, value in ((socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 5)):
@@ -286,11 +292,11 @@ class Relay:
                 self._probe(command["id"], command["prove"])
             elif command["do"] == "counts":
                 counts = Counter(self._counts)
-                for sock, (direction, before) in self._filtered.items():
-                    counts[direction] += count_dropped(sock) - before
+                for sock, (direction, drops_before) in self._filtered.items():
+                    counts[direction] += count_dropped(sock) - drops_before
                 self._answer(command["id"], counts=[[*direction, count] for direction, count in counts.items()])
 
-    def _probe(self, number: int, pairs: Sequence[Sequence[str]]) -> None:
+    def _probe(self, command_id: int, pairs: Sequence[Sequence[str]]) -> None:
         """Probe each open listener of these pairs and reply with the result. A connection must succeed exactly if its link is open."""
         probes: list[tuple[Listener, bool, socket.socket]] = []
         for listener in self.listeners.values():
@@ -300,13 +306,13 @@ class Relay:
                 sock.connect_ex(listener.socket.getsockname())
                 self._probes.add(sock.getsockname())
                 probes.append((listener, any(self._blocked_directions(listener)), sock))
-        cut = any(blocked for _, blocked, _ in probes)
-        deadline = time.monotonic() + (BLOCKED_PROBE_TIMEOUT_S if cut else OPEN_PROBE_TIMEOUT_S)
+        any_blocked = any(blocked for _, blocked, _ in probes)
+        deadline = time.monotonic() + (BLOCKED_PROBE_TIMEOUT_S if any_blocked else OPEN_PROBE_TIMEOUT_S)
 
         def poll_probes() -> None:
             # Only the full timeout shows that a link is blocked. If all links should be open, stop once all probes have
             # connected.
-            if probes and time.monotonic() < deadline and (cut or not all(is_connected(sock) for _, _, sock in probes)):
+            if probes and time.monotonic() < deadline and (any_blocked or not all(is_connected(sock) for _, _, sock in probes)):
                 self._call_later(PROBE_POLL_S, poll_probes)
                 return
             # A listener is wrong if its probe connected although it is blocked, or failed although it is open.
@@ -317,10 +323,10 @@ class Relay:
                 if not arrived:
                     self._probes.discard(sock.getsockname())
                 if blocked and listener.socket in self._filtered:  # the probe itself does not count
-                    direction, before = self._filtered[listener.socket]
-                    self._filtered[listener.socket] = (direction, before + 1)
+                    direction, drops_before = self._filtered[listener.socket]
+                    self._filtered[listener.socket] = (direction, drops_before + 1)
                 sock.close()
-            self._answer(number, wrong=wrong, tried=[[listener.home, listener.node] for listener, _, _ in probes])
+            self._answer(command_id, wrong=wrong, tried=[[listener.home, listener.node] for listener, _, _ in probes])
 
         poll_probes()
 

@@ -115,19 +115,19 @@ class ClientRelay:
         with self._listeners_lock:
             if self._listener_channel is None:
                 raise ConnectionRefusedError("not sent: the relay of this run's clients is being replaced")
-            number, address, known = self._listeners.get((home, node, port), (0, ("", 0), ("", 0)))
-            if known == to:
+            listener_id, address, previous_upstream = self._listeners.get((home, node, port), (0, ("", 0), ("", 0)))
+            if previous_upstream == to:
                 return address
             message = {"home": home, "node": node, "to": to}
             # The listener exists, but the node's address has changed. Otherwise create one and pass its socket to the relay.
-            if number:
-                self._listener_channel.send(json.dumps({**message, "door": number}).encode())
+            if listener_id:
+                self._listener_channel.send(json.dumps({**message, "door": listener_id}).encode())
             else:
-                number = len(self._listeners) + 1
+                listener_id = len(self._listeners) + 1
                 with _create_listener(self._address) as listener:
                     address = listener.getsockname()
-                    socket.send_fds(self._listener_channel, [json.dumps({**message, "door": number}).encode()], [listener.fileno()])
-            self._listeners[home, node, port] = (number, address, to)
+                    socket.send_fds(self._listener_channel, [json.dumps({**message, "door": listener_id}).encode()], [listener.fileno()])
+            self._listeners[home, node, port] = (listener_id, address, to)
             return address
 
     # partitions
@@ -153,11 +153,11 @@ class ClientRelay:
 
     async def _drop_counts(self) -> Counter[Pair]:
         """Return the packets dropped per pair since the relay started. Pairs that name all clients hold the sum over all nodes' clients."""
-        found: Counter[Pair] = Counter()
-        for home, node, what, count in (await self._request("counts"))["counts"]:
+        counts: Counter[Pair] = Counter()
+        for home, node, direction, count in (await self._request("counts"))["counts"]:
             for group in (ALL_CLIENTS, clients_of(home)):
-                found[(group, node) if what == "requests" else (node, group)] += count
-        return found
+                counts[(group, node) if direction == "requests" else (node, group)] += count
+        return counts
 
     async def cut(self, token: str, pairs: Sequence[Pair], begun: asyncio.Event | None = None) -> Evidence:
         """Drop all packets between these pairs of clients and nodes. The fault is verified if the relay's own probe cannot connect.
@@ -172,12 +172,12 @@ class ClientRelay:
                 if begun is not None:
                     await self._request("counts")  # the relay replies in order, so the links are blocked by then
                     begun.set()
-                proof = await probe_task
+                probe_result = await probe_task
             except (AgentGone, AgentError) as error:
                 raise LostError(f"{RELAY_LOST_MESSAGE}: {error}", "no client is cut off", "run again") from error
             took_ms = round((time.monotonic() - start) * 1e3, 2)
             pair_reports = [
-                {"src": a, "dst": b, "in_place": not _covers_any((a, b), proof["wrong"]), "proof": _proof_kind((a, b), proof)}
+                {"src": a, "dst": b, "in_place": not _covers_any((a, b), probe_result["wrong"]), "proof": _proof_kind((a, b), probe_result)}
                 for a, b in pairs
             ]
             leaks = [f"{pair['src']} still reach {pair['dst']}" for pair in pair_reports if not pair["in_place"]]
@@ -189,31 +189,33 @@ class ClientRelay:
         async with self._partitions_lock:
             if token not in self._partitions:
                 return {"exercised": False, "in_place": True}
-            cut, counts, wrong = self._partitions[token], Counter[Pair](), []
+            partition, counts, wrong = self._partitions[token], Counter[Pair](), []
             with contextlib.suppress(AgentGone, AgentError):  # without a relay nothing is blocked
                 counts = await self._drop_counts()
                 del self._partitions[token]
-                freed = [pair for pair in cut.pairs if pair not in self._blocked_pairs()]
+                freed = [pair for pair in partition.pairs if pair not in self._blocked_pairs()]
                 wrong = (await self._request("cut", pairs=sorted(self._blocked_pairs()), prove=freed))["wrong"]
             self._partitions.pop(token, None)
-            early = self._ended_early.pop(token, "")
-            pair_reports = [{"src": a, "dst": b, "dropped": max(0, counts[a, b] - cut.base.get((a, b), 0))} for a, b in cut.pairs]
+            ended_early_reason = self._ended_early.pop(token, "")
+            pair_reports = [
+                {"src": a, "dst": b, "dropped": max(0, counts[a, b] - partition.base.get((a, b), 0))} for a, b in partition.pairs
+            ]
             evidence: Evidence = {
-                "exercised": not early and any(pair["dropped"] for pair in pair_reports),
+                "exercised": not ended_early_reason and any(pair["dropped"] for pair in pair_reports),
                 "in_place": not wrong,
                 "pairs": pair_reports,
                 "idle": [[pair["src"], pair["dst"]] for pair in pair_reports if not pair["dropped"]],
-                "lasted_s": round(time.monotonic() - cut.since, 3),
+                "lasted_s": round(time.monotonic() - partition.since, 3),
             }
-            why = early or "; ".join(f"clients of {home} still do not reach {node}" for home, node in wrong)
+            why = ended_early_reason or "; ".join(f"clients of {home} still do not reach {node}" for home, node in wrong)
             return {**evidence, "why": why} if why else evidence
 
 
 class _RelayedSite:
     """A wrapper around a site that routes node endpoints through the relay."""
 
-    def __init__(self, site: Any, side: ClientRelay, home: str) -> None:
-        self._site, self._relay, self._home = site, side, home
+    def __init__(self, site: Any, relay: ClientRelay, home: str) -> None:
+        self._site, self._relay, self._home = site, relay, home
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._site, name)
@@ -227,18 +229,18 @@ def _create_listener(address: str) -> socket.socket:
     """Return a listening socket that keeps its port after it stops listening. Linux does so only for a port bound by number."""
     while True:
         # Let Linux pick a free port, release it, and then bind it by number.
-        with socket.create_server((address, 0)) as found:
-            at = found.getsockname()
+        with socket.create_server((address, 0)) as port_finder:
+            free_address = port_finder.getsockname()
         with contextlib.suppress(OSError):  # taken meanwhile
-            return socket.create_server(at, backlog=BACKLOG)
+            return socket.create_server(free_address, backlog=BACKLOG)
 
 
 def _covers_any(pair: Pair, listeners: Sequence[Sequence[str]]) -> bool:
     """Return True if any of these listeners, given as (the clients' node, node), belongs to the pair."""
     group, node = pair if is_client_group(pair[0]) else pair[::-1]
-    return any(there == node and node_of_clients(group) in ("", home) for home, there in listeners)
+    return any(listener_node == node and node_of_clients(group) in ("", home) for home, listener_node in listeners)
 
 
-def _proof_kind(pair: Pair, proof: Mapping[str, Any]) -> str:
+def _proof_kind(pair: Pair, probe_result: Mapping[str, Any]) -> str:
     """Return how the block was verified: by "probe", or by "rule" if no client has connected yet and there is no listener to probe."""
-    return "probe" if _covers_any(pair, proof["tried"]) else "rule"
+    return "probe" if _covers_any(pair, probe_result["tried"]) else "rule"

@@ -20,20 +20,20 @@ _code = ctypes.create_string_buffer(struct.pack("HBBI", _RETURN, 0, 0, 0))
 _PROGRAM = struct.pack("@HP", 1, ctypes.addressof(_code))
 
 
-def attach_drop_filter(its: socket.socket) -> None:
+def attach_drop_filter(sock: socket.socket) -> None:
     """Drop all packets that arrive from now on. Raise OSError if Linux refuses the filter."""
-    its.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, _PROGRAM)
+    sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, _PROGRAM)
 
 
-def detach_filter(its: socket.socket) -> None:
+def detach_filter(sock: socket.socket) -> None:
     """Remove the filter, if there is one."""
     with contextlib.suppress(FileNotFoundError):
-        its.setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
+        sock.setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
 
 
-def count_dropped(its: socket.socket) -> int:
+def count_dropped(sock: socket.socket) -> int:
     """Return the number of packets dropped so far. Raise OSError if Linux does not count them."""
-    meminfo = its.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, 4 * MEMINFO_VARS)
+    meminfo = sock.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, 4 * MEMINFO_VARS)
     return int(struct.unpack(f"{MEMINFO_VARS}I", meminfo)[MEMINFO_DROPS])
 
 

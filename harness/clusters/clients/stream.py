@@ -22,8 +22,8 @@ class StreamEnd:
 
     __slots__ = ("at_eof", "hung_up", "other", "socket", "stream", "unsent")
 
-    def __init__(self, stream: Stream, its: socket.socket) -> None:
-        self.stream, self.socket = stream, its
+    def __init__(self, stream: Stream, sock: socket.socket) -> None:
+        self.stream, self.socket = stream, sock
         self.other = self  # the stream's other end; set by Stream
         self.unsent = b""  # bytes that the socket could not take yet
         self.at_eof = self.hung_up = False  # at_eof: EOF was read; hung_up: closed in both directions and removed from epoll
@@ -106,8 +106,8 @@ class Stream:
             end.socket.close()
 
 
-def is_connected(its: socket.socket) -> bool:
+def is_connected(sock: socket.socket) -> bool:
     """Return True if the TCP handshake has completed."""
     with contextlib.suppress(OSError):
-        return bool(its.getpeername())
+        return bool(sock.getpeername())
     return False

@@ -39,9 +39,9 @@ class NetworkAddresses(NamedTuple):
     fixed: tuple[str, ...] = ()
 
 
-def read_addresses(found: Mapping[str, Any]) -> tuple[NetworkAddresses, ...]:
+def read_addresses(inspection: Mapping[str, Any]) -> tuple[NetworkAddresses, ...]:
     """Return a container's current addresses from its `docker inspect` output; a stopped container has none."""
-    networks = (found.get("NetworkSettings") or {}).get("Networks") or {}
+    networks = (inspection.get("NetworkSettings") or {}).get("Networks") or {}
     result = []
     for name, each in networks.items():
         ipam_config = each.get("IPAMConfig") or {}
@@ -96,8 +96,8 @@ class AddressRestorer:
         """Yield groups of names to start together. The caller must start each group before asking for the next."""
         waiting = {name: attachments for name, attachments in wanted.items() if any(_is_dynamic(attachment) for attachment in attachments)}
         try:
-            if at_once := [name for name, attachments in wanted.items() if attachments and name not in waiting]:
-                yield at_once  # fixed addresses first, so that no other container gets them
+            if fixed_only := [name for name, attachments in wanted.items() if attachments and name not in waiting]:
+                yield fixed_only  # fixed addresses first, so that no other container gets them
             while waiting:
                 networks = {
                     attachment.network: self._network(attachment.network) for attachments in waiting.values() for attachment in attachments
@@ -109,8 +109,8 @@ class AddressRestorer:
                 )
                 self._fill_lower_addresses(waiting.pop(name))
                 yield [name]
-            if guests := [name for name, attachments in wanted.items() if not attachments]:
-                yield guests  # containers that share the network of another one, which must be up
+            if network_sharers := [name for name, attachments in wanted.items() if not attachments]:
+                yield network_sharers  # containers that share the network of another one, which must be up
         finally:
             self._remove_placeholders(list(self._placeholders))
 
@@ -118,43 +118,45 @@ class AddressRestorer:
         """Add and remove placeholders until these addresses are the lowest free ones."""
         wanted = {(attachment.network, address) for attachment in attachments for address in attachment.addresses}
         held = {
-            placeholder: {(attachment.network, address) for attachment in there for address in attachment.addresses}
-            for placeholder, there in self._placeholders.items()
+            placeholder: {(attachment.network, address) for attachment in occupied for address in attachment.addresses}
+            for placeholder, occupied in self._placeholders.items()
         }
         # A placeholder from an earlier step may occupy one of this container's own addresses.
-        self._remove_placeholders([placeholder for placeholder, there in held.items() if there & wanted])
+        self._remove_placeholders([placeholder for placeholder, occupied in held.items() if occupied & wanted])
         for attachment in attachments if self._image else ():
             dynamic = next((address for address in attachment.addresses if address not in attachment.fixed), "")
             for _ in range(MAX_ATTEMPTS):
                 network = self._network(attachment.network)
-                if not (number := _placeholders_needed(attachment, network)):
+                if not (needed := _placeholders_needed(attachment, network)):
                     break
                 with ThreadPoolExecutor(8) as pool:
-                    made = [each for each in pool.map(lambda _, name=network["Name"]: self._start_placeholder(name), range(number)) if each]
-                if len(made) < number:
+                    started = [
+                        each for each in pool.map(lambda _, name=network["Name"]: self._start_placeholder(name), range(needed)) if each
+                    ]
+                if len(started) < needed:
                     break  # starting is more important than the address
-                got = {address for placeholder in made for there in self._placeholders[placeholder] for address in there.addresses}
+                got = {address for placeholder in started for occupied in self._placeholders[placeholder] for address in occupied.addresses}
                 below = free_below(network, dynamic)
                 # An address that no placeholder got is reserved; a placeholder that got no lower address is in the way.
                 self._reserved |= {(attachment.network, address) for address in below if address not in got}
                 self._remove_placeholders(
                     [
                         placeholder
-                        for placeholder in made
-                        if not any(address in below for there in self._placeholders[placeholder] for address in there.addresses)
+                        for placeholder in started
+                        if not any(address in below for occupied in self._placeholders[placeholder] for address in occupied.addresses)
                     ]
                 )
 
     def _network(self, network_id: str) -> Mapping[str, Any]:
         """Inspect a network, adding addresses that turned out to be reserved, such as the gateway of Docker's default bridge."""
         try:
-            found: dict[str, Any] = self._engine.api.inspect_network(network_id)
+            inspection: dict[str, Any] = self._engine.api.inspect_network(network_id)
         except APIError:  # perhaps removed by its owner; the container's start will report it
             return {}
         reserved = {
             address: {"IPv6Address" if ":" in address else "IPv4Address": address} for net, address in self._reserved if net == network_id
         }
-        return {**found, "Containers": {**(found.get("Containers") or {}), **reserved}}
+        return {**inspection, "Containers": {**(inspection.get("Containers") or {}), **reserved}}
 
     def _start_placeholder(self, network: str) -> str:
         """Start a placeholder container, which takes the lowest free address. Return its name, or "" on failure."""
@@ -181,22 +183,27 @@ class AddressRestorer:
 def free_below(network: Mapping[str, Any], address: str) -> list[str]:
     """Return the free addresses that Docker would assign before this one, or [] if the network uses another allocation rule."""
     ipam, wanted = network.get("IPAM") or {}, ip_address(address)
-    another = ipam.get("Driver") not in (None, "", "default") or (ipam.get("Options") or {}).get("driver")  # the second one is Podman's
-    if another or network.get("Scope", "local") != "local":
+    other_allocator = ipam.get("Driver") not in (None, "", "default") or (ipam.get("Options") or {}).get(
+        "driver"
+    )  # the second one is Podman's
+    if other_allocator or network.get("Scope", "local") != "local":
         return []
     for pool in ipam.get("Config") or ():
         subnet = ip_network(pool["Subnet"], strict=False)
-        chosen = ip_network(pool["IPRange"], strict=False) if pool.get("IPRange") else subnet
-        if wanted.version != subnet.version or wanted not in chosen:
+        address_range = ip_network(pool["IPRange"], strict=False) if pool.get("IPRange") else subnet
+        if wanted.version != subnet.version or wanted not in address_range:
             continue
         reserved = [pool.get("Gateway"), *(pool.get("AuxiliaryAddresses") or {}).values()]
         reserved += [each.get(key) for each in (network.get("Containers") or {}).values() for key in ("IPv4Address", "IPv6Address")]
         taken = {ip_address(each.partition("/")[0]) for each in reserved if each} | {subnet.network_address}
         # Count the free addresses before listing them, since an IPv6 range can be huge.
-        first, below = int(chosen.network_address), sum(int(chosen.network_address) <= int(each) < int(wanted) for each in taken)
+        first, below = (
+            int(address_range.network_address),
+            sum(int(address_range.network_address) <= int(each) < int(wanted) for each in taken),
+        )
         if int(wanted) - first - below > MAX_PLACEHOLDERS:
             return []  # too many to occupy: the new address is reported afterwards
-        every = (type(wanted)(number) for number in range(first, int(wanted)))
+        every = (type(wanted)(needed) for needed in range(first, int(wanted)))
         return [str(each) for each in every if each not in taken]
     return []
 
@@ -214,8 +221,8 @@ def _count_free_below(attachment: NetworkAddresses, network: Mapping[str, Any]) 
 def _placeholders_needed(attachment: NetworkAddresses, network: Mapping[str, Any]) -> int:
     """Return how many placeholders make the container's first dynamic address next, or 0 if they would take one of its fixed ones."""
     below = {address: len(free_below(network, address)) for address in attachment.addresses}
-    number = next((below[address] for address in attachment.addresses if address not in attachment.fixed), 0)
-    return 0 if any(below[address] < number for address in attachment.addresses if address in attachment.fixed) else number
+    needed = next((below[address] for address in attachment.addresses if address not in attachment.fixed), 0)
+    return 0 if any(below[address] < needed for address in attachment.addresses if address in attachment.fixed) else needed
 
 
 @contextlib.contextmanager

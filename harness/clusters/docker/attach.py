@@ -45,7 +45,7 @@ def select_containers(engine: Engine, attach: Attach) -> ContainerSelection:
 
     Raise UsageError for an unknown name, and SetupError if none is running or an explicitly named one is paused.
     """
-    everything, chosen = _list_containers(engine, attach)
+    all_containers, chosen = _list_containers(engine, attach)
     with engine.translate_errors("looking at the containers to attach to"):
         states = {each["Id"]: classify_container(engine, each, chosen) for each in chosen}
     running = [each for each in chosen if states[each["Id"]].runs]
@@ -55,7 +55,7 @@ def select_containers(engine: Engine, attach: Attach) -> ContainerSelection:
     if not running:
         raise _none_running_error(chosen, states, _exited_last(engine, chosen))
     left_out = [_left_out(each, states[each["Id"]].says) for each in chosen if not states[each["Id"]].runs]
-    return ContainerSelection(_number_nodes(running), left_out + _unselected_siblings(everything, chosen, attach))
+    return ContainerSelection(_number_nodes(running), left_out + _unselected_siblings(all_containers, chosen, attach))
 
 
 def _is_named(container: dict[str, Any], attach: Attach, running: Containers) -> bool:
@@ -99,48 +99,48 @@ def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool
 def _list_containers(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
     """Return all containers, and the selected ones."""
     with engine.translate_errors("looking for the containers to attach to"):
-        everything = [each for each in engine.api.containers(all=True) if _labels(each).get(ROLE) in (None, "node")]
+        all_containers = [each for each in engine.api.containers(all=True) if _labels(each).get(ROLE) in (None, "node")]
     if attach.compose:
-        return everything, _in_project(everything, attach)
+        return all_containers, _in_project(all_containers, attach)
     if attach.label:
-        return everything, _with_labels(everything, attach.labels)
-    return everything, _by_name(everything, attach.containers)
+        return all_containers, _with_labels(all_containers, attach.labels)
+    return all_containers, _by_name(all_containers, attach.containers)
 
 
-def _in_project(everything: Containers, attach: Attach) -> Containers:
-    projects = sorted({_labels(each)[PROJECT] for each in everything if PROJECT in _labels(each)})
+def _in_project(all_containers: Containers, attach: Attach) -> Containers:
+    projects = sorted({_labels(each)[PROJECT] for each in all_containers if PROJECT in _labels(each)})
     project = attach.compose if attach.compose in projects else _project_name(attach.compose)
-    members = [each for each in everything if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
+    members = [each for each in all_containers if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
     if not members:
         available = f"there are: {', '.join(projects[:MAX_PROJECTS_SHOWN])}" if projects else "start it first: docker compose up -d"
         raise UsageError(f"no container belongs to a compose project {attach.compose!r}", "nothing was touched", available)
     if not attach.services:
         return _sort_containers(members)
-    found, missing = resolve_names(attach.services, [_container_names(each) for each in members])
-    if missing or not found:
+    matches, missing = resolve_names(attach.services, [_container_names(each) for each in members])
+    if missing or not matches:
         services = sorted({_labels(each).get(SERVICE, "") for each in members})
         raise UsageError(
             f"the project {attach.compose} has no container of {', '.join(missing) or repr('')}",
             "nothing was touched",
             f"its services: {', '.join(services)}",
         )
-    keys = {each.key for each in found}
+    keys = {each.key for each in matches}
     return _sort_containers(each for each in members if each["Id"] in keys)
 
 
-def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
+def _with_labels(all_containers: Containers, wanted: Sequence[str]) -> Containers:
     """Return the containers that have all wanted labels.
 
     Each item of `wanted` is first tried as one label, because a value may contain commas; otherwise it is split into several.
     """
-    found = list(everything)
+    matches = list(all_containers)
     for text in wanted:
-        for label in [text] if any(_has_label(each, text) for each in everything) else filter(None, LABEL_SEPARATOR.split(text)):
-            found = [each for each in found if _has_label(each, label)]
-    if not found:
+        for label in [text] if any(_has_label(each, text) for each in all_containers) else filter(None, LABEL_SEPARATOR.split(text)):
+            matches = [each for each in matches if _has_label(each, label)]
+    if not matches:
         problem = f"no container has the label {' and '.join(wanted)}"
         raise UsageError(problem, "nothing was touched", "docker ps --format '{{.Names}} {{.Labels}}' shows what there is")
-    return sorted(found, key=_name)
+    return sorted(matches, key=_name)
 
 
 def _has_label(container: dict[str, Any], label: str) -> bool:
@@ -149,37 +149,37 @@ def _has_label(container: dict[str, Any], label: str) -> bool:
     return key in labels and (not equals or labels[key] == value)
 
 
-def _by_name(everything: Containers, names: Sequence[str]) -> Containers:
-    found, missing = resolve_names(names, [_container_names(each) for each in everything])
+def _by_name(all_containers: Containers, names: Sequence[str]) -> Containers:
+    matches, missing = resolve_names(names, [_container_names(each) for each in all_containers])
     if missing:
-        likely = sorted(everything, key=lambda each: (each["State"] != "running", PROJECT not in _labels(each), _name(each)))
+        likely = sorted(all_containers, key=lambda each: (each["State"] != "running", PROJECT not in _labels(each), _name(each)))
         available = format_name_list([_name(each) for each in likely]) or "none"
         raise UsageError(f"there is no container {', '.join(missing)}", "nothing was touched", f"there are: {available}")
-    keys = [each.key for each in found]
-    if duplicate := next((each.name for each in found if keys.count(each.key) > 1), ""):
+    keys = [each.key for each in matches]
+    if duplicate := next((each.name for each in matches if keys.count(each.key) > 1), ""):
         raise UsageError(f"the container {duplicate} is named twice", "nothing was touched", "name each once")
-    by_key = {each["Id"]: each for each in everything}
+    by_key = {each["Id"]: each for each in all_containers}
     return [by_key[key] for key in keys]
 
 
-def _unselected_siblings(everything: Containers, chosen: Containers, attach: Attach) -> list[ExcludedContainer]:
+def _unselected_siblings(all_containers: Containers, chosen: Containers, attach: Attach) -> list[ExcludedContainer]:
     """Return the unselected containers of the same projects, which no fault affects."""
     projects = {_labels(each)[PROJECT] for each in chosen if PROJECT in _labels(each)}
-    ours = {each["Id"] for each in chosen}
-    others = [each for each in everything if _labels(each).get(PROJECT) in projects and each["Id"] not in ours]
+    chosen_ids = {each["Id"] for each in chosen}
+    others = [each for each in all_containers if _labels(each).get(PROJECT) in projects and each["Id"] not in chosen_ids]
     option = "--service" if attach.compose else "--label" if attach.label else "--containers"
-    found = []
+    excluded = []
     for each in _sort_containers(others):
         if not _is_one_off(each):
-            found.append(_left_out(each, f"left out by {option}"))
+            excluded.append(_left_out(each, f"left out by {option}"))
         elif each["State"] == "running":
-            found.append(_left_out(each, "a one-off container of docker-compose run"))
-    return found
+            excluded.append(_left_out(each, "a one-off container of docker-compose run"))
+    return excluded
 
 
 def _left_out(container: dict[str, Any], why: str) -> ExcludedContainer:
-    known = _container_names(container)
-    return ExcludedContainer(known.name, why, (known.group, *known.also))
+    aliases = _container_names(container)
+    return ExcludedContainer(aliases.name, why, (aliases.group, *aliases.also))
 
 
 def _none_running_error(chosen: Containers, states: dict[str, ContainerState], last: Collection[str]) -> SetupError:
@@ -198,8 +198,10 @@ def _exited_last(engine: Engine, chosen: Containers) -> set[str]:
     with engine.translate_errors("looking at the containers to attach to"):
         finished_at = {each["Id"]: str(engine.api.inspect_container(each["Id"])["State"].get("FinishedAt") or "") for each in chosen}
     # Docker reports the year 1 for a container that has never exited.
-    ends = {name: datetime.fromisoformat(text) for name, text in finished_at.items() if text[:4] > "0001"}
-    return {name for name, end in ends.items() if (max(ends.values()) - end).total_seconds() < SAME_STOP_WINDOW_S}
+    exit_times = {container_id: datetime.fromisoformat(text) for container_id, text in finished_at.items() if text[:4] > "0001"}
+    return {
+        container_id for container_id, end in exit_times.items() if (max(exit_times.values()) - end).total_seconds() < SAME_STOP_WINDOW_S
+    }
 
 
 def _sort_containers(containers: Iterable[dict[str, Any]]) -> Containers:

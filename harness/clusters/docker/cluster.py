@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.commands import run_cancellable
 from splitbrain.harness.clusters.docker import damage as docker_damage
@@ -66,7 +66,7 @@ class DockerCluster(DockerSite):
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id
         self.nodes: Sequence[Node] = list(spec.nodes)
-        self.plane = AgentPlane(self, self._emit, spec.say)
+        self.plane = AgentBackend(self, self._emit, spec.say)
         self._pool = ThreadPoolExecutor(THREADS, "docker")
         self._pending: set[Future[Any]] = set()
         self._engine: Engine | None = None
@@ -120,8 +120,8 @@ class DockerCluster(DockerSite):
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if self.spec.attach:
-            found, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
-            self.nodes, self.apart = await self._in_thread(detect_members, engine, self.spec.target, found)
+            selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
+            self.nodes, self.apart = await self._in_thread(detect_members, engine, self.spec.target, selected_nodes)
             self.options = self.spec.target.opt
             self._baseline = await self._in_thread(Baseline, engine, self.nodes)
             for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
@@ -186,29 +186,29 @@ class DockerCluster(DockerSite):
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
         """Send each container its stop signal, and return the nodes that had to be killed."""
-        ended = await asyncio.gather(*(self._in_thread(self._containers.stop, self._node(name), limit_s) for name in nodes))
-        return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
+        graceful_exits = await asyncio.gather(*(self._in_thread(self._containers.stop, self._node(name), limit_s) for name in nodes))
+        return [name for name, graceful in zip(nodes, graceful_exits, strict=True) if not graceful]
 
     async def status(self, node: str) -> Status:
         """Return the state of the node's container."""
-        seen, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
+        snapshot, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
         message = self._containers.describe_new_address(self._node(node))
-        return Status(seen.running, pids, seen.exit_code, seen.detail, {"moved": message} if message else {})
+        return Status(snapshot.running, pids, snapshot.exit_code, snapshot.detail, {"moved": message} if message else {})
 
     async def place(self, node: str) -> NodeLocation:
         """Return the node's current processes, namespaces and addresses."""
-        seen, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
+        snapshot, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
         device = self._created.devices.get(node, "") if self._created is not None else ""
-        data = self._created.data(self._node(node)) if self._created is not None else next(iter(seen.folders), "")
+        data = self._created.data(self._node(node)) if self._created is not None else next(iter(snapshot.folders), "")
         disk = images.DATA if device else ""
-        shared_reason = self._containers.explain_shared_links(seen)
-        netns, root = "" if shared_reason else seen.netns, seen.root or "/proc/0"
+        shared_reason = self._containers.explain_shared_links(snapshot)
+        netns, root = "" if shared_reason else snapshot.netns, snapshot.root or "/proc/0"
         neighbour_nodes, neighbour_containers = self._shared_namespaces.neighbours(node) if not shared_reason else ([], [])
         return NodeLocation(
             pids,
             netns,
-            list(seen.addresses),
-            seen.bridges,
+            list(snapshot.addresses),
+            snapshot.bridges,
             root,
             data,
             disk,
@@ -234,7 +234,7 @@ class DockerCluster(DockerSite):
     @property
     def linkless(self) -> list[str]:
         """The nodes without network links of their own, which therefore cannot be partitioned."""
-        return [name for name, seen in self._containers.snapshots.items() if self._containers.explain_shared_links(seen)]
+        return [name for name, snapshot in self._containers.snapshots.items() if self._containers.explain_shared_links(snapshot)]
 
     async def backends(self) -> list[str]:
         """Return the nodes without clients that the client-facing nodes connect to."""
@@ -287,11 +287,11 @@ class DockerCluster(DockerSite):
         description = attached if self.spec.attach else "containers of the run's own"
         mode = "attached" if self.spec.attach else "made"
         routes = self._endpoints.describe(self._containers.snapshots) if self._endpoints is not None and self._nodes is not None else {}
-        found: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": description, "endpoints": routes}
+        summary: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": description, "endpoints": routes}
         if self._created is not None:
-            return {**found, "networks": [self._created.describe()], "image": self._image()}
-        bridges = sorted({bridge for seen in self._containers.snapshots.values() for bridge in seen.bridges.values()})
-        return {**found, "networks": [{"bridge": bridge} for bridge in bridges]}
+            return {**summary, "networks": [self._created.describe()], "image": self._image()}
+        bridges = sorted({bridge for snapshot in self._containers.snapshots.values() for bridge in snapshot.bridges.values()})
+        return {**summary, "networks": [{"bridge": bridge} for bridge in bridges]}
 
     async def down(self, keep: bool = False) -> None:
         """Heal, then remove what was created; attached containers keep running. A second call does nothing."""
@@ -317,9 +317,9 @@ class DockerCluster(DockerSite):
 
     def agent_argv(self) -> Sequence[str]:
         """Return the command that runs the fault agent in a helper container."""
-        keep = [node.label for node in self.nodes] if self.spec.attach else []
-        host = docker_volumes.LOOP_DEVICE_ACCESS if self._created is not None and self._created.devices else {}
-        return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep, host)
+        keep_running = [node.label for node in self.nodes] if self.spec.attach else []
+        host_config = docker_volumes.LOOP_DEVICE_ACCESS if self._created is not None and self._created.devices else {}
+        return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep_running, host_config)
 
     @property
     def _connected_engine(self) -> Engine:
@@ -339,17 +339,17 @@ class DockerCluster(DockerSite):
         ports = sorted(set(self.spec.target.ports.values()))
         ports_by_node = {node.name: node.own_ports(self.spec.target.ports) for node in self.nodes}
         await self._endpoints.choose(
-            {name: seen for name, seen in self._containers.snapshots.items() if name not in self.apart}, ports_by_node
+            {name: snapshot for name, snapshot in self._containers.snapshots.items() if name not in self.apart}, ports_by_node
         )
         # If the target can neither recognise its containers nor say which ones serve, take those that listen on its ports
         # as its members.
         if self.spec.attach and ports and not self.apart and not self.nodes[0].instance and type(self.spec.target).serves is Target.serves:
-            limit_s, called = float(self.options.get("ready_timeout", 0)), lambda name: self._node(name).label
-            self.apart = await find_non_members(self._endpoints, self._containers.snapshots, called, ports, limit_s, self.spec.say)
+            limit_s, container_name = float(self.options.get("ready_timeout", 0)), lambda name: self._node(name).label
+            self.apart = await find_non_members(self._endpoints, self._containers.snapshots, container_name, ports, limit_s, self.spec.say)
         self.spec.emit("endpoints", self._endpoints.describe(self._containers.snapshots))
-        other = sorted({way.how for way in self._endpoints.routes.values() if way.how != ADDRESS})
-        if other:
-            self.spec.say(f"container addresses cannot be reached from here; used instead: {', '.join(other)}")
+        indirect_routes = sorted({route.how for route in self._endpoints.routes.values() if route.how != ADDRESS})
+        if indirect_routes:
+            self.spec.say(f"container addresses cannot be reached from here; used instead: {', '.join(indirect_routes)}")
         self._started, self._connected_engine.error_class = True, LostError
         recovery = "containers that it had stopped are started again" if self.spec.attach else "the run's containers are removed"
         self._connected_engine.leftovers_note = f"faults are healed by the agent; {recovery} by `splitbrain heal`"
@@ -442,37 +442,39 @@ class DockerCluster(DockerSite):
         if not self.spec.attach or self._nodes is None:
             return []
         labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
-        left, moved = await self._in_thread(self._nodes.restore, [node for node in self.nodes if node.name not in self.finished], labels)
+        problems, moved = await self._in_thread(
+            self._nodes.restore, [node for node in self.nodes if node.name not in self.finished], labels
+        )
         for name, message in moved.items():  # reported even if the heal failed
             self.spec.emit("address-changed", {"node": name, "says": message})
         if self._started and self.needs_tidying and run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
             removed, remaining = await run_data.remove_run_data(self.spec.target, self, self.run_id)
             self.spec.emit("tidied", {"removed": removed, "left": remaining})
-            left += [remaining] if remaining else []
+            problems += [remaining] if remaining else []
         if self._baseline is not None:
             skipped = {node.name for node in self.nodes if self._nodes.is_stopped(node)} | self.finished
             for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs):
                 self.spec.emit("left-behind", fields)
-        return left
+        return problems
 
-    def _take_down(self, keep: bool, left: list[str]) -> None:
+    def _take_down(self, keep: bool, problems: list[str]) -> None:
         """Remove what the run created, unless `keep` is set. Raise SetupError with the earlier problems and any new ones."""
-        for each in (self._nodes, self._endpoints):
-            if each is not None:
-                each.close()
+        for resource in (self._nodes, self._endpoints):
+            if resource is not None:
+                resource.close()
         with self._connected_engine.translate_errors("removing the run's containers"):
             if keep and not self.spec.attach:
-                shown = f"docker ps --filter label={RUN}={self.run_id}"
-                self.spec.say(f"the cluster stays up, healed: {shown}; splitbrain heal removes it")
+                list_command = f"docker ps --filter label={RUN}={self.run_id}"
+                self.spec.say(f"the cluster stays up, healed: {list_command}; splitbrain heal removes it")
             else:
-                left += remove_run(self._connected_engine, self.run_id)[1]
+                problems += remove_run(self._connected_engine, self.run_id)[1]
                 # The undo record goes last, and stays if anything is left, so that `splitbrain heal` can finish the job.
-                if not left:
+                if not problems:
                     docker_record.remove_record(self._connected_engine, self.run_id)
             remove_abandoned(self._connected_engine)
         self._connected_engine.close()
-        if left:
-            raise SetupError("; ".join(left), "the rest is as it was" if self.spec.attach else "the rest is removed", "splitbrain heal")
+        if problems:
+            raise SetupError("; ".join(problems), "the rest is as it was" if self.spec.attach else "the rest is removed", "splitbrain heal")
 
     def _on_start(self, node: str) -> None:
         """Reapply the active faults to a restarted container. Called in the events thread."""
@@ -491,13 +493,13 @@ class DockerCluster(DockerSite):
         description = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
         self._emit_threadsafe("exit-by-others", {"node": node, "says": description})
 
-    def _on_exit(self, node: str, code: int, last: str) -> None:
+    def _on_exit(self, node: str, code: int, last_output: str) -> None:
         """Classify and report an exit that the run did not request. Called in the events thread."""
-        end = classify_exit(
-            self._connected_engine, self._other_runs, self._node(node), code, last, self.apart, bool(self.spec.target.ports)
+        exit_event = classify_exit(
+            self._connected_engine, self._other_runs, self._node(node), code, last_output, self.apart, bool(self.spec.target.ports)
         )
-        self.finished |= {node} if end.finished else set()
-        self._emit_threadsafe(end.kind, {"node": node, "code": code, "says": end.says})
+        self.finished |= {node} if exit_event.finished else set()
+        self._emit_threadsafe(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})
 
     def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
         """Emit an event from another thread."""

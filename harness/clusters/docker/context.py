@@ -34,7 +34,7 @@ class Tls(NamedTuple):
     verify: bool = True
 
 
-class Endpoint(NamedTuple):
+class EngineEndpoint(NamedTuple):
     """Where an Engine listens (unix:///path, tcp://host:port or ssh://user@host:port), and the Docker context that names it, if any."""
 
     url: str
@@ -51,7 +51,7 @@ class Endpoint(NamedTuple):
         return host if host and not host.startswith(LOOPBACK) else "127.0.0.1"
 
 
-def find_engine_endpoint(env: Mapping[str, str] | None = None) -> Endpoint:
+def find_engine_endpoint(env: Mapping[str, str] | None = None) -> EngineEndpoint:
     """Return the Engine that this environment selects. Raise SetupError for a context or address that `docker` also rejects."""
     env = os.environ if env is None else env
     folder = Path(env.get("DOCKER_CONFIG") or Path.home() / ".docker")
@@ -62,56 +62,56 @@ def find_engine_endpoint(env: Mapping[str, str] | None = None) -> Endpoint:
 def _current_context(folder: Path) -> str:
     """Return the context selected by `docker context use`. An unreadable file is ignored, as by `docker`."""
     with contextlib.suppress(OSError, ValueError):
-        found = json.loads((folder / "config.json").read_bytes())
-        return str(found.get("currentContext") or "") if isinstance(found, dict) else ""
+        config = json.loads((folder / "config.json").read_bytes())
+        return str(config.get("currentContext") or "") if isinstance(config, dict) else ""
     return ""
 
 
-def _from_environment(env: Mapping[str, str], folder: Path) -> Endpoint:
+def _from_environment(env: Mapping[str, str], folder: Path) -> EngineEndpoint:
     verify = bool(env.get("DOCKER_TLS_VERIFY"))
     use_tls = verify or bool(env.get("DOCKER_TLS"))
     default = f"tcp://localhost:{TLS_PORT}" if use_tls else f"unix://{SOCKET}"
     url = normalize_address(env.get("DOCKER_HOST", "").strip() or default)
     if not use_tls or not url.startswith("tcp:"):
-        return Endpoint(url)
+        return EngineEndpoint(url)
     certificates = Path(env.get("DOCKER_CERT_PATH") or folder)
-    ca, cert, key = (str(certificates / f"{each}.pem") for each in ("ca", "cert", "key"))
+    ca, cert, key = (str(certificates / f"{stem}.pem") for stem in ("ca", "cert", "key"))
     if not os.path.isfile(ca):
         raise SetupError(
             f"DOCKER_TLS… requires TLS, but there is no {ca}", NOTHING_STARTED, "set DOCKER_CERT_PATH to the certificates' folder"
         )
     has_client_cert = os.path.isfile(cert) and os.path.isfile(key)
-    return Endpoint(url, Tls(ca, cert if has_client_cert else "", key if has_client_cert else "", verify))
+    return EngineEndpoint(url, Tls(ca, cert if has_client_cert else "", key if has_client_cert else "", verify))
 
 
-def _from_context(contexts: Path, name: str) -> Endpoint:
+def _from_context(contexts: Path, name: str) -> EngineEndpoint:
     digest = hashlib.sha256(name.encode()).hexdigest()
     hint = "docker context ls lists them; docker context use NAME, or DOCKER_CONTEXT=NAME, selects one"
     try:
-        found: Any = json.loads((contexts / "meta" / digest / "meta.json").read_bytes())
-        engine = dict(found["Endpoints"]["docker"])
+        metadata: Any = json.loads((contexts / "meta" / digest / "meta.json").read_bytes())
+        engine = dict(metadata["Endpoints"]["docker"])
     except FileNotFoundError:
         raise SetupError(f"Docker's current context is {name!r}, which does not exist", NOTHING_STARTED, hint) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise SetupError(f"Docker's context {name!r} cannot be read: {error!r}", NOTHING_STARTED, hint) from error
     url = normalize_address(engine.get("Host") or f"unix://{SOCKET}")
     files = contexts / "tls" / digest / "docker"
-    ca, cert, key = (str(files / f"{each}.pem") if (files / f"{each}.pem").is_file() else "" for each in ("ca", "cert", "key"))
+    ca, cert, key = (str(files / f"{stem}.pem") if (files / f"{stem}.pem").is_file() else "" for stem in ("ca", "cert", "key"))
     verify = not engine.get("SkipTLSVerify")
     tls = Tls(ca, cert, key, verify) if url.startswith("tcp:") and (files.is_dir() or not verify) else None
-    return Endpoint(url, tls, name)
+    return EngineEndpoint(url, tls, name)
 
 
 def normalize_address(text: str) -> str:
     """Complete an address (`host`, `host:port`, `tcp://`, `unix://`) as `docker` does. Raise SetupError if it is invalid."""
-    kind, separator, rest = text.partition("://")
+    scheme, separator, rest = text.partition("://")
     if not separator:
-        kind, rest = "tcp", text
-    if kind == "unix":
+        scheme, rest = "tcp", text
+    if scheme == "unix":
         return f"unix://{rest or SOCKET}"
-    if kind == "ssh" and urlsplit(text).hostname:
+    if scheme == "ssh" and urlsplit(text).hostname:
         return text
-    if kind in ("tcp", "http", "https"):
+    if scheme in ("tcp", "http", "https"):
         with contextlib.suppress(ValueError):
             parts = urlsplit(f"tcp://{rest}")
             host = parts.hostname or "localhost"

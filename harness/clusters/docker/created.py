@@ -54,8 +54,8 @@ class CreatedContainers:
         rng = random.Random(self._run_id)
         message = ""
         for number in rng.sample(range(SUBNETS), MAX_SUBNET_ATTEMPTS):
-            start = f"198.{18 + number // 256}.{number % 256}"
-            pool = IPAMPool(subnet=f"{start}.0/24", gateway=f"{start}.1")
+            subnet_prefix = f"198.{18 + number // 256}.{number % 256}"
+            pool = IPAMPool(subnet=f"{subnet_prefix}.0/24", gateway=f"{subnet_prefix}.1")
             try:
                 self._engine.api.create_network(
                     self.network,
@@ -70,7 +70,7 @@ class CreatedContainers:
                 if "overlap" not in message.lower():
                     raise
                 continue
-            self.subnet = f"{start}.0"
+            self.subnet = f"{subnet_prefix}.0"
             return
         raise SetupError(f"no subnet of 198.18.0.0/15 is free: {message}", "nothing was started", "splitbrain heal; docker network prune")
 
@@ -109,10 +109,10 @@ class CreatedContainers:
 
     def wipe(self, node: Node) -> None:
         """Remove the data of a stopped node. Raise LostError if that fails."""
-        host, labels = {"binds": [f"{self.container(node)}-data:{DATA}"]}, run_labels(self._run_id, self._owner_pid, "once")
-        done = run_once(self._engine, ["find", self.data(node), "-mindepth", "1", "-delete"], labels, host)
-        if done.code:
-            raise LostError(f"the data of {node.name} was not removed: {done.err.strip()}", "the node stays down", "splitbrain heal")
+        host_config, labels = {"binds": [f"{self.container(node)}-data:{DATA}"]}, run_labels(self._run_id, self._owner_pid, "once")
+        result = run_once(self._engine, ["find", self.data(node), "-mindepth", "1", "-delete"], labels, host_config)
+        if result.code:
+            raise LostError(f"the data of {node.name} was not removed: {result.err.strip()}", "the node stays down", "splitbrain heal")
 
     def write_conf(self, node: Node, service: Service) -> None:
         """Write the service's files below its conf folder."""
@@ -149,7 +149,7 @@ def read_first_file(data: bytes) -> bytes:
 def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     """Remove everything with a run's label except its record. Return the number removed and a message for each failure."""
     api, filters = engine.api, {"label": [f"{RUN}={run_id}"]}
-    done, left = 0, []
+    removed, failures = 0, []
     # Remove in order of dependency: containers, networks, loop devices, and last the volumes, one of which holds the
     # devices' images.
     containers = [
@@ -159,31 +159,31 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
         try:
             if _is_helper(api, container_id):
                 api.stop(container_id, timeout=round(scale_limit(10)))  # its agent heals first
-            done += remove_container(engine, container_id)
+            removed += remove_container(engine, container_id)
         except APIError as error:
             if error.status_code != 404:
-                left.append(f"container {name}: {format_api_error(error)}")
+                failures.append(f"container {name}: {format_api_error(error)}")
     for network in api.networks(filters=filters):
         try:
             api.remove_network(network["Id"])
-            done += 1
+            removed += 1
         except APIError as error:
             if error.status_code != 404:
-                left.append(f"network {network['Name']}: {format_api_error(error)}")
+                failures.append(f"network {network['Name']}: {format_api_error(error)}")
     freed, not_freed = docker_volumes.free_disks(engine, run_id)
-    done, left = done + freed, left + not_freed
+    removed, failures = removed + freed, failures + not_freed
     for volume in api.volumes(filters=filters)["Volumes"] or ():
         if docker_record.is_record(volume) or (not_freed and docker_volumes.is_disk_image_volume(volume)):
             continue  # kept so that the next heal finds what is still broken or down
         try:
             api.remove_volume(volume["Name"])
-            done += 1
+            removed += 1
         except APIError as error:
             if error.status_code != 404:
-                left.append(f"volume {volume['Name']}: {format_api_error(error)}")
-    return done, left
+                failures.append(f"volume {volume['Name']}: {format_api_error(error)}")
+    return removed, failures
 
 
 def _is_helper(api: Any, container_id: str) -> bool:
-    found = api.inspect_container(container_id)
-    return bool(found["State"]["Running"]) and bool(found["Config"]["Labels"].get(f"{LABEL}.role") == "helper")
+    inspection = api.inspect_container(container_id)
+    return bool(inspection["State"]["Running"]) and bool(inspection["Config"]["Labels"].get(f"{LABEL}.role") == "helper")

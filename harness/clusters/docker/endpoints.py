@@ -59,18 +59,18 @@ class Forwarder:
         name = f"sb-{self._run_id}-forward-{secrets.token_hex(2)}"
         routes = [[node, container, port, FIRST_FORWARDER_PORT + i if published else 0] for i, (node, container, port) in enumerate(wanted)]
         command = ["python3", "-I", "-u", FORWARD, json.dumps({"bind": "0.0.0.0" if published else "127.0.0.1", "ways": routes})]
-        inner = [route[3] for route in routes]
+        listen_ports = [route[3] for route in routes]
         extra: dict[str, Any] = {}
         if published:
-            bindings = dict.fromkeys(inner, ("127.0.0.1" if self._engine.host == "127.0.0.1" else "0.0.0.0", None))
-            extra = {"host": {"network_mode": "bridge", "port_bindings": bindings}, "ports": inner}
+            bindings = dict.fromkeys(listen_ports, ("127.0.0.1" if self._engine.host == "127.0.0.1" else "0.0.0.0", None))
+            extra = {"host": {"network_mode": "bridge", "port_bindings": bindings}, "ports": listen_ports}
         self._container = create_helper(self._engine, name, command, self._labels, **extra)
         self._stream = attach_stdio(self._engine, self._container)
         self._engine.api.start(self._container)
         announced = self._read_line()
         if published:
-            shown = self._engine.api.inspect_container(self._container)["NetworkSettings"]["Ports"]
-            ports = [int(shown[f"{port}/tcp"][0]["HostPort"]) for port in inner]
+            port_bindings = self._engine.api.inspect_container(self._container)["NetworkSettings"]["Ports"]
+            ports = [int(port_bindings[f"{port}/tcp"][0]["HostPort"]) for port in listen_ports]
         else:
             ports = [listening for _, _, listening in announced]
         self.addresses = {(node, port): (self._engine.host, ports[i]) for i, (node, _, port) in enumerate(wanted)}
@@ -118,39 +118,39 @@ class Endpoints:
         self.routes: dict[tuple[str, int], Route] = {}
 
     async def choose(
-        self, seen: Mapping[str, ContainerSnapshot], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True
+        self, snapshots: Mapping[str, ContainerSnapshot], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True
     ) -> None:
         """Find a route to each port of each node. If `patient`, wait for services that are starting; otherwise a refusal is final."""
-        wanted = [(node, port) for node in seen for port in (ports[node] if isinstance(ports, Mapping) else ports)]
-        probes = (self._probe(seen[node].address, seen[node].published.get(port), port, patient) for node, port in wanted)
-        found = await asyncio.gather(*probes)
-        closed = []
-        for key, route in zip(wanted, found, strict=True):
+        wanted = [(node, port) for node in snapshots for port in (ports[node] if isinstance(ports, Mapping) else ports)]
+        probes = (self._probe(snapshots[node].address, snapshots[node].published.get(port), port, patient) for node, port in wanted)
+        probed_routes = await asyncio.gather(*probes)
+        unreached = []
+        for key, route in zip(wanted, probed_routes, strict=True):
             if route is None:
-                closed.append(key)
+                unreached.append(key)
             else:
                 self.routes[key] = route
-        if closed:
-            await self._forward(closed, seen)
+        if unreached:
+            await self._forward(unreached, snapshots)
 
-    def endpoint(self, node: str, port: int, seen: ContainerSnapshot) -> tuple[str, int]:
+    def endpoint(self, node: str, port: int, snapshot: ContainerSnapshot) -> tuple[str, int]:
         """Return where clients reach this port: by the probed route, or else at the container's address."""
         route = self.routes.get((node, port))
         if route is not None and route.fixed is not None:
             return route.fixed
         if route is not None and route.how == PUBLISHED:
-            return self._engine.host, seen.published.get(port, port)
-        return seen.address, port
+            return self._engine.host, snapshot.published.get(port, port)
+        return snapshot.address, port
 
-    def describe(self, seen: Mapping[str, ContainerSnapshot]) -> dict[str, str]:
+    def describe(self, snapshots: Mapping[str, ContainerSnapshot]) -> dict[str, str]:
         """Return node -> a description of how its ports are reached."""
-        shown: dict[str, list[str]] = {}
+        descriptions: dict[str, list[str]] = {}
         for (node, port), route in self.routes.items():
-            host, number = self.endpoint(node, port, seen[node])
-            shown.setdefault(node, []).append(f"{route.how} {host}:{number}")
-        return {node: "; ".join(routes) for node, routes in shown.items()}
+            host, client_port = self.endpoint(node, port, snapshots[node])
+            descriptions.setdefault(node, []).append(f"{route.how} {host}:{client_port}")
+        return {node: "; ".join(routes) for node, routes in descriptions.items()}
 
-    async def is_listening(self, node: str, port: int, seen: ContainerSnapshot) -> bool:
+    async def is_listening(self, node: str, port: int, snapshot: ContainerSnapshot) -> bool:
         """Return True if something in the container listens on this port.
 
         A forwarder, like Docker's proxy for published ports, accepts every connection and closes it some time later. On a busy machine no
@@ -158,14 +158,14 @@ class Endpoints:
         """
         how = self.routes.get((node, port), Route(ADDRESS)).how
         if how == ADDRESS:
-            return await _try_container(seen.address, port) == "open"
+            return await _try_container(snapshot.address, port) == "open"
         with self._engine.translate_errors(f"looking at {node}'s ports"):
             if how == PUBLISHED:
-                shown = {node: await asyncio.to_thread(self._engine.api.inspect_container, seen.container)}
-                return port in (await asyncio.to_thread(read_listening_ports, self._engine, shown))[node]
+                inspections = {node: await asyncio.to_thread(self._engine.api.inspect_container, snapshot.container)}
+                return port in (await asyncio.to_thread(read_listening_ports, self._engine, inspections))[node]
             forwarder = next(each for each in self._forwarders if (node, port) in each.addresses)
             try:
-                return await asyncio.to_thread(forwarder.accepts, seen.container, port)
+                return await asyncio.to_thread(forwarder.accepts, snapshot.container, port)
             except OSError as error:
                 raise SetupError(f"the forwarder to {node} failed: {error}", "nothing was run", "run again; splitbrain doctor") from error
 
@@ -184,11 +184,11 @@ class Endpoints:
                 return None
             await asyncio.sleep(0.05)  # refused: the service may still be starting
 
-    async def _forward(self, closed: Sequence[tuple[str, int]], seen: Mapping[str, ContainerSnapshot]) -> None:
+    async def _forward(self, unreached: Sequence[tuple[str, int]], snapshots: Mapping[str, ContainerSnapshot]) -> None:
         """Use a forwarder for ports that only it can reach, and for containers whose address does not answer at all."""
         # The container's address remains the route if no forwarder helps.
-        self.routes |= dict.fromkeys(closed, Route(ADDRESS))
-        ports_to_forward = [(node, seen[node].container, port) for node, port in closed]
+        self.routes |= dict.fromkeys(unreached, Route(ADDRESS))
+        ports_to_forward = [(node, snapshots[node].container, port) for node, port in unreached]
         # Try a forwarder on the Engine host's loopback first. If that cannot be reached from here, try one with published
         # ports.
         for published in (False, True):
@@ -197,7 +197,7 @@ class Endpoints:
                 self._forwarders.append(forwarder)  # at once, so that it is removed even if this task is cancelled
             try:
                 await asyncio.to_thread(forwarder.open, ports_to_forward, published)
-                usable = await try_connect(*forwarder.addresses[closed[0]]) == "open"
+                usable = await try_connect(*forwarder.addresses[unreached[0]]) == "open"
                 accepted_inside = (
                     [await asyncio.to_thread(forwarder.accepts, container, port) for _, container, port in ports_to_forward]
                     if usable
@@ -207,13 +207,15 @@ class Endpoints:
                 usable = False
             if usable:
                 # Asked after the forwarder: a slow service may have begun to listen since the first probe.
-                direct = await asyncio.gather(*(_try_container(seen[node].address, port) for node, port in closed))
+                direct = await asyncio.gather(*(_try_container(snapshots[node].address, port) for node, port in unreached))
                 unreachable = [
-                    (key, answer, accepts) for key, answer, accepts in zip(closed, direct, accepted_inside, strict=True) if answer != "open"
+                    (key, answer, accepts)
+                    for key, answer, accepts in zip(unreached, direct, accepted_inside, strict=True)
+                    if answer != "open"
                 ]
                 # The forwarder is needed if it reaches a port that we cannot, or if a running container's address does not
                 # answer at all. Otherwise nothing listens there, and it is closed.
-                if any(accepts or (answer == "silent" and seen[node].running) for (node, _), answer, accepts in unreachable):
+                if any(accepts or (answer == "silent" and snapshots[node].running) for (node, _), answer, accepts in unreachable):
                     self.routes |= {key: Route(FORWARDER, forwarder.addresses[key]) for key, _, _ in unreachable}
                     return
             await asyncio.to_thread(forwarder.close)

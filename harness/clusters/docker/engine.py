@@ -136,15 +136,15 @@ def format_api_error(error: APIError) -> str:
 
 def root_cause(error: BaseException) -> str:
     """Return the root cause of a chain of exceptions as text."""
-    found: BaseException | None = error
+    current: BaseException | None = error
     reason = str(error)
     for _ in range(12):
-        if found is None:
+        if current is None:
             break
-        if isinstance(found, OSError) and found.strerror:
-            return found.strerror
-        nested = next((item for item in found.args if isinstance(item, BaseException)), None)
-        found = nested or found.__cause__ or (None if found.__suppress_context__ else found.__context__)
+        if isinstance(current, OSError) and current.strerror:
+            return current.strerror
+        nested = next((item for item in current.args if isinstance(item, BaseException)), None)
+        current = nested or current.__cause__ or (None if current.__suppress_context__ else current.__context__)
     return " ".join(reason.split())[:300]
 
 
@@ -172,8 +172,8 @@ def start_time(pid: int) -> str:
             return ""
         # The fields after the program's name begin with the state (Z: zombie, X: dead). Index 19 is the start time.
         return "" if fields[0] in (b"Z", b"X") else fields[19].decode()
-    done = subprocess.run(["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True, text=True, check=False)
-    return "_".join(done.stdout.split())
+    result = subprocess.run(["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True, text=True, check=False)
+    return "_".join(result.stdout.split())
 
 
 def host_identity() -> str:

@@ -32,19 +32,19 @@ def exec_in_container(
     raw: Any = getattr(stream, "_sock", stream)
     raw.settimeout(POLL_INTERVAL_S)
     output, frames = {1: b"", STDERR: b""}, FrameParser()
-    give_up_at, timed_out, quiet = time.monotonic() + limit_s, False, 0
+    give_up_at, timed_out, quiet_polls = time.monotonic() + limit_s, False, 0
     with contextlib.closing(stream), contextlib.closing(raw):
         while True:
             try:
                 if not (data := raw.recv(CHUNK)):
                     break
-                quiet = 0
+                quiet_polls = 0
                 for kind, part in frames.feed(data):
                     output[kind] = (output[kind] + part)[-MAX_OUTPUT_BYTES:]
             except TimeoutError:
                 if not timed_out and not api.exec_inspect(exec_id)["Running"]:
-                    quiet += 1  # its last output may still be on its way
-                if quiet > MAX_QUIET_POLLS:
+                    quiet_polls += 1  # its last output may still be on its way
+                if quiet_polls > MAX_QUIET_POLLS:
                     break  # something in the background keeps its output open
             except OSError:
                 break

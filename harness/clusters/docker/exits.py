@@ -54,17 +54,19 @@ class OtherRuns:
         return bool(label) and label in attached_by_other_runs(self._engine, self._run_id)
 
 
-def classify_exit(engine: Engine, others: OtherRuns, node: Node, code: int, last: str, apart: Container[str], known: bool) -> ExitEvent:
+def classify_exit(
+    engine: Engine, others: OtherRuns, node: Node, code: int, last_lines: str, non_members: Container[str], members_known: bool
+) -> ExitEvent:
     """Classify a container's exit.
 
     The last two arguments are the nodes that are not members of the target, and whether membership is known at all.
     """
-    last_output = f"; it said last: {last}" if last else ""
-    is_non_member = node.name in apart
+    last_output = f"; it said last: {last_lines}" if last_lines else ""
+    is_non_member = node.name in non_members
     try:
         if not node.label:  # created by the run
             return ExitEvent("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{last_output}")
-        if code == 0 and (is_non_member or not known) and _is_finished_job(engine, node.label):
+        if code == 0 and (is_non_member or not members_known) and _is_finished_job(engine, node.label):
             return ExitEvent("job-finished", f"{node.name} has finished with code 0, so it counts as a completed job", True)
         if others.may_have_killed(node):  # not a finding: `splitbrain fault kill` during a run, for example
             why = "which another run may have done: it is attached to the same container"

@@ -35,25 +35,27 @@ print(json.dumps({p: [open(path).read() for t in ('tcp', 'tcp6') for path in glo
 def inspect_containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
     """Return node -> the facts about its container."""
     with engine.translate_errors("looking at the containers"):
-        shown = {node.name: engine.api.inspect_container(node.label) for node in nodes}
-        listed = {name: _processes(engine, each) for name, each in shown.items()}
-        ports = _ports(engine, listed)
-    found = {}
+        inspections = {node.name: engine.api.inspect_container(node.label) for node in nodes}
+        processes_by_node = {name: _processes(engine, each) for name, each in inspections.items()}
+        ports = _ports(engine, processes_by_node)
+    facts = {}
     for node in nodes:
-        each = _container(node, shown[node.name], tuple(listed[node.name].values()), ports.get(node.name, ()))
-        found[node.name] = msgspec.structs.replace(each, env={**each.env, **_read_file_variables(engine, shown[node.name]["Id"], each.env)})
-    return found
+        each = _container(node, inspections[node.name], tuple(processes_by_node[node.name].values()), ports.get(node.name, ()))
+        facts[node.name] = msgspec.structs.replace(
+            each, env={**each.env, **_read_file_variables(engine, inspections[node.name]["Id"], each.env)}
+        )
+    return facts
 
 
-def read_listening_ports(engine: Engine, shown: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[int, ...]]:
+def read_listening_ports(engine: Engine, inspections: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[int, ...]]:
     """Return node -> the ports on which its container listens, given node -> its `docker inspect` output."""
-    listed = {name: _processes(engine, each) for name, each in shown.items()}
-    return _ports(engine, listed)
+    processes_by_node = {name: _processes(engine, each) for name, each in inspections.items()}
+    return _ports(engine, processes_by_node)
 
 
 def _read_file_variables(engine: Engine, container: str, env: Mapping[str, str]) -> dict[str, str]:
     """Read the variables that are passed as files, as images do for secrets: NAME_FILE is the path of the value of NAME."""
-    found = {}
+    values = {}
     for name, path in env.items():
         if not name.endswith(FILE_SUFFIX) or not path.startswith("/") or name.removesuffix(FILE_SUFFIX) in env:
             continue
@@ -63,10 +65,10 @@ def _read_file_variables(engine: Engine, container: str, env: Mapping[str, str])
                 continue
             with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as tar:
                 content = tar.extractfile(tar.next() or "")
-                found[name.removesuffix(FILE_SUFFIX)] = content.read().decode().strip() if content else ""
+                values[name.removesuffix(FILE_SUFFIX)] = content.read().decode().strip() if content else ""
         except (APIError, tarfile.TarError, KeyError, UnicodeDecodeError):  # missing, a folder, or not text: not a secret
             continue
-    return found
+    return values
 
 
 def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tuple[str, ...]], ports: Sequence[int]) -> Container:
@@ -112,9 +114,9 @@ def _argv(pid: int, text: str) -> tuple[str, ...]:
     return tuple(words) if len(words) > 1 and " ".join(words).split() == text.split() else tuple(text.split())
 
 
-def _ports(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, tuple[int, ...]]:
+def _ports(engine: Engine, processes_by_node: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, tuple[int, ...]]:
     """Return node -> the listening ports in its network namespace."""
-    return {name: parse_listening_ports(table) for name, table in _read_tables(engine, listed).items()}
+    return {name: parse_listening_ports(table) for name, table in _read_tables(engine, processes_by_node).items()}
 
 
 def socket_tables(engine: Engine, nodes: Sequence[Node]) -> dict[str, str]:
@@ -123,18 +125,18 @@ def socket_tables(engine: Engine, nodes: Sequence[Node]) -> dict[str, str]:
         return _read_tables(engine, {node.name: _processes(engine, engine.api.inspect_container(node.label)) for node in nodes})
 
 
-def _read_tables(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, str]:
+def _read_tables(engine: Engine, processes_by_node: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, str]:
     """Return node -> its socket tables, given node -> pid -> argv."""
     # Any one process shows the sockets of its container's whole network namespace.
-    first = {name: next(iter(found), 0) for name, found in listed.items()}
+    first_pids = {name: next(iter(processes), 0) for name, processes in processes_by_node.items()}
     tables: dict[str, list[str]] = {}
-    if all(_is_local_process(pid, listed[name].get(pid, ())) for name, pid in first.items() if pid):
-        tables = {str(pid): [_read(f"/proc/{pid}/net/{table}") for table in TABLES] for pid in first.values() if pid}
+    if all(_is_local_process(pid, processes_by_node[name].get(pid, ())) for name, pid in first_pids.items() if pid):
+        tables = {str(pid): [_read(f"/proc/{pid}/net/{table}") for table in TABLES] for pid in first_pids.values() if pid}
     elif engine.image_id(helper_tag()):
-        pids = [str(pid) for pid in first.values() if pid]
+        pids = [str(pid) for pid in first_pids.values() if pid]
         done = run_once(engine, ["python3", "-I", "-c", READ_TABLES_SCRIPT, *pids], run_labels(f"once{os.getpid()}", 0, "once"))
         tables = json.loads(done.out) if done.code == 0 else {}
-    return {name: "".join(tables.get(str(pid), ())) for name, pid in first.items()}
+    return {name: "".join(tables.get(str(pid), ())) for name, pid in first_pids.items()}
 
 
 def _is_local_process(pid: int, argv: tuple[str, ...]) -> bool:
@@ -151,12 +153,12 @@ def _read(path: str) -> str:
 
 def parse_listening_ports(table: str) -> tuple[int, ...]:
     """Return the ports of the listening sockets in the text of /proc/net/tcp, except those bound to loopback."""
-    found = set()
+    ports = set()
     for line in table.splitlines():
         fields = line.split()
         if len(fields) > 3 and fields[3] == TCP_LISTEN:
             address, _, port = fields[1].partition(":")
             # Addresses are in little-endian hex, so 127.x.x.x ends in 7F.
             if not address.endswith("7F"):
-                found.add(int(port, 16))
-    return tuple(sorted(found))
+                ports.add(int(port, 16))
+    return tuple(sorted(ports))

@@ -43,10 +43,10 @@ def describe_folders(engine: Engine, containers: Mapping[str, str]) -> dict[str,
      "others": {running container: [pid, where it mounts the Engine's whole file system]}}
     """
     with engine.translate_errors("finding the owners of the nodes' folders"):
-        return _Containers(engine).describe_all(containers)
+        return _ContainerInventory(engine).describe_all(containers)
 
 
-class _Containers:
+class _ContainerInventory:
     """A snapshot of all containers of an Engine."""
 
     def __init__(self, engine: Engine) -> None:
@@ -55,13 +55,13 @@ class _Containers:
         volumes = {str(each["Name"]): each for each in api.volumes()["Volumes"] or ()}
         listed = [each for each in api.containers(all=True) if (each.get("Labels") or {}).get(ROLE) in (None, "node")]
         self._mounts = {str(each["Id"]): _mounts(each, volumes) for each in listed}
-        self._inspected = {container_id: found for container_id in self._mounts if (found := self._inspect(container_id))}
+        self._inspected = {container_id: inspection for container_id in self._mounts if (inspection := self._inspect(container_id))}
 
     def describe_all(self, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
         """Return the result of `describe_folders` for these containers."""
-        named = {_name(found): container_id for container_id, found in self._inspected.items()}
-        nothing: dict[str, Any] = {"folders": [], "others": {}}  # for a container that was just removed
-        return {node: self._describe(named[name]) if name in named else nothing for node, name in containers.items()}
+        id_by_name = {_name(inspection): container_id for container_id, inspection in self._inspected.items()}
+        empty_description: dict[str, Any] = {"folders": [], "others": {}}  # for a container that was just removed
+        return {node: self._describe(id_by_name[name]) if name in id_by_name else empty_description for node, name in containers.items()}
 
     def _describe(self, node_id: str) -> dict[str, Any]:
         others = [container_id for container_id in self._inspected if container_id != node_id]
@@ -76,22 +76,24 @@ class _Containers:
         folders = []
         for mount in self._mounts[node_id]:
             if mount["RW"]:
-                names = [
+                sharers = [
                     _name(self._inspected[container_id])
                     for container_id in others
                     if self._shares(container_id, mount) and not self._is_init_container(container_id, node_id)
                 ]
-                what, why = self._describe_mount(mount), self._why_not_data(node_id, mount)
+                description, why = self._describe_mount(mount), self._why_not_data(node_id, mount)
                 of_host = self._is_host_folder(mount)
-                folders.append({"path": str(mount["Destination"]), "what": what, "host": of_host, "names": sorted(names), "why": why})
+                folders.append(
+                    {"path": str(mount["Destination"]), "what": description, "host": of_host, "names": sorted(sharers), "why": why}
+                )
         return {"folders": folders, "others": running}
 
     def _inspect(self, container_id: str) -> dict[str, Any]:
         try:
-            found: dict[str, Any] = self._api.inspect_container(container_id)
+            inspection: dict[str, Any] = self._api.inspect_container(container_id)
         except APIError:  # removed since
             return {}
-        return found
+        return inspection
 
     def _is_whole_host(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount contains all volumes. Such a container manages the host; it does not share one folder."""
@@ -99,8 +101,10 @@ class _Containers:
 
     def _shares(self, container_id: str, mount: Mapping[str, Any]) -> bool:
         """Return True if the container mounts this folder, a part of it or a parent, even read-only."""
-        theirs = [host_path for each in self._mounts[container_id] if not self._is_whole_host(each) for host_path in each["at"]]
-        return any(_is_under(one, other) or _is_under(other, one) for one in mount["at"] for other in theirs)
+        their_paths = [host_path for each in self._mounts[container_id] if not self._is_whole_host(each) for host_path in each["at"]]
+        return any(
+            _is_under(own_path, their_path) or _is_under(their_path, own_path) for own_path in mount["at"] for their_path in their_paths
+        )
 
     def _is_init_container(self, container_id: str, node_id: str) -> bool:
         """Return True for an init container: it ran briefly and exited before the node's container started."""
@@ -110,11 +114,11 @@ class _Containers:
         )
         if state["Status"] != "exited" or state["ExitCode"] != 0 or policy not in (None, "", "no"):
             return False
-        began, ended, start = (
+        began, ended, node_started = (
             datetime.fromisoformat(when)
             for when in (state["StartedAt"], state["FinishedAt"], self._inspected[node_id]["State"]["StartedAt"])
         )
-        return ended <= start and ended - began < MAX_INIT_DURATION
+        return ended <= node_started and ended - began < MAX_INIT_DURATION
 
     def _is_host_folder(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount is a folder of the host, even if it is declared as a volume."""
@@ -154,7 +158,7 @@ def _mounts(listed: Mapping[str, Any], volumes: Mapping[str, Mapping[str, Any]])
 
     A volume without a path on the host is identified by its name.
     """
-    found = []
+    mounts = []
     for mount in listed.get("Mounts") or ():
         host_path = str(mount.get("Source") or "")
         if mount["Type"] == "volume":
@@ -163,14 +167,14 @@ def _mounts(listed: Mapping[str, Any], volumes: Mapping[str, Mapping[str, Any]])
             bound = "bind" in str(options.get("o", "")).split(",")
             host_path = str((options.get("device") if bound else volume.get("Mountpoint")) or host_path or f"volume {mount.get('Name')}")
         if host_path:  # a tmpfs has none
-            found.append(
+            mounts.append(
                 {**mount, "at": list(dict.fromkeys((host_path, os.path.realpath(host_path) if host_path.startswith("/") else host_path)))}
             )
-    return found
+    return mounts
 
 
-def _name(found: Mapping[str, Any]) -> str:
-    return str(found["Name"]).lstrip("/")
+def _name(inspection: Mapping[str, Any]) -> str:
+    return str(inspection["Name"]).lstrip("/")
 
 
 def _is_under(path: str, folder: str) -> bool:

@@ -31,8 +31,8 @@ _pids: dict[str, int] = {}
 
 def find_pid(container: str) -> int:
     """Return the pid of a process in the container. Raise OSError if it has none."""
-    known = _pids.get(container)
-    for pid in ([str(known)] if known else []) + [name for name in os.listdir("/proc") if name.isdigit()]:
+    cached_pid = _pids.get(container)
+    for pid in ([str(cached_pid)] if cached_pid else []) + [name for name in os.listdir("/proc") if name.isdigit()]:
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cgroup") as file:
             if container in file.read():
                 _pids[container] = int(pid)
@@ -42,16 +42,16 @@ def find_pid(container: str) -> int:
 
 def find_listen_address(pid: int, port: int) -> str:
     """Return the address on which the port listens in the process's network namespace."""
-    for name, family, anywhere in (("tcp", socket.AF_INET, "127.0.0.1"), ("tcp6", socket.AF_INET6, "::1")):
+    for name, family, loopback in (("tcp", socket.AF_INET, "127.0.0.1"), ("tcp6", socket.AF_INET6, "::1")):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/net/{name}") as file:
             for line in file.readlines()[1:]:
                 fields = line.split()
-                address, _, number = fields[1].partition(":")
-                if fields[3] == LISTENING and int(number, 16) == port:
+                address, _, port_hex = fields[1].partition(":")
+                if fields[3] == LISTENING and int(port_hex, 16) == port:
                     # Linux prints the address as 32-bit words in the machine's byte order. All zeros means "any address".
                     words = [int(address[i : i + 8], 16) for i in range(0, len(address), 8)]
                     raw = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
-                    return socket.inet_ntop(family, raw) if any(raw) else anywhere
+                    return socket.inet_ntop(family, raw) if any(raw) else loopback
     raise ConnectionRefusedError(111, "nothing listens there")
 
 
@@ -76,13 +76,13 @@ async def connect(container: str, port: int) -> socket.socket:
     """Return a connection to a container's port, or raise OSError."""
     pid = find_pid(container)
     address = find_listen_address(pid, port)
-    inner = socket_inside(pid, socket.AF_INET6 if ":" in address else socket.AF_INET)
+    node_socket = socket_inside(pid, socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
-        await asyncio.get_running_loop().sock_connect(inner, (address, port))
+        await asyncio.get_running_loop().sock_connect(node_socket, (address, port))
     except BaseException:
-        inner.close()
+        node_socket.close()
         raise
-    return inner
+    return node_socket
 
 
 async def accepts(container: str, port: int) -> bool:
@@ -117,10 +117,10 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
             writer.write_eof()
 
 
-async def serve(bind: str, ways: list[list]) -> None:  # type: ignore[type-arg]
+async def serve(bind: str, routes: list[list]) -> None:  # type: ignore[type-arg]
     """Listen on all ports, print the port numbers, and answer queries until stdin closes."""
     servers, listening = [], []
-    for node, container, port, listen in ways:
+    for node, container, port, listen in routes:
         server = await asyncio.start_server(partial(forward, container, port), bind, listen)
         servers.append(server)
         listening.append([node, port, server.sockets[0].getsockname()[1]])

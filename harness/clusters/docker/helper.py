@@ -89,15 +89,15 @@ class FrameParser:
         if self._terminal:
             return [(1, data)]
         self._rest += data
-        found = []
+        frames = []
         while len(self._rest) >= FRAME_HEADER_SIZE:
             # A frame's header has the stream's number in byte 0, and the length of the data in bytes 4 to 7.
             size = int.from_bytes(self._rest[4:FRAME_HEADER_SIZE], "big")
             if len(self._rest) < FRAME_HEADER_SIZE + size:
                 break
-            found.append((self._rest[0], self._rest[FRAME_HEADER_SIZE : FRAME_HEADER_SIZE + size]))
+            frames.append((self._rest[0], self._rest[FRAME_HEADER_SIZE : FRAME_HEADER_SIZE + size]))
             self._rest = self._rest[FRAME_HEADER_SIZE + size :]
-        return found
+        return frames
 
 
 def agent_argv(run_id: str, labels: Mapping[str, str], keep_running: Sequence[str], host: Mapping[str, Any] | None = None) -> list[str]:
@@ -138,8 +138,8 @@ def run_once(
     finally:
         remove_container(engine, container)
     out, err = (output[kind].decode(errors="replace") for kind in (1, STDERR))
-    message, marked, code = err.rpartition(EXIT_MARK)
-    if not marked or not code.isdecimal() or int(code) == TIMED_OUT:
+    message, exit_mark, code = err.rpartition(EXIT_MARK)
+    if not exit_mark or not code.isdecimal() or int(code) == TIMED_OUT:
         return HelperResult(TIMED_OUT, "", f"it did not end within {limit_s:g} s")
     return HelperResult(int(code), out, message)
 

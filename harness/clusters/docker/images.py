@@ -142,9 +142,9 @@ def _helper_dockerfile() -> str:
 
 
 def _apt(packages: list[str] | tuple[str, ...]) -> str:
-    named = " ".join(f"'{package}'" for package in packages)
-    quiet = "DEBIAN_FRONTEND=noninteractive apt-get -qq -o Acquire::Retries=3"
-    return f"RUN {quiet} update && {quiet} install -y --no-install-recommends {named} && rm -rf /var/lib/apt/lists/*"
+    quoted_packages = " ".join(f"'{package}'" for package in packages)
+    apt_get = "DEBIAN_FRONTEND=noninteractive apt-get -qq -o Acquire::Retries=3"
+    return f"RUN {apt_get} update && {apt_get} install -y --no-install-recommends {quoted_packages} && rm -rf /var/lib/apt/lists/*"
 
 
 def _helper_files() -> dict[str, Path]:
@@ -152,8 +152,10 @@ def _helper_files() -> dict[str, Path]:
     spec = importlib.util.find_spec("splitbrain.nemeses")
     assert spec is not None and spec.submodule_search_locations
     agent = Path(next(iter(spec.submodule_search_locations))) / "agent"
-    found = {f"agent/{path.relative_to(agent)}": path for path in agent.rglob("*") if path.is_file() and path.parent.name != "__pycache__"}
-    return {**found, "forward.py": Path(__file__).with_name("forward.py")}
+    agent_files = {
+        f"agent/{path.relative_to(agent)}": path for path in agent.rglob("*") if path.is_file() and path.parent.name != "__pycache__"
+    }
+    return {**agent_files, "forward.py": Path(__file__).with_name("forward.py")}
 
 
 def _digest(*parts: str) -> str:
@@ -179,9 +181,9 @@ def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path])
             for line in engine.api.build(**arguments, buildargs=_proxies(), timeout=int(BUILD_LIMIT_S)):
                 output += [part for part in str(line.get("stream", "")).splitlines() if part.strip()]
                 if "error" in line:
-                    last = "\n  ".join([*output[-ERROR_CONTEXT_LINES:], str(line["error"])])
+                    last_lines = "\n  ".join([*output[-ERROR_CONTEXT_LINES:], str(line["error"])])
                     raise SetupError(
-                        f"the image {tag} could not be built; the last lines of the build:\n  {last}\n",
+                        f"the image {tag} could not be built; the last lines of the build:\n  {last_lines}\n",
                         "nothing was started",
                         "fix this (often the network or a package's name), then run again",
                     )
@@ -243,11 +245,11 @@ def _bootstrap(engine: Engine, image: str, suite: str) -> None:
     with tempfile.TemporaryDirectory(dir=cache_root()) as scratch:
         tar = Path(scratch) / "base.tar"
         command = ["mmdebstrap", "--variant=minbase", "--include=ca-certificates,iproute2", "--format=tar", suite, str(tar)]
-        done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL)
-        if done.returncode:
-            last = "\n  ".join(done.stderr.strip().splitlines()[-ERROR_CONTEXT_LINES:])
+        result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL)
+        if result.returncode:
+            last_lines = "\n  ".join(result.stderr.strip().splitlines()[-ERROR_CONTEXT_LINES:])
             raise SetupError(
-                f"mmdebstrap could not build {image}; its last lines:\n  {last}\n",
+                f"mmdebstrap could not build {image}; its last lines:\n  {last_lines}\n",
                 "nothing was started",
                 "check the network to Debian's mirrors",
             )

@@ -65,19 +65,19 @@ class Inspector:
 
     def inspect(self, name: str) -> ContainerSnapshot:
         """Return a snapshot of a container, given by name or id. Docker's exceptions propagate."""
-        found = self._engine.api.inspect_container(name)
-        state, networks = found["State"], self._networks_of(found)
+        inspection = self._engine.api.inspect_container(name)
+        state, networks = inspection["State"], self._networks_of(inspection)
         addresses: list[tuple[str, str]] = []
         bridges: dict[str, str] = {}
-        for attached in networks.values():
-            network = str(attached.get("NetworkID") or "")
+        for attachment in networks.values():
+            network = str(attachment.get("NetworkID") or "")
             if not network:
                 continue
             bridge, has_ipv6 = self._network(network)
-            fixed = attached.get("IPAMConfig") or {}
-            ipv4 = attached.get("IPAddress") or fixed.get("IPv4Address")
-            ipv6 = attached.get("GlobalIPv6Address") or fixed.get("IPv6Address")
-            mac = attached.get("MacAddress")
+            fixed = attachment.get("IPAMConfig") or {}
+            ipv4 = attachment.get("IPAddress") or fixed.get("IPv4Address")
+            ipv6 = attachment.get("GlobalIPv6Address") or fixed.get("IPv6Address")
+            mac = attachment.get("MacAddress")
             if bridge:
                 bridges[network[:12]] = bridge
             for address in (ipv4, ipv6, link_local(mac) if mac and has_ipv6 else ""):
@@ -85,71 +85,71 @@ class Inspector:
                     addresses.append((network[:12], address))
         running = bool(state["Running"])
         return ContainerSnapshot(
-            container=found["Id"],
+            container=inspection["Id"],
             running=running,
             paused=bool(state.get("Paused")),
             pid=int(state.get("Pid") or 0),
             exit_code=None if running or state["Status"] == "created" else int(state["ExitCode"]),
             detail=state.get("Error") or ("out of memory" if state.get("OOMKilled") else state["Status"]),
-            terminal=bool(found["Config"].get("Tty")),
+            terminal=bool(inspection["Config"].get("Tty")),
             addresses=tuple(addresses),
             bridges=bridges,
-            published=_published_ports((found.get("NetworkSettings") or {}).get("Ports") or {}),
-            on_host=_network_mode(found) == "host",
-            guest_of=_network_mode(found).partition("container:")[2],
-            folders=_writable_mounts(found.get("Mounts") or ()),
-            homes=read_addresses(found),
+            published=_published_ports((inspection.get("NetworkSettings") or {}).get("Ports") or {}),
+            on_host=_network_mode(inspection) == "host",
+            guest_of=_network_mode(inspection).partition("container:")[2],
+            folders=_writable_mounts(inspection.get("Mounts") or ()),
+            homes=read_addresses(inspection),
             started=str(state.get("StartedAt") or ""),
         )
 
-    def pids(self, seen: ContainerSnapshot) -> list[int]:
+    def pids(self, snapshot: ContainerSnapshot) -> list[int]:
         """Return the container's pids on the Engine's host, or [] if its processes have exited, which the Engine may not know yet."""
-        if not seen.running:
+        if not snapshot.running:
             return []
         try:
             # Podman's PID is the one inside the container
             ps_args, title = ("hpid", "HPID") if self._engine.is_podman else ("-eo pid", "PID")
-            listed = self._engine.api.top(seen.container, ps_args=ps_args)
-            found = {int(row[listed["Titles"].index(title)]) for row in listed["Processes"] or ()}
-            if seen.pid not in found:
+            listed = self._engine.api.top(snapshot.container, ps_args=ps_args)
+            pids = {int(row[listed["Titles"].index(title)]) for row in listed["Processes"] or ()}
+            if snapshot.pid not in pids:
                 return []
         except (APIError, ValueError, AttributeError) as error:
             if isinstance(error, APIError) and error.status_code == NOT_RUNNING_STATUS:
                 return []
-            found = set()  # no `ps`: the agent finds the processes by their namespace
-        return sorted(found | {seen.pid})
+            pids = set()  # no `ps`: the agent finds the processes by their namespace
+        return sorted(pids | {snapshot.pid})
 
-    def _networks_of(self, found: dict[str, Any]) -> dict[str, Any]:
-        mode = _network_mode(found)
+    def _networks_of(self, inspection: dict[str, Any]) -> dict[str, Any]:
+        mode = _network_mode(inspection)
         if mode.startswith("container:"):  # it shares another one's namespace
-            found = self._engine.api.inspect_container(mode.partition(":")[2])
-        networks = (found.get("NetworkSettings") or {}).get("Networks") or {}
+            inspection = self._engine.api.inspect_container(mode.partition(":")[2])
+        networks = (inspection.get("NetworkSettings") or {}).get("Networks") or {}
         return {name: each for name, each in networks.items() if name != "host"}
 
     def _network(self, network: str) -> tuple[str, bool]:
         with self._lock:
-            known = self._networks.get(network)
-        if known is None:
-            found = self._engine.api.inspect_network(network)
+            cached = self._networks.get(network)
+        if cached is None:
+            inspection = self._engine.api.inspect_network(network)
             bridge = ""
-            if found["Driver"] == "bridge":
-                named = (found.get("Options") or {}).get("com.docker.network.bridge.name")
-                bridge = named or f"br-{network[:12]}"
-            known = (bridge, bool(found.get("EnableIPv6")))
+            if inspection["Driver"] == "bridge":
+                configured_bridge = (inspection.get("Options") or {}).get("com.docker.network.bridge.name")
+                bridge = configured_bridge or f"br-{network[:12]}"
+            cached = (bridge, bool(inspection.get("EnableIPv6")))
             with self._lock:
-                self._networks[network] = known
-        return known
+                self._networks[network] = cached
+        return cached
 
 
 def _writable_mounts(mounts: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
     """Return the writable mounts, volumes first, since they are on the disk to slow down. `folders.py` decides what may be damaged."""
-    found = [(each.get("Type") != "volume", str(each["Destination"])) for each in mounts if each.get("RW")]
-    return tuple(where for _, where in sorted(found))
+    sortable = [(each.get("Type") != "volume", str(each["Destination"])) for each in mounts if each.get("RW")]
+    return tuple(destination for _, destination in sorted(sortable))
 
 
-def _network_mode(found: Mapping[str, Any]) -> str:
+def _network_mode(inspection: Mapping[str, Any]) -> str:
     """Return a container's network mode: "host", "container:ID", or a network's name."""
-    return str((found.get("HostConfig") or {}).get("NetworkMode") or "")
+    return str((inspection.get("HostConfig") or {}).get("NetworkMode") or "")
 
 
 def link_local(mac: str) -> str:
@@ -161,9 +161,9 @@ def link_local(mac: str) -> str:
 
 
 def _published_ports(ports: Mapping[str, Any]) -> dict[int, int]:
-    found = {}
+    host_ports = {}
     for name, bindings in ports.items():
         port, _, protocol = name.partition("/")
         if protocol == "tcp" and bindings:
-            found[int(port)] = int(bindings[0]["HostPort"])
-    return found
+            host_ports[int(port)] = int(bindings[0]["HostPort"])
+    return host_ports

@@ -60,14 +60,14 @@ class Baseline:
         with self._engine.translate_errors("looking at the containers"):
             deadline = Deadline(LISTEN_TIMEOUT_S)
             while True:
-                now = {node: inspected for node, inspected in self._inspect().items() if node not in skipped}
-                silent = self._find_silent({node: inspected for node, inspected in now.items() if node not in serves})
+                current = {node: inspected for node, inspected in self._inspect().items() if node not in skipped}
+                silent = self._find_silent({node: inspected for node, inspected in current.items() if node not in serves})
                 if not silent or not deadline.left():
                     break
                 time.sleep(POLL_INTERVAL_S)
-        down = {node: "does not serve" for node, good in serves.items() if not good} | silent
-        found = []
-        for node, inspected in now.items():
+        down = {node: "does not serve" for node, is_serving in serves.items() if not is_serving} | silent
+        events = []
+        for node, inspected in current.items():
             name, before = self._names[node], self._before[node]
             why, addresses = down.get(node), describe_address_change(read_addresses(before), read_addresses(inspected))
             changes = {
@@ -75,30 +75,30 @@ class Baseline:
                 "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(inspected)),
                 "address": addresses and f"{name} has {addresses}; restart the programs that remember its old address",
             }
-            found += [{"node": node, "what": what, "says": message} for what, message in changes.items() if message]
-        return found
+            events += [{"node": node, "what": what, "says": message} for what, message in changes.items() if message]
+        return events
 
     def _inspect(self) -> dict[str, Inspected]:
         """Inspect the containers, omitting those that their owner has removed."""
-        found = {}
+        inspections = {}
         for node, name in self._names.items():
             with contextlib.suppress(NotFound):
-                found[node] = self._engine.api.inspect_container(name)
-        return found
+                inspections[node] = self._engine.api.inspect_container(name)
+        return inspections
 
-    def _find_silent(self, now: Mapping[str, Inspected]) -> dict[str, str]:
+    def _find_silent(self, current: Mapping[str, Inspected]) -> dict[str, str]:
         """Return node -> why a restarted container does not seem to work."""
         restarted = {
             node: inspected
-            for node, inspected in now.items()
+            for node, inspected in current.items()
             if inspected["State"]["StartedAt"] != self._before[node]["State"]["StartedAt"]
         }
         listening = read_listening_ports(self._engine, restarted)
-        found = {}
+        reasons = {}
         for node, inspected in restarted.items():
             if not inspected["State"]["Running"] or inspected["State"].get("Restarting"):
                 if inspected["State"]["ExitCode"] or self._listened[node]:  # otherwise a job that has finished
-                    found[node] = f"ended with code {inspected['State']['ExitCode']} after its restart"
+                    reasons[node] = f"ended with code {inspected['State']['ExitCode']} after its restart"
             elif self._listened[node] and not listening[node]:
-                found[node] = f"no longer listens on port {', '.join(map(str, self._listened[node]))}"
-        return found
+                reasons[node] = f"no longer listens on port {', '.join(map(str, self._listened[node]))}"
+        return reasons

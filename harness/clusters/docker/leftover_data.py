@@ -34,8 +34,8 @@ def remove_leftover_data(engine: Engine, run_id: str, containers: Sequence[str])
     with ThreadPoolExecutor(1) as pool:  # `heal` may be called from an event loop
         removed, left = pool.submit(lambda: asyncio.run(_remove_with_target(run_id, recorded[0], existing))).result()
     message = f"removed {format_count(removed, 'thing')} that run {run_id} had written into {', '.join(existing)}"
-    forget = f"to forget it instead: docker volume rm {' '.join(volume['Name'] for volume in records)}"
-    return [message] if removed else [], [f"{left}; {forget}"] if left else []
+    forget_hint = f"to forget it instead: docker volume rm {' '.join(volume['Name'] for volume in records)}"
+    return [message] if removed else [], [f"{left}; {forget_hint}"] if left else []
 
 
 def _exists(engine: Engine, name: str) -> bool:
@@ -48,11 +48,11 @@ async def _remove_with_target(run_id: str, recorded: Mapping[str, Any], containe
     try:
         cls = load_target_class(recorded["target"])
         target = cls(read_target_options(cls, recorded.get("options", {})))
-        async with open_project(Attach(containers=tuple(containers))) as opened:
-            instances = detect_instances(target, opened.seen) or find_listening(cls, opened.seen)
+        async with open_project(Attach(containers=tuple(containers))) as project:
+            instances = detect_instances(target, project.seen) or find_listening(cls, project.seen)
             if not instances:
                 raise SetupError(f"nothing of {cls.name} runs in {', '.join(containers)}")
             adopt_instance_options(target, instances)
-            return await remove_run_data(target, await opened.site(instances, cls.ports, target.opt), run_id)
+            return await remove_run_data(target, await project.site(instances, cls.ports, target.opt), run_id)
     except SplitbrainError as error:  # a container is gone, or a file
         return 0, f"what it wrote ({data_prefix(run_id)}…) was not removed: {error.seen}"

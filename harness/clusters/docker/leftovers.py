@@ -65,8 +65,8 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
         for _ in range(MAX_HEAL_ROUNDS):
             _wait_for_healing(engine, run_id)
             messages.clear()
-            gone, failed = heal(False, messages.append, only=run_id)
-            removed += gone
+            removed_now, failed = heal(False, messages.append, only=run_id)
+            removed += removed_now
             if run_id not in _objects_by_run(engine):
                 break
         else:
@@ -79,49 +79,49 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
 def _wait_for_healing(engine: Engine, run_id: str) -> None:
     """Wait, up to a limit, until none of the run's healing containers has been running for a moment."""
     busy_at = time.monotonic()
-    limit = busy_at + scale_limit(HEALING_LIMIT_S)
-    while time.monotonic() < min(limit, busy_at + scale_limit(QUIET_S)):
+    deadline = busy_at + scale_limit(HEALING_LIMIT_S)
+    while time.monotonic() < min(deadline, busy_at + scale_limit(QUIET_S)):
         if any(each["Labels"].get(ROLE) in HEALING_ROLES for each in engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})):
             busy_at = time.monotonic()
         time.sleep(0.1)
 
 
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
+    runs_with_tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
     runs = _objects_by_run(engine)
     living = set() if everyone else {run for run, objects in runs.items() if any(is_owner_alive(labels) for labels in objects)}
     in_use = _attached(runs, living)
     # A kept cluster also counts as alive while a live run is attached to it.
     living |= {run for run in runs if any(name.startswith(f"sb-{run}-") for name in in_use)}
     removed = failed = 0
-    for run in sorted((set(runs) | tables) - living):
+    for run in sorted((set(runs) | runs_with_tables) - living):
         if only and run != only:
             continue
         attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
-        gone, left = remove_run(engine, run)  # first the helper, which heals if it is still alive
+        removed_now, problems = remove_run(engine, run)  # first the helper, which heals if it is still alive
         # Only a run with attached containers, a table or a record can have left effects outside its own objects.
-        if attached or run in tables or any(labels.get(ROLE) == docker_record.RECORD_ROLE for labels in runs.get(run, ())):
+        if attached or run in runs_with_tables or any(labels.get(ROLE) == docker_record.RECORD_ROLE for labels in runs.get(run, ())):
             started, undone, not_undone, notes = _undo(engine, run, attached)
-            gone, left = gone + len(undone), left + not_undone
+            removed_now, problems = removed_now + len(undone), problems + not_undone
             for message in notes:
                 say(f"docker: {message}")
-        if gone or started:
-            counts = [format_count(started, "container") + " started"] * bool(started) + [format_count(gone, "thing") + " removed"] * bool(
-                gone
-            )
+        if removed_now or started:
+            counts = [format_count(started, "container") + " started"] * bool(started) + [
+                format_count(removed_now, "thing") + " removed"
+            ] * bool(removed_now)
             say(f"docker, run {run}: {', '.join(counts)}")
         if damaged := describe_damage(runs.get(run, ())):
             say(f"docker, run {run}: healed, but {damaged}")
-        for message in left:
+        for message in problems:
             say(f"docker, run {run}: {message}")
-        removed, failed = removed + gone, failed + len(left)
+        removed, failed = removed + removed_now, failed + len(problems)
     return removed, failed
 
 
-def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], chosen: set[str]) -> set[str]:
+def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], run_ids: set[str]) -> set[str]:
     """Return the names of the containers that these runs attached to."""
-    return {name for run in chosen for labels in runs.get(run, ()) for name in labels.get(ATTACHED, "").split(",") if name}
+    return {name for run in run_ids for labels in runs.get(run, ()) for name in labels.get(ATTACHED, "").split(",") if name}
 
 
 def attached_by_other_runs(engine: Engine, run: str) -> set[str]:
@@ -132,24 +132,24 @@ def attached_by_other_runs(engine: Engine, run: str) -> set[str]:
 
 def _objects_by_run(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
     """Return run id -> the labels of each object that the run created."""
-    api, wanted = engine.api, {"label": [f"{LABEL}=1"]}
-    objects: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=wanted)]
-    objects += [each["Labels"] for each in api.networks(filters=wanted)]
-    objects += [each["Labels"] for each in api.volumes(filters=wanted)["Volumes"] or ()]
-    found: dict[str, list[Mapping[str, str]]] = {}
+    api, label_filter = engine.api, {"label": [f"{LABEL}=1"]}
+    objects: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=label_filter)]
+    objects += [each["Labels"] for each in api.networks(filters=label_filter)]
+    objects += [each["Labels"] for each in api.volumes(filters=label_filter)["Volumes"] or ()]
+    by_run: dict[str, list[Mapping[str, str]]] = {}
     for labels in objects:
-        found.setdefault(labels.get(RUN, ""), []).append(labels)
-    found.pop("", None)
-    return found
+        by_run.setdefault(labels.get(RUN, ""), []).append(labels)
+    by_run.pop("", None)
+    return by_run
 
 
 def _runs_with_tables(engine: Engine) -> set[str]:
     """Return the runs that have an nftables table on the Engine's host. Without a helper image no agent has run here, so there are none."""
     if not (image := find_helper_image(engine)):
         return set()
-    done = run_once(engine, ["python3", "-c", LIST_TABLES_SCRIPT], run_labels(f"once{os.getpid()}", 0, "once"), image=image)
+    result = run_once(engine, ["python3", "-c", LIST_TABLES_SCRIPT], run_labels(f"once{os.getpid()}", 0, "once"), image=image)
     try:
-        listed: list[dict[str, Any]] = json.loads(done.out)["nftables"]
+        listed: list[dict[str, Any]] = json.loads(result.out)["nftables"]
     except ValueError:
         return set()
     tables = [item["table"] for item in listed if "table" in item]
@@ -165,7 +165,7 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
     image = find_helper_image(engine)
     # Start the containers first: the agent needs their pids, and removing the run's data needs their services.
     restored = docker_record.restore_containers(engine, run, attached, image)
-    inspector, pids, done, left = Inspector(engine), [], list[str](), restored.failed
+    inspector, pids, undone, problems = Inspector(engine), [], list[str](), restored.failed
     for name in attached:
         with contextlib.suppress(NotFound):  # removed by its owner since
             pids += inspector.pids(inspector.inspect(name))
@@ -174,15 +174,15 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
         result = run_once(engine, command, run_labels(f"once{os.getpid()}", 0, "once"), image=image)
         try:
             answer = json.loads(result.out)
-            done, left = done + answer["removed"], left + answer["left"]
+            undone, problems = undone + answer["removed"], problems + answer["left"]
         except ValueError:
-            left.append(f"the agent could not check for its faults: {result.err.strip()[-200:]}")
+            problems.append(f"the agent could not check for its faults: {result.err.strip()[-200:]}")
     removed, remaining = remove_leftover_data(engine, run, attached)
-    done, left, notes = done + removed, left + remaining, [*restored.notes, *removed]
-    if not left:
+    undone, problems, notes = undone + removed, problems + remaining, [*restored.notes, *removed]
+    if not problems:
         # The record goes last, and only if nothing is left, so that the next heal can try again.
-        done += ["its record"] * docker_record.remove_record(engine, run)
-    return len(restored.started), done, left, notes
+        undone += ["its record"] * docker_record.remove_record(engine, run)
+    return len(restored.started), undone, problems, notes
 
 
 def diagnose() -> list[Diagnosis]:

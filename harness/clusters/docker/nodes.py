@@ -78,8 +78,8 @@ class NodeContainers:
                 snapshot = self.snapshots[node.name]._replace(running=False, paused=False, pid=0, detail=REMOVED)
             # Keep the addresses that the container had when it was first seen running. A recreated container starts afresh.
             before = self.snapshots.get(node.name)
-            known = before.came_from if before is not None and before.container == snapshot.container else ()
-            snapshot = self.snapshots[node.name] = snapshot._replace(came_from=known or snapshot.homes)
+            original_addresses = before.came_from if before is not None and before.container == snapshot.container else ()
+            snapshot = self.snapshots[node.name] = snapshot._replace(came_from=original_addresses or snapshot.homes)
         return snapshot
 
     def inspect_with_pids(self, node: Node) -> tuple[ContainerSnapshot, list[int]]:
@@ -144,18 +144,18 @@ class NodeContainers:
             failed = self.start_all(restartable, labels)
         except SetupError as error:
             return [f"containers may be down: {error.seen}"], {}
-        labelled = {node.name: node.label for node in nodes}
-        left = [f"{labelled[name]} was not started again: {getattr(error, 'seen', error)}" for name, error in failed.items()]
-        return left, {node.name: change for node in restartable if (change := self.describe_new_address(node))}
+        container_names = {node.name: node.label for node in nodes}
+        problems = [f"{container_names[name]} was not started again: {getattr(error, 'seen', error)}" for name, error in failed.items()]
+        return problems, {node.name: change for node in restartable if (change := self.describe_new_address(node))}
 
-    def explain_shared_links(self, seen: ContainerSnapshot) -> str:
+    def explain_shared_links(self, snapshot: ContainerSnapshot) -> str:
         """Return why a container has no network links of its own, or "" if it has."""
-        if seen.on_host:
+        if snapshot.on_host:
             return "it uses the network of its host, whose links must not be broken"
-        ours = [*(each.container for each in self.snapshots.values()), *(node.label for node in self._by_name.values())]
-        if seen.guest_of and seen.guest_of not in ours:
-            return f"it shares the network of the container {seen.guest_of[:12]}, which is not a node"
-        return "it has no network" if seen.running and not seen.addresses and not seen.guest_of else ""
+        node_containers = [*(each.container for each in self.snapshots.values()), *(node.label for node in self._by_name.values())]
+        if snapshot.guest_of and snapshot.guest_of not in node_containers:
+            return f"it shares the network of the container {snapshot.guest_of[:12]}, which is not a node"
+        return "it has no network" if snapshot.running and not snapshot.addresses and not snapshot.guest_of else ""
 
     def is_stopped(self, node: Node) -> bool:
         """Return True if the node was stopped from outside the run and has not been started since."""

@@ -33,8 +33,8 @@ MAX_STARTUP_WAIT_S, POLL_INTERVAL_S = 60.0, 0.5
 
 async def find_non_members(
     endpoints: Endpoints,
-    seen: Mapping[str, ContainerSnapshot],
-    called: Callable[[str], str],
+    snapshots: Mapping[str, ContainerSnapshot],
+    container_name: Callable[[str], str],
     ports: Sequence[int],
     limit_s: float,
     say: Say,
@@ -42,31 +42,34 @@ async def find_non_members(
     """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error."""
 
     async def listens(node: str) -> bool:
-        return any(await asyncio.gather(*(endpoints.is_listening(node, port, seen[node]) for port in ports)))
+        return any(await asyncio.gather(*(endpoints.is_listening(node, port, snapshots[node]) for port in ports)))
 
     async def find_not_listening(nodes: Sequence[str]) -> list[str]:
-        found = await asyncio.gather(*(listens(node) for node in nodes))
-        return [node for node, open_ in zip(nodes, found, strict=True) if not open_]
+        listening = await asyncio.gather(*(listens(node) for node in nodes))
+        return [node for node, is_listening in zip(nodes, listening, strict=True) if not is_listening]
 
-    not_listening = await find_not_listening(sorted(seen, key=lambda node: (len(node), node)))
-    if len(not_listening) == len(seen):
+    not_listening = await find_not_listening(sorted(snapshots, key=lambda node: (len(node), node)))
+    if len(not_listening) == len(snapshots):
         return {}
-    which = f"port {' or '.join(map(str, ports))}"
+    ports_text = f"port {' or '.join(map(str, ports))}"
     announced, startup_s = False, scale_limit(min(limit_s, MAX_STARTUP_WAIT_S))
-    while starting := [node for node in not_listening if time.time() - _start_time(seen[node]) < startup_s]:
+    while starting := [node for node in not_listening if time.time() - _start_time(snapshots[node]) < startup_s]:
         if not announced:
-            say(f"nothing listens on {which} yet of {', '.join(map(called, starting))}: they have just started, so the run waits")
+            say(
+                f"nothing listens on {ports_text} yet of {', '.join(map(container_name, starting))}: they have just started, so "
+                "the run waits"
+            )
         announced = True
         await asyncio.sleep(POLL_INTERVAL_S)
-        still = await find_not_listening(starting)
-        not_listening = [node for node in not_listening if node not in starting or node in still]
-    return dict.fromkeys(not_listening, f"nothing listens on {which} there")
+        still_not_listening = await find_not_listening(starting)
+        not_listening = [node for node in not_listening if node not in starting or node in still_not_listening]
+    return dict.fromkeys(not_listening, f"nothing listens on {ports_text} there")
 
 
-def _start_time(seen: ContainerSnapshot) -> float:
+def _start_time(snapshot: ContainerSnapshot) -> float:
     """Return a container's start time in seconds since 1970, or 0 if it is unknown."""
     try:
-        return datetime.fromisoformat(f"{seen.started[:19]}+00:00").timestamp()
+        return datetime.fromisoformat(f"{snapshot.started[:19]}+00:00").timestamp()
     except ValueError:
         return 0.0
 
@@ -79,11 +82,11 @@ def detect_members(engine: Engine, target: Target, nodes: Sequence[Node]) -> tup
     """
     if not can_detect(target):
         return list(nodes), {}
-    seen = inspect_containers(engine, nodes)
-    instances = detect_instances(target, seen)
+    containers = inspect_containers(engine, nodes)
+    instances = detect_instances(target, containers)
     if not instances:
         return list(nodes), {}
     adopt_instance_options(target, instances)
-    by_name = {name: instance_for_node(instance, seen[name]) for name, instance in instances.items()}
-    others = {name: describe_undetected(container) for name, container in seen.items() if name not in instances}
+    by_name = {name: instance_for_node(instance, containers[name]) for name, instance in instances.items()}
+    others = {name: describe_undetected(container) for name, container in containers.items() if name not in instances}
     return [msgspec.structs.replace(each, instance=by_name.get(each.name)) for each in nodes], others

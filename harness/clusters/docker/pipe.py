@@ -32,9 +32,9 @@ CHUNK = 1 << 16
 EXIT_TIMEOUT_S = 10
 
 
-def main(text: str) -> int:
+def main(plan_json: str) -> int:
     """Create the container and copy bytes both ways until it exits. Return its exit code."""
-    plan = json.loads(text)
+    plan = json.loads(plan_json)
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     engine = Engine()
@@ -100,9 +100,9 @@ def _stopped_by_other_runs(engine: Engine, run: str) -> set[str]:
     """Return the containers that other runs have killed or stopped and will restart themselves."""
     from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
 
-    done = run_once(engine, ["python3", "-I", AGENT, "down", run], run_labels(run, 0, "once"))
+    result = run_once(engine, ["python3", "-I", AGENT, "down", run], run_labels(run, 0, "once"))
     try:
-        return {name for names in json.loads(done.out).values() for name in names}
+        return {name for names in json.loads(result.out).values() for name in names}
     except ValueError:  # unknown: then assume every container to which another run is attached
         return attached_by_other_runs(engine, run)
 

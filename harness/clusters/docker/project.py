@@ -42,13 +42,13 @@ class Project:
         nodes = [msgspec.structs.replace(node, instance=by_name[node.name]) for node in self.nodes if node.name in by_name]
         with self._engine.translate_errors("looking at the containers"):
             snapshots = {node.name: await asyncio.to_thread(Inspector(self._engine).inspect, node.label) for node in nodes}
-        up = {name: each for name, each in snapshots.items() if each.running}
-        await self._endpoints.choose(up, {node.name: node.own_ports(ports) for node in nodes if node.name in up}, patient=False)
+        running = {name: each for name, each in snapshots.items() if each.running}
+        await self._endpoints.choose(running, {node.name: node.own_ports(ports) for node in nodes if node.name in running}, patient=False)
 
         def find_endpoint(node: Node, port: int) -> tuple[str, int]:
-            if node.name not in up:
+            if node.name not in running:
                 raise ConnectionError(f"its container is {snapshots[node.name].detail}")
-            return self._endpoints.endpoint(node.name, port, up[node.name])
+            return self._endpoints.endpoint(node.name, port, running[node.name])
 
         return ClientSite(nodes, options, find_endpoint)
 
@@ -61,28 +61,28 @@ class Project:
 async def open_project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
     """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
-    found: Project | None = None
+    project: Project | None = None
     try:
-        found = await asyncio.to_thread(
+        project = await asyncio.to_thread(
             lambda: Project(engine, *(select_containers(engine, attach) if must_run else (find_nodes(engine, attach, False), [])))
         )
-        yield found
+        yield project
     finally:
-        if found is not None:
-            await asyncio.to_thread(found.close)
+        if project is not None:
+            await asyncio.to_thread(project.close)
         engine.close()
 
 
 @contextlib.asynccontextmanager
 async def open_detected_nodes(attach: Attach, target: Target) -> AsyncIterator[ClientSite]:
     """Yield a site with the containers, running or not, that the target detects as its data nodes. Raise UsageError if there are none."""
-    async with open_project(attach, must_run=False) as opened:
-        seen = {name: each if each.processes else _as_started(each) for name, each in opened.seen.items()}
+    async with open_project(attach, must_run=False) as project:
+        seen = {name: each if each.processes else _as_started(each) for name, each in project.seen.items()}
         instances = {name: each for name, each in detect_instances(target, seen).items() if each.serves}
         if not instances:
             raise UsageError(f"nothing of {target.name} runs there", "nothing was touched", "splitbrain look shows what does")
         adopt_instance_options(target, instances)
-        yield await opened.site(instances, target.ports, target.opt)
+        yield await project.site(instances, target.ports, target.opt)
 
 
 def _as_started(container: Container) -> Container:

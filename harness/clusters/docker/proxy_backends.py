@@ -47,5 +47,5 @@ def _read_connections(table: str) -> Iterator[tuple[int, str]]:
     for fields in map(str.split, table.splitlines()):
         if len(fields) > 3 and ":" in fields[1] and fields[3] != TCP_LISTEN:
             words = bytes.fromhex(fields[2].partition(":")[0])  # Linux prints each 32 bits as a little-endian number
-            address = ipaddress.ip_address(b"".join(words[at : at + 4][::-1] for at in range(0, len(words), 4)))
+            address = ipaddress.ip_address(b"".join(words[offset : offset + 4][::-1] for offset in range(0, len(words), 4)))
             yield int(fields[1].partition(":")[2], 16), str(getattr(address, "ipv4_mapped", None) or address)

@@ -46,13 +46,18 @@ class RestoreResult(NamedTuple):
 
 def write_record(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], more: Mapping[str, str] | None = None) -> None:
     """Record the current state of these containers, with `more` as additional labels. Docker's exceptions propagate."""
-    found, ports = {}, {}
+    recorded_containers, ports = {}, {}
     for name in names:
         inspected = engine.api.inspect_container(name)
         if inspected["State"]["Running"]:
-            found[name] = RecordedContainer(inspected["Id"], read_addresses(inspected))
+            recorded_containers[name] = RecordedContainer(inspected["Id"], read_addresses(inspected))
             ports[name] = read_host_ports(inspected)
-    labels = {**run_labels(run_id, owner_pid, RECORD_ROLE), ATTACHED: ",".join(names), CONTAINERS_LABEL: json.dumps(found), **(more or {})}
+    labels = {
+        **run_labels(run_id, owner_pid, RECORD_ROLE),
+        ATTACHED: ",".join(names),
+        CONTAINERS_LABEL: json.dumps(recorded_containers),
+        **(more or {}),
+    }
     engine.api.create_volume(f"sb-{run_id}-{RECORD_ROLE}", labels={**labels, PORTS_LABEL: json.dumps(ports)})
 
 
@@ -83,12 +88,12 @@ def restore_containers(engine: Engine, run_id: str, names: Collection[str], imag
     `image` is the helper image, which placeholder containers use.
     """
     result = RestoreResult([], [], [])
-    found: dict[str, RecordedContainer] = {}
+    recorded_containers: dict[str, RecordedContainer] = {}
     ports: dict[str, dict[str, list[str]]] = {}
     for volume in engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD_ROLE}"]})["Volumes"] or ():
-        found |= read_record(volume["Labels"])
+        recorded_containers |= read_record(volume["Labels"])
         ports |= json.loads(volume["Labels"].get(PORTS_LABEL, "{}"))
-    down = {name: recorded for name, recorded in found.items() if name in names and _is_down(engine, name, result)}
+    down = {name: recorded for name, recorded in recorded_containers.items() if name in names and _is_down(engine, name, result)}
     restorer = AddressRestorer(engine, run_labels(run_id, 0, "holds"), image)
     failed = restorer.start(
         {name: recorded.homes for name, recorded in down.items()}, lambda name: _start(engine, name, down[name], result)

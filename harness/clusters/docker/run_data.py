@@ -42,12 +42,12 @@ def data_prefix(run_id: str) -> str:
     return f"{run_id}-"
 
 
-async def remove_run_data(target: Target, there: Any, run_id: str) -> tuple[int, str]:
+async def remove_run_data(target: Target, cluster_or_site: Any, run_id: str) -> tuple[int, str]:
     """Remove the run's data through a cluster or a site of the target's nodes, retrying because a node may have just restarted.
 
     Return how many items were removed, and why some may be left ("" if none are).
     """
-    site, deadline = make_target_site(there), time.monotonic() + scale_limit(REMOVE_TIMEOUT_S)
+    site, deadline = make_target_site(cluster_or_site), time.monotonic() + scale_limit(REMOVE_TIMEOUT_S)
     while True:
         try:
             return await asyncio.wait_for(

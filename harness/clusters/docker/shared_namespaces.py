@@ -36,24 +36,26 @@ class SharedNamespaces(NamedTuple):
 
     def dependents(self, name: str) -> dict[str, str]:
         """Return the containers that stop working when this one exits, each with the reason."""
-        found = {guest: f"it shares the network of {name}" for guest, host in self.network.items() if host == name}
-        return found | {guest: f"it shares the process namespace of {name}" for guest, host in self.processes.items() if host == name}
+        network_guests = {guest: f"it shares the network of {name}" for guest, host in self.network.items() if host == name}
+        return network_guests | {
+            guest: f"it shares the process namespace of {name}" for guest, host in self.processes.items() if host == name
+        }
 
     def groups(self, names: Collection[str]) -> list[list[str]]:
         """Group the named containers by the namespaces that they share, directly or indirectly. Omit groups of one."""
-        found: list[set[str]] = []
+        merged_groups: list[set[str]] = []
         # Connected components: each (guest, host) pair merges all groups that contain either of them.
         for pair in [*self.network.items(), *self.processes.items()]:
-            touched = [group for group in found if group & set(pair)]
-            found = [group for group in found if group not in touched] + [set(pair).union(*touched)]
-        return [sorted(group & set(names)) for group in found if len(group & set(names)) > 1]
+            touched = [group for group in merged_groups if group & set(pair)]
+            merged_groups = [group for group in merged_groups if group not in touched] + [set(pair).union(*touched)]
+        return [sorted(group & set(names)) for group in merged_groups if len(group & set(names)) > 1]
 
 
 class NodeSharedNamespaces:
     """`SharedNamespaces` in terms of a run's node names (n1, ...). Containers that are not nodes keep their own names."""
 
-    def __init__(self, nodes: Sequence[Node], known: SharedNamespaces) -> None:
-        self._shared = known
+    def __init__(self, nodes: Sequence[Node], shared: SharedNamespaces) -> None:
+        self._shared = shared
         self._labels = {node.name: node.label for node in nodes if node.label}
         self._names = {label: name for name, label in self._labels.items()}
 
@@ -64,29 +66,29 @@ class NodeSharedNamespaces:
 
     def neighbours(self, node: str) -> tuple[list[str], list[str]]:
         """Return the other nodes, and the other containers, in this node's network namespace."""
-        found = self._shared.neighbours(self._labels.get(node, node))
-        return [self._names[name] for name in found if name in self._names], [name for name in found if name not in self._names]
+        containers = self._shared.neighbours(self._labels.get(node, node))
+        return [self._names[name] for name in containers if name in self._names], [name for name in containers if name not in self._names]
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the nodes and the other containers that stop working when these nodes exit, each with the reason."""
-        found: dict[str, str] = {}
-        waiting = [self._labels.get(node, node) for node in nodes]
-        while waiting:
-            for name, why in self._shared.dependents(waiting.pop()).items():
-                if name not in found and self._names.get(name) not in nodes:
-                    found[name] = why
-                    waiting.append(name)
-        ours = {self._names[name]: why for name, why in found.items() if name in self._names}
-        return ours, {name: why for name, why in found.items() if name not in self._names}
+        reasons: dict[str, str] = {}
+        pending = [self._labels.get(node, node) for node in nodes]
+        while pending:
+            for name, why in self._shared.dependents(pending.pop()).items():
+                if name not in reasons and self._names.get(name) not in nodes:
+                    reasons[name] = why
+                    pending.append(name)
+        dependent_nodes = {self._names[name]: why for name, why in reasons.items() if name in self._names}
+        return dependent_nodes, {name: why for name, why in reasons.items() if name not in self._names}
 
 
 def find_shared_namespaces(engine: Engine) -> SharedNamespaces:
     """Inspect all running containers and return the namespaces that they share. Docker's exceptions propagate."""
     listed = [each["Id"] for each in engine.api.containers() if (each.get("Labels") or {}).get(ROLE) in (None, "node")]
     with ThreadPoolExecutor(THREADS) as pool:
-        found = [each for each in pool.map(lambda container_id: _inspect(engine, container_id), listed) if each]
-    names = {each["Id"]: each["Name"].lstrip("/") for each in found}
-    return SharedNamespaces(_namespace_owners(found, names, "NetworkMode"), _namespace_owners(found, names, "PidMode"))
+        inspections = [each for each in pool.map(lambda container_id: _inspect(engine, container_id), listed) if each]
+    names = {each["Id"]: each["Name"].lstrip("/") for each in inspections}
+    return SharedNamespaces(_namespace_owners(inspections, names, "NetworkMode"), _namespace_owners(inspections, names, "PidMode"))
 
 
 def _inspect(engine: Engine, container_id: str) -> dict[str, Any]:
@@ -96,8 +98,8 @@ def _inspect(engine: Engine, container_id: str) -> dict[str, Any]:
         return {}
 
 
-def _namespace_owners(found: list[dict[str, Any]], names: Mapping[str, str], mode: str) -> dict[str, str]:
+def _namespace_owners(inspections: list[dict[str, Any]], names: Mapping[str, str], mode: str) -> dict[str, str]:
     """Map each container to the one whose namespace it joined, by name. `mode` is "NetworkMode" or "PidMode"."""
-    hosts = {each["Id"]: str(each["HostConfig"].get(mode) or "").partition("container:")[2] for each in found}
+    hosts = {each["Id"]: str(each["HostConfig"].get(mode) or "").partition("container:")[2] for each in inspections}
     name_by_id_or_name = {**{name: name for name in names.values()}, **names}
     return {names[guest]: name_by_id_or_name[host] for guest, host in hosts.items() if host in name_by_id_or_name}

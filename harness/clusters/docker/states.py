@@ -41,7 +41,7 @@ def classify_container(engine: Engine, container: dict[str, Any], others: Sequen
         return ContainerState(False, says="it ends and is restarted again and again")
     if state in STATE_DESCRIPTIONS:
         return ContainerState(False, says=STATE_DESCRIPTIONS[state])
-    code = int(found[1]) if (found := EXIT_CODE.search(status)) else -1
+    code = int(match[1]) if (match := EXIT_CODE.search(status)) else -1
     if code == 0 and not _runs_elsewhere(container, others) and not _always_restarts(engine, container["Id"]):
         return ContainerState(False, finished=True, says="finished with code 0, so it counts as a completed job")
     return ContainerState(False, says=f"down, ended with code {code}")
@@ -52,8 +52,8 @@ def _is_crash_looping(engine: Engine, container: str) -> bool:
     restarts = engine.api.inspect_container(container)["RestartCount"]
     deadline = time.monotonic() + STABLE_AFTER_S
     while restarts and time.monotonic() < deadline:
-        found = engine.api.inspect_container(container)
-        if found["State"]["Restarting"] or not found["State"]["Running"] or found["RestartCount"] != restarts:
+        inspection = engine.api.inspect_container(container)
+        if inspection["State"]["Restarting"] or not inspection["State"]["Running"] or inspection["RestartCount"] != restarts:
             return True
         time.sleep(POLL_INTERVAL_S)
     return False
@@ -75,8 +75,8 @@ def _program(container: dict[str, Any]) -> str:
     words = str(container.get("Command", "")).split()
     if len(words) > 1 and words[1] == "-c":
         return " ".join(words)
-    first = next((i for i, word in enumerate(words) if word.startswith("-")), len(words))
-    return " ".join(words[:first])
+    first_option = next((i for i, word in enumerate(words) if word.startswith("-")), len(words))
+    return " ".join(words[:first_option])
 
 
 def _always_restarts(engine: Engine, container: str) -> bool:

@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 
 from docker.transport import UnixHTTPAdapter
 
-from splitbrain.harness.clusters.docker.context import Endpoint, Tls
+from splitbrain.harness.clusters.docker.context import EngineEndpoint, Tls
 
 CONNECT_TIMEOUT_S = 30
 POLL_INTERVAL_S, ERROR_WAIT_S = 0.02, 0.3
@@ -34,12 +34,12 @@ WOULD_BLOCK_ERRORS = (ssl.SSLWantReadError, ssl.SSLWantWriteError, BlockingIOErr
 class EngineTunnel:
     """A local unix socket that forwards to the Engine. Creating it raises OSError if certificates are unreadable or ssh fails."""
 
-    def __init__(self, to: Endpoint) -> None:
-        self._to, self._tls = to, _tls_context(to.tls) if to.tls is not None else None
+    def __init__(self, endpoint: EngineEndpoint) -> None:
+        self._to, self._tls = endpoint, _tls_context(endpoint.tls) if endpoint.tls is not None else None
         self._folder = tempfile.TemporaryDirectory(prefix="sb-engine-", ignore_cleanup_errors=True)  # readable only by its owner
         self.path = Path(self._folder.name) / "docker.sock"
         self._errors: deque[tuple[float, str]] = deque(maxlen=1)  # when and why the last connection failed
-        self._ssh_master = _SshMaster(to.url, Path(self._folder.name)) if to.url.startswith("ssh:") else None
+        self._ssh_master = _SshMaster(endpoint.url, Path(self._folder.name)) if endpoint.url.startswith("ssh:") else None
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._listener.bind(str(self.path))
         self._listener.listen(64)
@@ -57,16 +57,16 @@ class EngineTunnel:
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                near, _ = self._listener.accept()
-                threading.Thread(target=self._forward, args=(near,), name="docker-road", daemon=True).start()
+                local_socket, _ = self._listener.accept()
+                threading.Thread(target=self._forward, args=(local_socket,), name="docker-road", daemon=True).start()
 
-    def _forward(self, near: socket.socket) -> None:
-        with near:
+    def _forward(self, local_socket: socket.socket) -> None:
+        with local_socket:
             try:
                 if self._ssh_master is not None:
-                    self._errors.extend((time.monotonic(), message) for message in self._ssh_master.forward(near))
+                    self._errors.extend((time.monotonic(), message) for message in self._ssh_master.forward(local_socket))
                 else:
-                    self._forward_tcp(near)
+                    self._forward_tcp(local_socket)
             except OSError as error:  # includes untrusted certificates
                 lacks_client_cert = isinstance(error, ssl.SSLError) and self._to.tls is not None and not self._to.tls.cert
                 message = f"{error.strerror or error}{'; no client certificate is configured' if lacks_client_cert else ''}"
@@ -76,17 +76,17 @@ class EngineTunnel:
         """Return why a connection has just failed, waiting briefly for the reason, or "" if it is unknown."""
         deadline = time.monotonic() + ERROR_WAIT_S
         while time.monotonic() < deadline:
-            if found := [message for at, message in self._errors if at > deadline - 2 * ERROR_WAIT_S]:
-                return found[0]
+            if recent := [message for at, message in self._errors if at > deadline - 2 * ERROR_WAIT_S]:
+                return recent[0]
             time.sleep(POLL_INTERVAL_S)
         return ""
 
-    def _forward_tcp(self, near: socket.socket) -> None:
+    def _forward_tcp(self, local_socket: socket.socket) -> None:
         parts = urlsplit(self._to.url)
-        far = socket.create_connection((parts.hostname or "", parts.port or 0), CONNECT_TIMEOUT_S)
-        far.settimeout(None if self._tls is None else CONNECT_TIMEOUT_S)  # timeout of the handshake
-        with far if self._tls is None else self._tls.wrap_socket(far, server_hostname=parts.hostname) as far:
-            copy_both_ways(near, far)
+        engine_socket = socket.create_connection((parts.hostname or "", parts.port or 0), CONNECT_TIMEOUT_S)
+        engine_socket.settimeout(None if self._tls is None else CONNECT_TIMEOUT_S)  # timeout of the handshake
+        with engine_socket if self._tls is None else self._tls.wrap_socket(engine_socket, server_hostname=parts.hostname) as engine_socket:
+            copy_both_ways(local_socket, engine_socket)
 
 
 class SinglePoolAdapter(UnixHTTPAdapter):  # type: ignore[misc]
@@ -124,14 +124,14 @@ class _SshMaster:
                     raise OSError(f"ssh: {(stderr_file.read().strip().splitlines() or ['it did not log in'])[-1]}")
                 time.sleep(POLL_INTERVAL_S)
 
-    def forward(self, near: socket.socket) -> list[str]:
+    def forward(self, local_socket: socket.socket) -> list[str]:
         """Serve one connection, letting ssh read and write the socket directly. Return ssh's error message, if any."""
         command = [*self._ssh, *self._host, self._dial]
-        done = subprocess.run(
-            command, stdin=near.fileno(), stdout=near.fileno(), stderr=subprocess.PIPE, start_new_session=True, check=False
+        result = subprocess.run(
+            command, stdin=local_socket.fileno(), stdout=local_socket.fileno(), stderr=subprocess.PIPE, start_new_session=True, check=False
         )
-        message = done.stderr.decode(errors="replace").strip().splitlines()
-        return [f"ssh: {message[-1]}"] if done.returncode and message else []
+        message = result.stderr.decode(errors="replace").strip().splitlines()
+        return [f"ssh: {message[-1]}"] if result.returncode and message else []
 
     def close(self) -> None:
         """Log out, which closes all connections."""
@@ -139,37 +139,37 @@ class _SshMaster:
         self._process.communicate()
 
 
-def copy_both_ways(near: socket.socket, far: socket.socket) -> None:
+def copy_both_ways(local_socket: socket.socket, engine_socket: socket.socket) -> None:
     """Copy bytes both ways until both directions have ended. Use one thread, because a TLS connection shares its state between them."""
-    other = {near: far, far: near}
-    for each in other:
-        each.setblocking(False)
-    open_ends = [near, far]
+    peer_of = {local_socket: engine_socket, engine_socket: local_socket}
+    for sock in peer_of:
+        sock.setblocking(False)
+    open_ends = [local_socket, engine_socket]
     while open_ends:
         # TLS may hold decrypted bytes that select cannot see, so read those first.
-        buffered = isinstance(far, ssl.SSLSocket) and far in open_ends and far.pending()
-        for each in [far] if buffered else select.select(open_ends, [], [])[0]:
+        buffered = isinstance(engine_socket, ssl.SSLSocket) and engine_socket in open_ends and engine_socket.pending()
+        for sock in [engine_socket] if buffered else select.select(open_ends, [], [])[0]:
             try:
-                data = each.recv(CHUNK)
+                data = sock.recv(CHUNK)
             except WOULD_BLOCK_ERRORS:
                 continue  # an incomplete TLS record, or one without data
             if data:
-                _send(other[each], data)
+                _send(peer_of[sock], data)
                 continue
-            open_ends.remove(each)
+            open_ends.remove(sock)
             with contextlib.suppress(OSError):
-                socket.socket.shutdown(other[each], socket.SHUT_WR)  # below TLS, whose shutdown would close both directions
+                socket.socket.shutdown(peer_of[sock], socket.SHUT_WR)  # below TLS, whose shutdown would close both directions
 
 
-def _send(to: socket.socket, data: bytes) -> None:
+def _send(sock: socket.socket, data: bytes) -> None:
     view = memoryview(data)
     while view:
         try:
-            view = view[to.send(view) :]
+            view = view[sock.send(view) :]
         except ssl.SSLWantReadError:
-            select.select([to], [], [])
+            select.select([sock], [], [])
         except (ssl.SSLWantWriteError, BlockingIOError):
-            select.select([], [to], [])
+            select.select([], [sock], [])
 
 
 def _tls_context(tls: Tls) -> ssl.SSLContext:

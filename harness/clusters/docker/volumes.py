@@ -36,11 +36,11 @@ def create_disks(engine: Engine, run_id: str, owner_pid: int, nodes: Sequence[st
     """Create a device with a file system for each node, and return the fault agent's report. Docker's exceptions propagate."""
     name = f"sb-{run_id}-{ROLE_DISKS}"
     engine.api.create_volume(name, labels=run_labels(run_id, owner_pid, ROLE_DISKS))
-    places = {node: {"image": f"{DISKS_FOLDER}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
-    command = ["python3", "-I", AGENT, *volumes.make_arguments(run_id, places, autoclear=False)]
-    host = {**LOOP_DEVICE_ACCESS, "binds": [*LOOP_DEVICE_ACCESS["binds"], f"{name}:{DISKS_FOLDER}"]}
-    done = run_once(engine, command, run_labels(run_id, owner_pid, "once"), host)
-    return volumes.parse_volume_report(done.code, done.out, done.err)
+    disk_specs = {node: {"image": f"{DISKS_FOLDER}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
+    command = ["python3", "-I", AGENT, *volumes.make_arguments(run_id, disk_specs, autoclear=False)]
+    host_config = {**LOOP_DEVICE_ACCESS, "binds": [*LOOP_DEVICE_ACCESS["binds"], f"{name}:{DISKS_FOLDER}"]}
+    result = run_once(engine, command, run_labels(run_id, owner_pid, "once"), host_config)
+    return volumes.parse_volume_report(result.code, result.out, result.err)
 
 
 def create_device_volume(engine: Engine, name: str, device: str, labels: dict[str, str]) -> None:
@@ -50,18 +50,18 @@ def create_device_volume(engine: Engine, name: str, device: str, labels: dict[st
 
 def free_disks(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     """Free the devices of a run whose containers are gone. Return the number freed and a message for each failure."""
-    wanted = {"label": [f"{RUN}={run_id}", f"{LABEL}=1"]}
-    if not any(is_disk_image_volume(each) for each in engine.api.volumes(filters=wanted)["Volumes"] or ()):
+    label_filter = {"label": [f"{RUN}={run_id}", f"{LABEL}=1"]}
+    if not any(is_disk_image_volume(each) for each in engine.api.volumes(filters=label_filter)["Volumes"] or ()):
         return 0, []
     image = find_helper_image(engine)
     if not image:
         return 0, [f"loop devices of run {run_id}: the helper's image is missing (splitbrain prepare builds it)"]
     command = ["python3", "-I", AGENT, *volumes.drop_arguments(run_id)]
-    done = run_once(engine, command, run_labels(run_id, 0, "once"), LOOP_DEVICE_ACCESS, image=image)
+    result = run_once(engine, command, run_labels(run_id, 0, "once"), LOOP_DEVICE_ACCESS, image=image)
     try:
-        answer = json.loads(done.out)
+        answer = json.loads(result.out)
     except ValueError:
-        return 0, [f"loop devices of run {run_id} could not be looked for: {(done.err or done.out).strip()[-200:]}"]
+        return 0, [f"loop devices of run {run_id} could not be looked for: {(result.err or result.out).strip()[-200:]}"]
     return len(answer["removed"]), list(answer["left"])
 
 
@@ -75,5 +75,5 @@ def find_helper_image(engine: Engine) -> str:
     if engine.image_id(helper_tag()):
         return helper_tag()
     name = helper_tag().rpartition(":")[0]
-    found = sorted(engine.api.images(name=name), key=lambda each: int(each["Created"]), reverse=True)
-    return str(found[0]["Id"]) if found else ""
+    images = sorted(engine.api.images(name=name), key=lambda each: int(each["Created"]), reverse=True)
+    return str(images[0]["Id"]) if images else ""

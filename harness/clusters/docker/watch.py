@@ -67,10 +67,10 @@ class EventWatcher:
         """Start watching."""
         self._thread.start()
 
-    def expect_exit(self, node: str, number: int = 1) -> None:
+    def expect_exit(self, node: str, count: int = 1) -> None:
         """Add to the number of exits that are expected of the node; -1 withdraws one."""
         with self._lock:
-            self._expected[node] += number
+            self._expected[node] += count
 
     def close(self) -> None:
         """Stop watching."""
@@ -114,12 +114,12 @@ class EventWatcher:
             with self._lock:
                 expected = self._expected[node] > 0
                 self._expected[node] -= expected
-            told = (node, int(event["Actor"]["Attributes"].get("exitCode", -1)), expected)
+            exit_arguments = (node, int(event["Actor"]["Attributes"].get("exitCode", -1)), expected)
             if expected or node not in self._signalled:
-                self._on_exit(*told)
+                self._on_exit(*exit_arguments)
             else:
                 # This may be a `docker stop`. Report the exit only if no `stop` event cancels the timer.
-                self._held_back[node] = threading.Timer(scale_limit(STOP_EVENT_WAIT_S), self._on_exit, told)
+                self._held_back[node] = threading.Timer(scale_limit(STOP_EVENT_WAIT_S), self._on_exit, exit_arguments)
                 self._held_back[node].start()
 
 
@@ -188,22 +188,22 @@ def find_secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
 
     A value that a non-secret variable has too, such as a user name, does not count as a secret.
     """
-    named = dict(text.partition("=")[::2] for text in env)
-    candidates = {*also, *(value for name, value in named.items() if SECRET_NAME.search(name))}
-    known = {value for name, value in named.items() if not SECRET_NAME.search(name)}
-    return sorted((value for value in candidates - known if len(value) >= MIN_SECRET_LENGTH), key=len, reverse=True)
+    variables = dict(text.partition("=")[::2] for text in env)
+    candidates = {*also, *(value for name, value in variables.items() if SECRET_NAME.search(name))}
+    public_values = {value for name, value in variables.items() if not SECRET_NAME.search(name)}
+    return sorted((value for value in candidates - public_values if len(value) >= MIN_SECRET_LENGTH), key=len, reverse=True)
 
 
-def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:
+def read_last_line(engine: Engine, inspection: Mapping[str, Any]) -> str:
     """Return a container's last line of output with secrets masked, or "" if its log driver keeps none.
 
     The container is given by its `docker inspect` output.
     """
     try:
-        text: str = engine.api.logs(shown["Id"], tail=5).decode(errors="replace")
+        text: str = engine.api.logs(inspection["Id"], tail=5).decode(errors="replace")
     except DOCKER_ERRORS:
         return ""
-    for secret in find_secrets(shown["Config"].get("Env") or ()):
+    for secret in find_secrets(inspection["Config"].get("Env") or ()):
         text = text.replace(secret, "…")
     return mask(text).strip().rpartition("\n")[2][:300]
 

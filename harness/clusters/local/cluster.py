@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
@@ -76,7 +76,7 @@ class LocalCluster:
         self.links = self.network or self.relays
         if self.network is not None:
             self.lacks = {**self.lacks, CLIENTS: "clients of these nodes have no connections that could be cut"}  # type: ignore[misc]
-        self.plane = AgentPlane(self, spec.emit, spec.say)
+        self.plane = AgentBackend(self, spec.emit, spec.say)
         self.programs: dict[str, Path] = {}
         self.running: dict[str, ServiceProcess] = {}
         self.versions = NodeVersions(spec.target)
@@ -153,8 +153,8 @@ class LocalCluster:
         image = {node.name: str(self.root / volumes.image_name(self.run_id, node.name)) for node in self.nodes}
         places = {node.name: {"image": image[node.name], "mount": self._disk(node)} for node in self.nodes}
         argv = [*_agent_program(), *volumes.make_arguments(self.run_id, places, autoclear=True)]
-        done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-        self.volumes = volumes.parse_volume_report(done.returncode, done.stdout, done.stderr)
+        result = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
+        self.volumes = volumes.parse_volume_report(result.returncode, result.stdout, result.stderr)
         self._devices = dict(self.volumes.get("devices", {}))
         self._device_fds = [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in self._devices.values()]
 
@@ -162,9 +162,9 @@ class LocalCluster:
         (self.root / "net").mkdir(parents=True, exist_ok=True)
         names = [node.name for node in self.nodes]
         argv = [sys.executable, "-I", "-m", "splitbrain.harness.clusters.local.net", str(self.root / "net"), BRIDGE, NETWORK, *names]
-        done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60)
-        if done.returncode:
-            message = (done.stderr or done.stdout).strip().rpartition("\n")[2]
+        result = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60)
+        if result.returncode:
+            message = (result.stderr or result.stdout).strip().rpartition("\n")[2]
             raise SetupError(
                 f"the network of the nodes could not be made: {message}",
                 "nothing was run",
@@ -235,8 +235,8 @@ class LocalCluster:
         async with self.node_locks[node]:
             self.versions.set(node, target)
             if wiped:
-                (found,) = self._nodes_named([node])
-                await asyncio.to_thread(_empty_folder, Path(self.data(found)))
+                (named_node,) = self._nodes_named([node])
+                await asyncio.to_thread(_empty_folder, Path(self.data(named_node)))
 
     def offers(self) -> Sequence[Mechanism]:
         """Return the available version and membership changes."""
@@ -261,8 +261,8 @@ class LocalCluster:
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
         """Send SIGTERM to the services, and return the nodes that had to be killed."""
-        ended = await asyncio.gather(*(self._stop(name, limit_s) for name in nodes))
-        return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
+        graceful_exits = await asyncio.gather(*(self._stop(name, limit_s) for name in nodes))
+        return [name for name, graceful in zip(nodes, graceful_exits, strict=True) if not graceful]
 
     async def _stop(self, name: str, limit_s: float) -> bool:
         async with self.node_locks[name]:
@@ -279,11 +279,13 @@ class LocalCluster:
     async def place(self, node: str) -> NodeLocation:
         """Return a node's current processes, namespace and addresses."""
         status = await self.status(node)
-        found = next(each for each in self.nodes if each.name == node)
+        named_node = next(each for each in self.nodes if each.name == node)
         bridges = {NET: BRIDGE} if self.relays is None else {}
         device = self._devices.get(node, "")
-        disk = self._disk(found) if device else ""
-        return NodeLocation(status.pids, self._netns(node), [(NET, self.address(found))], bridges, "", self.data(found), disk, device)
+        disk = self._disk(named_node) if device else ""
+        return NodeLocation(
+            status.pids, self._netns(node), [(NET, self.address(named_node))], bridges, "", self.data(named_node), disk, device
+        )
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = EMPTY_ENV) -> Completed:
         """Run a command in the node's namespaces. It is killed on cancellation, and on a timeout, which gives exit code 124."""
@@ -395,6 +397,6 @@ def _empty_folder(folder: Path) -> None:
 
 
 def _agent_program() -> list[str]:
-    found = importlib.util.find_spec("splitbrain.nemeses")
-    assert found is not None and found.submodule_search_locations
-    return [sys.executable, "-I", "-u", str(Path(next(iter(found.submodule_search_locations))) / "agent")]
+    package_spec = importlib.util.find_spec("splitbrain.nemeses")
+    assert package_spec is not None and package_spec.submodule_search_locations
+    return [sys.executable, "-I", "-u", str(Path(next(iter(package_spec.submodule_search_locations))) / "agent")]

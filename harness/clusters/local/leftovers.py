@@ -38,8 +38,8 @@ def kill_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     killed = failed = 0
     for pid, environ in _node_processes():
         owner = environ.get(OWNER_ENV_VAR, "")
-        alive = bool(owner) and process_identity(int(owner.partition(":")[0])) == owner
-        if (alive and not everyone) or (only and environ[RUN_ENV_VAR] != only):
+        owner_alive = bool(owner) and process_identity(int(owner.partition(":")[0])) == owner
+        if (owner_alive and not everyone) or (only and environ[RUN_ENV_VAR] != only):
             continue
         who = f"{environ.get(NODE_ENV_VAR)} of run {environ[RUN_ENV_VAR]}"
         try:
@@ -51,8 +51,8 @@ def kill_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
         except PermissionError:
             failed += 1
             say(f"{who} (process {pid}) belongs to another user.\nWay out: sudo splitbrain heal")
-    removed, kept = remove_empty_cgroups(everyone, say, only)
-    return killed + removed, failed + kept
+    removed, failed_cgroups = remove_empty_cgroups(everyone, say, only)
+    return killed + removed, failed + failed_cgroups
 
 
 def remove_empty_cgroups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
@@ -81,12 +81,17 @@ def _agent_cgroups() -> list[str]:
     """Return the folders of control groups that are named as agents name them: splitbrain_<run>_<node>."""
     with open("/proc/self/mountinfo") as file:
         mounts = [row.split(" - ")[0].split()[4] for row in file if " - cgroup" in row]
-    return [where for mount in mounts for where, _, _ in os.walk(mount, topdown=False) if os.path.basename(where).startswith("splitbrain_")]
+    return [
+        folder for mount in mounts for folder, _, _ in os.walk(mount, topdown=False) if os.path.basename(folder).startswith("splitbrain_")
+    ]
 
 
-def _may_have_created(folder: str, since: float, run: str) -> bool:
+def _may_have_created(folder: str, agent_started_at: float, run: str) -> bool:
     """Return True if the agent is older than the group, and belongs to the group's run or to an unknown one."""
-    return os.path.basename(folder).startswith(f"splitbrain_{run}_" if run else "splitbrain_") and since <= os.stat(folder).st_mtime + 1
+    return (
+        os.path.basename(folder).startswith(f"splitbrain_{run}_" if run else "splitbrain_")
+        and agent_started_at <= os.stat(folder).st_mtime + 1
+    )
 
 
 def _agents() -> Iterator[tuple[float, str]]:
@@ -108,12 +113,12 @@ def _agents() -> Iterator[tuple[float, str]]:
 
 def _node_processes() -> Iterator[tuple[int, dict[str, str]]]:
     """Yield the node processes in our pid namespace. Pids from a sandbox or container would mean other processes here."""
-    ours = os.readlink("/proc/self/ns/pid")
+    own_namespace = os.readlink("/proc/self/ns/pid")
     for name in os.listdir("/proc"):
         if not name.isdigit() or int(name) == os.getpid():
             continue
         with contextlib.suppress(OSError):
-            if os.readlink(f"/proc/{name}/ns/pid") != ours:
+            if os.readlink(f"/proc/{name}/ns/pid") != own_namespace:
                 continue
             with open(f"/proc/{name}/environ", "rb") as file:
                 pairs = (item.partition(b"=") for item in file.read().split(b"\0"))

@@ -70,8 +70,8 @@ class RelayLinks:
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
         """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""
-        found: float | None = await self._request("probe", src=src, dst=dst, size=size, limit_s=limit_s)
-        return found
+        seconds: float | None = await self._request("probe", src=src, dst=dst, size=size, limit_s=limit_s)
+        return seconds
 
     async def worsen(self, pairs: Mapping[tuple[str, str], Mapping[str, float]]) -> None:
         """Replace the set of degraded pairs, each with its delay_ms, jitter_ms and rate_kbit."""

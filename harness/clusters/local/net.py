@@ -35,14 +35,14 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
     # The namespace files live on a private tmpfs, so they disappear with the sandbox.
     call_libc("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", 0, b"size=64k")
     prefix = ipaddress.ip_network(network).prefixlen
-    with IPRoute() as outer:
+    with IPRoute() as sandbox_netlink:
         # Bring up loopback (always interface 1), then the bridge. Its address (.1) lets the harness reach the nodes.
-        outer.link("set", index=1, state="up")
-        outer.link("add", ifname=bridge, kind="bridge", br_mcast_snooping=0)
-        bridge_index = outer.link_lookup(ifname=bridge)[0]
-        outer.addr("add", index=bridge_index, address=str(ipaddress.ip_network(network)[1]), prefixlen=prefix)
-        outer.link("set", index=bridge_index, state="up")
-        for number, node in enumerate(nodes):
+        sandbox_netlink.link("set", index=1, state="up")
+        sandbox_netlink.link("add", ifname=bridge, kind="bridge", br_mcast_snooping=0)
+        bridge_index = sandbox_netlink.link_lookup(ifname=bridge)[0]
+        sandbox_netlink.addr("add", index=bridge_index, address=str(ipaddress.ip_network(network)[1]), prefixlen=prefix)
+        sandbox_netlink.link("set", index=bridge_index, state="up")
+        for node_index, node in enumerate(nodes):
             namespace_file = folder / node
             namespace_file.touch()
             # Create a namespace, keep it alive by bind-mounting it on a file, and go back.
@@ -51,17 +51,17 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
             call_libc("setns", own_namespace, CLONE_NEWNET)
             node_namespace = os.open(namespace_file, os.O_RDONLY)
             # Connect the node with a veth pair: sb-NODE is on the bridge, and eth0 is in the node's namespace.
-            outer.link("add", ifname=f"sb-{node}", kind="veth", peer={"ifname": "eth0", "net_ns_fd": node_namespace})
-            port = outer.link_lookup(ifname=f"sb-{node}")[0]
-            outer.link("set", index=port, master=bridge_index, state="up")
+            sandbox_netlink.link("add", ifname=f"sb-{node}", kind="veth", peer={"ifname": "eth0", "net_ns_fd": node_namespace})
+            bridge_port = sandbox_netlink.link_lookup(ifname=f"sb-{node}")[0]
+            sandbox_netlink.link("set", index=bridge_port, master=bridge_index, state="up")
             # A netlink socket acts on the namespace in which it was opened, so enter the node's to configure its end.
             call_libc("setns", node_namespace, CLONE_NEWNET)
             Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")  # leave only the address that partitions block
-            with IPRoute() as inner:
-                inner.link("set", index=1, state="up")
-                eth0 = inner.link_lookup(ifname="eth0")[0]
-                inner.addr("add", index=eth0, address=node_address(number, network), prefixlen=prefix)
-                inner.link("set", index=eth0, state="up")
+            with IPRoute() as node_netlink:
+                node_netlink.link("set", index=1, state="up")
+                eth0 = node_netlink.link_lookup(ifname="eth0")[0]
+                node_netlink.addr("add", index=eth0, address=node_address(node_index, network), prefixlen=prefix)
+                node_netlink.link("set", index=eth0, state="up")
             call_libc("setns", own_namespace, CLONE_NEWNET)
             os.close(node_namespace)
 

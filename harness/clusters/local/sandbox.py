@@ -43,14 +43,14 @@ class NamespacesForbidden(Exception):
 def call_libc(name: str, *arguments: object) -> None:
     """Call a libc function by name. Raise OSError if it fails."""
     if getattr(libc, name)(*arguments) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{name}: {os.strerror(number)}")
+        errno = ctypes.get_errno()
+        raise OSError(errno, f"{name}: {os.strerror(errno)}")
 
 
-def die_with_parent(parent: int) -> None:
+def die_with_parent(parent_pid: int) -> None:
     """Arrange for this process to be killed when its parent dies. Exit at once if that has already happened."""
     call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    if os.getppid() != parent:
+    if os.getppid() != parent_pid:
         os._exit(255)
 
 
@@ -63,25 +63,25 @@ def run_in_sandbox(main: Callable[[], int]) -> int:
     sys.stdout.flush()
     sys.stderr.flush()
     error_reader, error_writer = os.pipe()
-    parent = os.getpid()
+    parent_pid = os.getpid()
     # Each child inherits this mask and unblocks the signals only once it has handlers for them.
     previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED_SIGNALS)
-    supervisor = os.fork()
-    if supervisor == 0:
+    supervisor_pid = os.fork()
+    if supervisor_pid == 0:
         os.close(error_reader)
-        _supervisor_main(main, parent, error_writer)
+        _supervisor_main(main, parent_pid, error_writer)
     os.close(error_writer)
     signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
-    previous_handlers = _pass_signals_to(supervisor)
+    previous_handlers = _pass_signals_to(supervisor_pid)
     try:
         with os.fdopen(error_reader) as pipe:
             # The children write a setup error here, or close the pipe on success. So it cannot be confused with an exit code
             # of `main`.
             setup_error = pipe.read()
-        code = _wait(supervisor)
+        code = _wait(supervisor_pid)
     finally:
-        for number, handler in previous_handlers.items():
-            signal.signal(number, handler)
+        for signal_number, handler in previous_handlers.items():
+            signal.signal(signal_number, handler)
     if setup_error:
         raise NamespacesForbidden(setup_error)
     return code
@@ -96,24 +96,24 @@ def sandbox_unavailable_reason() -> str:
     return ""
 
 
-def _supervisor_main(main: Callable[[], int], parent: int, error_writer: int) -> NoReturn:
+def _supervisor_main(main: Callable[[], int], parent_pid: int, error_writer: int) -> NoReturn:
     """Be the supervisor: create the namespaces, fork their init process, and exit with its exit code."""
     try:
         os.setpgid(0, 0)  # so Ctrl-C reaches only the command, which forwards it once
-        die_with_parent(parent)
+        die_with_parent(parent_pid)
         _unshare()
         # Inside the pid namespace getppid() is 0, so init learns from this pipe whether its parent is still alive.
         ready_reader, ready_writer = os.pipe()
-        init = os.fork()
-        if init == 0:
+        init_pid = os.fork()
+        if init_pid == 0:
             os.close(ready_writer)
             _init_main(main, error_writer, ready_reader)
         os.close(ready_reader)
         os.close(error_writer)
-        _pass_signals_to(init)
+        _pass_signals_to(init_pid)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED_SIGNALS)
         os.write(ready_writer, b"1")
-        os._exit(_wait(init))
+        os._exit(_wait(init_pid))
     except BaseException as error:
         _report_error(error_writer, error)
     os._exit(255)
@@ -121,11 +121,11 @@ def _supervisor_main(main: Callable[[], int], parent: int, error_writer: int) ->
 
 def _unshare() -> None:
     """Enter new mount and network namespaces, and put future children into a new pid namespace."""
-    user, group = os.geteuid(), os.getegid()
-    call_libc("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | (CLONE_NEWUSER if user else 0))
-    if user:
+    uid, gid = os.geteuid(), os.getegid()
+    call_libc("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | (CLONE_NEWUSER if uid else 0))
+    if uid:
         # Become root inside the user namespace. An unprivileged process must deny setgroups before it may write gid_map.
-        for name, text in (("setgroups", "deny"), ("uid_map", f"0 {user} 1"), ("gid_map", f"0 {group} 1")):
+        for name, text in (("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1")):
             with open(f"/proc/self/{name}", "w") as file:
                 file.write(text)
     with contextlib.suppress(OSError):  # Linux may be built without IPC namespaces
@@ -142,17 +142,17 @@ def _init_main(main: Callable[[], int], error_writer: int, ready_reader: int) ->
         _unmount_foreign_disks()
         # The inherited /proc shows the pids outside. A new one shows those of this pid namespace.
         call_libc("mount", b"proc", b"/proc", b"proc", 0, None)
-        run = os.fork()
-        if run == 0:
+        run_pid = os.fork()
+        if run_pid == 0:
             os.close(error_writer)
             _run_main(main)
         os.close(error_writer)
-        _pass_signals_to(run)
+        _pass_signals_to(run_pid)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED_SIGNALS)
         # Orphans in the sandbox become children of init, so waiting for any child reaps them.
         while True:
             pid, status = os.wait()
-            if pid == run:
+            if pid == run_pid:
                 os._exit(_exit_code(status))
     except BaseException as error:
         _report_error(error_writer, error)
@@ -177,9 +177,9 @@ def _run_main(main: Callable[[], int]) -> NoReturn:
     """Be the run: call `main` and exit with its result, never returning into the caller's code."""
     code = 255
     try:
-        for number in FORWARDED_SIGNALS:
+        for signal_number in FORWARDED_SIGNALS:
             # SIGTERM too raises KeyboardInterrupt, so both signals end the run in the same way.
-            signal.signal(number, signal.default_int_handler)
+            signal.signal(signal_number, signal.default_int_handler)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED_SIGNALS)
         call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         code = main()
@@ -199,11 +199,11 @@ def _report_error(error_writer: int, error: BaseException) -> None:
 def _pass_signals_to(pid: int) -> dict[int, Any]:
     """Forward SIGINT and SIGTERM to a process, and return the previous handlers."""
 
-    def pass_on(number: int, _frame: object) -> None:
+    def pass_on(signal_number: int, _frame: object) -> None:
         with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
+            os.kill(pid, signal_number)
 
-    return {number: signal.signal(number, pass_on) for number in FORWARDED_SIGNALS}
+    return {signal_number: signal.signal(signal_number, pass_on) for signal_number in FORWARDED_SIGNALS}
 
 
 def _wait(pid: int) -> int:

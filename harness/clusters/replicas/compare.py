@@ -49,41 +49,46 @@ async def compare_replicas(target: Target, site: ClientSite, prefix: str, lasts_
     """Compare until all nodes are equal or `lasts_s` has passed, calling `tell` with each result. Return the last result."""
     begun = time.monotonic()
     while True:
-        compared = await _compare_twice(target, site, prefix)
-        compared.took_s = round(time.monotonic() - begun, 2)
-        tell(compared)
-        if compared.equal or compared.took_s >= lasts_s:
-            return compared
-        await asyncio.sleep(min(POLL_INTERVAL_S, max(0.0, lasts_s - compared.took_s)))
+        comparison = await _compare_twice(target, site, prefix)
+        comparison.took_s = round(time.monotonic() - begun, 2)
+        tell(comparison)
+        if comparison.equal or comparison.took_s >= lasts_s:
+            return comparison
+        await asyncio.sleep(min(POLL_INTERVAL_S, max(0.0, lasts_s - comparison.took_s)))
 
 
 async def _compare_twice(target: Target, site: ClientSite, prefix: str) -> Comparison:
     """Compare the replicas. If they differ, compare again and keep only the differences that both comparisons found."""
-    found = Comparison({node.name: node.label or node.name for node in site.nodes})
-    before = None
+    comparison = Comparison({node.name: node.label or node.name for node in site.nodes})
+    first_entries = None
     while True:
         snapshot = await snapshot_replicas(target, site.accesses(DUMP_TIMEOUT_S), prefix, DUMP_TIMEOUT_S)
         differing = find_differences(snapshot.dumps, target, site.nodes)
         entries = {entry for each in differing for entry in each.entries}
-        if before is not None or not differing:
-            found.keys, found.silent = len(set().union(*snapshot.dumps.values())), dict(snapshot.silent)
-            found.differences = [kept for each in differing if (kept := each.restrict_to(before or set())) is not None]
-            found.equal = not found.differences and not found.silent
-            return found
-        before = entries
+        if first_entries is not None or not differing:
+            comparison.keys, comparison.silent = len(set().union(*snapshot.dumps.values())), dict(snapshot.silent)
+            comparison.differences = [
+                confirmed for each in differing if (confirmed := each.restrict_to(first_entries or set())) is not None
+            ]
+            comparison.equal = not comparison.differences and not comparison.silent
+            return comparison
+        first_entries = entries
         await asyncio.sleep(CONFIRM_DELAY_S)
 
 
-def build_difference_table(compared: Comparison) -> Any:
+def build_difference_table(comparison: Comparison) -> Any:
     """Return the differences side by side, as a rich renderable."""
     from rich.table import Table
     from rich.text import Text
 
     rendered = Table(box=None, pad_edge=False, header_style="dim")
-    answered = [node for node in compared.nodes if node not in compared.silent]
-    for name in ("key", *(compared.nodes[node] if compared.nodes[node] == node else f"{node} {compared.nodes[node]}" for node in answered)):
+    answered = [node for node in comparison.nodes if node not in comparison.silent]
+    for name in (
+        "key",
+        *(comparison.nodes[node] if comparison.nodes[node] == node else f"{node} {comparison.nodes[node]}" for node in answered),
+    ):
         rendered.add_column(name, overflow="fold")
-    for each in compared.differences[:MAX_ROWS]:
+    for each in comparison.differences[:MAX_ROWS]:
         rendered.add_row(Text(each.key), *(Text(_format_cell(each, node)) for node in answered))
     return rendered
 
@@ -94,21 +99,22 @@ def _format_cell(difference: Difference, node: str) -> str:
     return format_short_json(difference.values[node]) if node in difference.values else "-"
 
 
-def summarize_comparison(compared: Comparison) -> list[str]:
+def summarize_comparison(comparison: Comparison) -> list[str]:
     """Return the result as lines of text."""
-    count, total = len(compared.differences), len(compared.nodes)
-    names = {node: node if label == node else f"{node} ({label})" for node, label in compared.nodes.items()}
-    lines = [f"{names[node]} did not answer: {why}" for node, why in compared.silent.items()]
-    answered = total - len(compared.silent)
+    count, total = len(comparison.differences), len(comparison.nodes)
+    names = {node: node if label == node else f"{node} ({label})" for node, label in comparison.nodes.items()}
+    lines = [f"{names[node]} did not answer: {why}" for node, why in comparison.silent.items()]
+    answered = total - len(comparison.silent)
     if count > MAX_ROWS:
         lines.append(f"only {MAX_ROWS} of these are shown; --json has all")
-    same = f"hold the same {compared.keys} keys" if compared.keys > 1 else "hold the same key" if compared.keys else "hold no key"
+    same = f"hold the same {comparison.keys} keys" if comparison.keys > 1 else "hold the same key" if comparison.keys else "hold no key"
     if count:
         lines.append(
-            f"DIFFERENT  {count} of {compared.keys} keys differ{'s' * (count == 1)} between {answered} nodes, after {compared.took_s:g} s"
+            f"DIFFERENT  {count} of {comparison.keys} keys differ{'s' * (count == 1)} between {answered} nodes, after "
+            f"{comparison.took_s:g} s"
         )
-    elif compared.equal:
-        lines.append(f"EQUAL      {answered} nodes {same}, after {compared.took_s:g} s")
+    elif comparison.equal:
+        lines.append(f"EQUAL      {answered} nodes {same}, after {comparison.took_s:g} s")
     elif answered > 1:
         lines.append(f"UNKNOWN    {answered} of {total} nodes answered; those {same}")
     else:

@@ -43,7 +43,7 @@ MAX_POINTS = 400  # per time series in the report
 MAX_DROPS = 20  # the largest drops in a node's entry count are kept
 
 
-class Heal(msgspec.Struct):
+class HealedPeriod(msgspec.Struct):
     """A period without faults, starting at `at_s`. `apart` entries differed; `equal_after_s` is None if they still did when it ended."""
 
     at_s: float
@@ -77,7 +77,7 @@ class ConvergenceResult(msgspec.Struct):
 
     keys: int = 0
     worst: int = 0
-    heals: list[Heal] = []
+    heals: list[HealedPeriod] = []
     still: int = 0
     still_keys: int = 0
     examples: list[Difference] = []
@@ -96,16 +96,16 @@ class ConvergenceResult(msgspec.Struct):
     def record_sizes(self, begun_s: float, ended_s: float, dumps: Mapping[str, Dump]) -> None:
         """Record how many entries each node holds, and any drop since the previous comparison."""
         for node, dump in dumps.items():
-            course = self.held.setdefault(node, [])
-            now = sum(len(value) if isinstance(value, list) else 1 for value in dump.values())
-            if course and course[-1][1] > now:
-                self.shrank.append(EntryDrop(node, (course[-1][0], round(ended_s, 2)), course[-1][1], now))
-                self.shrank.sort(key=lambda one: one.after - one.before)
+            series = self.held.setdefault(node, [])
+            size = sum(len(value) if isinstance(value, list) else 1 for value in dump.values())
+            if series and series[-1][1] > size:
+                self.shrank.append(EntryDrop(node, (series[-1][0], round(ended_s, 2)), series[-1][1], size))
+                self.shrank.sort(key=lambda drop: drop.after - drop.before)
                 del self.shrank[MAX_DROPS:]
-            _add_point(course, begun_s, now)
+            _add_point(series, begun_s, size)
 
 
-class Convergence:
+class ConvergenceMonitor:
     """Compares the replicas during a run. Run `watch` alongside the load, pass nemesis operations to `observe`, then `conclude`."""
 
     def __init__(self, target: Target, accesses: Sequence[Access], prefix: str, now: Callable[[], int]) -> None:
@@ -113,12 +113,12 @@ class Convergence:
         self.nodes = [access.node for access in accesses]
         self.result = ConvergenceResult()
         self.active_faults: dict[Any, Any] = {}  # active faults: index of the invocation -> process
-        self.heal: Heal | None = None  # the last one; None before the first fault
+        self.heal: HealedPeriod | None = None  # the last one; None before the first fault
         self.had_fault = False  # whether a fault has taken effect since the last heal
         self.healed_event = asyncio.Event()
         self.unrepaired: set[Entry] = set()  # entries that differed after this heal and have not been equal since
         self.compared = 0  # comparisons since this heal in which all nodes answered
-        self.looks = 0  # comparisons in the whole run
+        self.comparison_count = 0  # comparisons in the whole run
         self.apart: list[Difference] = []  # the differences in the last comparison
         self.still_s = 0.0  # time between the first and the last comparison with exactly these differences
         self.waited_for = False  # whether final reads wait for the replicas
@@ -142,7 +142,7 @@ class Convergence:
         self.had_fault |= bool(ended) and (op.f == "heal" or op.type != FAIL)  # a refused fault had no effect
         # The last active fault has ended, so a new period without faults begins.
         if self.had_fault and not self.active_faults:
-            self.heal, self.compared, self.had_fault = Heal(round(self.now() / 1e9, 2)), 0, False
+            self.heal, self.compared, self.had_fault = HealedPeriod(round(self.now() / 1e9, 2)), 0, False
             self.result.heals.append(self.heal)
             self.healed_event.set()
 
@@ -152,7 +152,7 @@ class Convergence:
         return self.result.silent
 
     @property
-    def current_heal(self) -> Heal | None:
+    def current_heal(self) -> HealedPeriod | None:
         """The last heal, or None while a fault is active."""
         return None if self.active_faults else self.heal
 
@@ -162,13 +162,13 @@ class Convergence:
             begun = self.now()
             if self.waited_for or not self._find_large_nodes():
                 await self._compare()
-            apart = self.waited_for or (self.current_heal is not None and self.current_heal.equal_after_s is None)
-            every_s = POLL_INTERVAL_S if not apart else CONFIRM_DELAY_S if self.compared == 1 else DIVERGED_POLL_INTERVAL_S
-            rest = (
-                min(WAIT_FACTOR, self.compared) if apart and not self.result.silent else WAIT_FACTOR
+            poll_fast = self.waited_for or (self.current_heal is not None and self.current_heal.equal_after_s is None)
+            every_s = POLL_INTERVAL_S if not poll_fast else CONFIRM_DELAY_S if self.compared == 1 else DIVERGED_POLL_INTERVAL_S
+            wait_factor = (
+                min(WAIT_FACTOR, self.compared) if poll_fast and not self.result.silent else WAIT_FACTOR
             )  # short waits at first, then longer ones
             try:
-                await asyncio.wait_for(self.healed_event.wait(), max(every_s, rest * (self.now() - begun) / 1e9))
+                await asyncio.wait_for(self.healed_event.wait(), max(every_s, wait_factor * (self.now() - begun) / 1e9))
             except TimeoutError:
                 continue
             self.healed_event.clear()
@@ -179,9 +179,9 @@ class Convergence:
         if not self.waited_for and (large := self._find_large_nodes()):
             result.silent = dict.fromkeys(large, TOO_LARGE_REASON)
             return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
-        apart = await self._compare()
-        result.still, result.still_keys = sum(len(each.entries) for each in apart), len(apart)
-        result.examples = [each.truncate(MAX_LIST_ELEMENTS) for each in apart[:MAX_EXAMPLES]]
+        differences = await self._compare()
+        result.still, result.still_keys = sum(len(each.entries) for each in differences), len(differences)
+        result.examples = [each.truncate(MAX_LIST_ELEMENTS) for each in differences[:MAX_EXAMPLES]]
         return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
 
     def _find_large_nodes(self) -> list[str]:
@@ -192,19 +192,21 @@ class Convergence:
         heal, begun_s, at_s = self.current_heal, time.monotonic(), self.now() / 1e9
         snapshot = await snapshot_replicas(self.target, self.accesses, self.prefix, DUMP_TIMEOUT_S)
         self.result.record_sizes(at_s, self.now() / 1e9, snapshot.dumps)
-        apart = await asyncio.to_thread(find_differences, snapshot.dumps, self.target, self.nodes)  # so that the clients' ops continue
-        entries = {entry for each in apart for entry in each.entries}
-        if apart != self.apart or not self.looks:
-            self.apart, self._changed_s = apart, begun_s
-        self.looks, self.still_s = self.looks + 1, begun_s - self._changed_s
+        differences = await asyncio.to_thread(
+            find_differences, snapshot.dumps, self.target, self.nodes
+        )  # so that the clients' ops continue
+        entries = {entry for each in differences for entry in each.entries}
+        if differences != self.apart or not self.comparison_count:
+            self.apart, self._changed_s = differences, begun_s
+        self.comparison_count, self.still_s = self.comparison_count + 1, begun_s - self._changed_s
         self.result.keys = len(set().union(*snapshot.dumps.values()))
         self.result.record_differences(at_s, len(entries))
         self.result.silent = dict(snapshot.silent)
         if heal is not None and heal is self.current_heal:  # otherwise a fault or heal came in between
             self._track_repairs(entries, snapshot, heal)
-        return apart
+        return differences
 
-    def _track_repairs(self, entries: set[Entry], snapshot: ReplicaSnapshot, heal: Heal) -> None:
+    def _track_repairs(self, entries: set[Entry], snapshot: ReplicaSnapshot, heal: HealedPeriod) -> None:
         """Mark entries that are now equal as repaired. Skip comparisons with an unresponsive node, since it may hold anything."""
         if snapshot.silent:
             return
@@ -220,39 +222,40 @@ class Convergence:
             heal.equal_after_s = round(self.now() / 1e9 - heal.at_s, 2)
 
 
-def _add_point(course: list[tuple[float, int]], at_s: float, value: int) -> None:
+def _add_point(series: list[tuple[float, int]], at_s: float, value: int) -> None:
     """Append a point to a time series, dropping every other point when it gets too long."""
-    course.append((round(at_s, 2), value))
-    if len(course) > MAX_POINTS:
-        del course[1:-1:2]
+    series.append((round(at_s, 2), value))
+    if len(series) > MAX_POINTS:
+        del series[1:-1:2]
 
 
-def format_convergence(told: Mapping[str, Any], judged: bool = False) -> list[str]:
+def format_convergence(result: Mapping[str, Any], judged: bool = False) -> list[str]:
     """Describe the result for the report. `judged` means that a checker found the same, so it is part of the verdict."""
     lines = []
-    worst = f"{_format_entry_count(told['worst'])} different at the worst moment"
-    if told["still"]:
-        keys, aside = f"{told['still_keys']} of {told['keys']} keys", "" if judged else "; this does not affect the verdict"
-        lines.append(f"replicas still differ at the end, in {keys} ({_format_entry_count(told['still'])}){aside}:")
-        lines += [f"  {format_difference(msgspec.convert(example, Difference))}" for example in told["examples"][:3]]
-    elif told["silent"]:
+    worst = f"{_format_entry_count(result['worst'])} different at the worst moment"
+    if result["still"]:
+        keys, aside = f"{result['still_keys']} of {result['keys']} keys", "" if judged else "; this does not affect the verdict"
+        lines.append(f"replicas still differ at the end, in {keys} ({_format_entry_count(result['still'])}){aside}:")
+        lines += [f"  {format_difference(msgspec.convert(example, Difference))}" for example in result["examples"][:3]]
+    elif result["silent"]:
         lines.append(f"replicas: not all could be compared at the end; {worst}")
-    elif told["keys"]:
+    elif result["keys"]:
         lines.append(f"replicas: all equal at the end; {worst}")
-    if (count := len(told["heals"])) > MAX_HEALS_SHOWN:
+    if (count := len(result["heals"])) > MAX_HEALS_SHOWN:
         lines.append(f"  the last {MAX_HEALS_SHOWN} of {count} heals:")
     lines += [
-        f"  healed at {heal['at_s']:.1f} s: {_describe_heal(heal, heal is told['heals'][-1])}" for heal in told["heals"][-MAX_HEALS_SHOWN:]
+        f"  healed at {heal['at_s']:.1f} s: {_describe_heal(heal, heal is result['heals'][-1])}"
+        for heal in result["heals"][-MAX_HEALS_SHOWN:]
     ]
     return lines + [
-        f"  {node} {'was left out' if why == TOO_LARGE_REASON else 'did not answer'}: {why}" for node, why in told["silent"].items()
+        f"  {node} {'was left out' if why == TOO_LARGE_REASON else 'did not answer'}: {why}" for node, why in result["silent"].items()
     ]
 
 
-def _describe_heal(heal: Mapping[str, Any], last: bool) -> str:
+def _describe_heal(heal: Mapping[str, Any], is_last: bool) -> str:
     after, apart = heal["equal_after_s"], f"{_format_entry_count(heal['apart'])} different then, " if heal["apart"] else ""
     if after is None:
-        return f"{apart}not seen equal by the {'end' if last else 'next fault'}"
+        return f"{apart}not seen equal by the {'end' if is_last else 'next fault'}"
     return f"{apart}equal {after:g} s later" if apart else "no difference"
 
 

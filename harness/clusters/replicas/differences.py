@@ -65,9 +65,9 @@ class Difference(msgspec.Struct, omit_defaults=True):
         lacks = {node: absent for node, absent in lacks.items() if absent}
         return Difference(self.key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in self.behind}) if lacks else None
 
-    def truncate(self, longest: int) -> Difference:
+    def truncate(self, max_elements: int) -> Difference:
         """Return a copy with each list of missing elements truncated."""
-        return Difference(self.key, self.values, {node: elements[:longest] for node, elements in self.lacks.items()}, self.behind)
+        return Difference(self.key, self.values, {node: elements[:max_elements] for node, elements in self.lacks.items()}, self.behind)
 
 
 class ReplicaSnapshot(NamedTuple):
@@ -108,18 +108,18 @@ async def _dump(target: Target, access: Access, prefix: str) -> Dump:
     client = target.client(access)
     blocking, client = is_blocking(type(client)), client_of(client, Replica)
     if blocking:
-        held = await _run_in_daemon_thread(lambda: _dump_blocking(client, prefix))
+        dump = await _run_in_daemon_thread(lambda: _dump_blocking(client, prefix))
     else:
         try:
             await _maybe_await(client.open())
-            held = await _maybe_await(client.dump(prefix))
+            dump = await _maybe_await(client.dump(prefix))
         finally:
             await _maybe_await(client.close())
-    if not isinstance(held, Mapping):
-        raise TypeError(f"dump must return a mapping, not {format_short_json(held)}")
-    named = {str(key): value for key, value in held.items()}
-    msgspec.json.encode(named, enc_hook=str)  # data that is not JSON can be neither compared nor shown, so it counts as no answer
-    return named
+    if not isinstance(dump, Mapping):
+        raise TypeError(f"dump must return a mapping, not {format_short_json(dump)}")
+    by_key = {str(key): value for key, value in dump.items()}
+    msgspec.json.encode(by_key, enc_hook=str)  # data that is not JSON can be neither compared nor shown, so it counts as no answer
+    return by_key
 
 
 def _dump_blocking(client: Any, prefix: str) -> Any:
@@ -151,21 +151,21 @@ async def _run_in_daemon_thread(work: Callable[[], T]) -> T:
 
 def find_differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[Node]) -> list[Difference]:
     """Return the keys that differ between the dumps, sorted. `nodes` lists all nodes of the cluster, whether or not they answered."""
-    found = []
+    differences = []
     # Compare each key among the nodes that should hold it. An empty list counts as null, like a missing key.
     for key in sorted(set().union(*dumps.values()) - _find_equal_keys([*dumps.values()])):
         holders = target.holders(key, nodes)
-        values = {node: held.get(key) for node, held in dumps.items() if (key in held if holders is None else node in holders)}
+        values = {node: dump.get(key) for node, dump in dumps.items() if (key in dump if holders is None else node in holders)}
         if len({_canonical_json(None if value == [] else value) for value in values.values()}) > 1:
-            found.append(_build_difference(key, values))
-    return found
+            differences.append(_build_difference(key, values))
+    return differences
 
 
 def _find_equal_keys(dumps: Sequence[Dump]) -> set[str]:
     """Return the keys whose int or str value is equal on all nodes. This fast path covers nearly all keys of a large database."""
     first, *others = dumps or [{}]
-    plain = [(key, value) for key, value in first.items() if type(value) in SCALAR_TYPES]
-    return {key for key, value in plain if all(type(held.get(key)) is type(value) and held[key] == value for held in others)}
+    scalars = [(key, value) for key, value in first.items() if type(value) in SCALAR_TYPES]
+    return {key for key, value in scalars if all(type(dump.get(key)) is type(value) and dump[key] == value for dump in others)}
 
 
 def _build_difference(key: str, values: dict[str, Any]) -> Difference:
@@ -173,33 +173,36 @@ def _build_difference(key: str, values: dict[str, Any]) -> Difference:
         return Difference(key, values)
     lists = {node: value or [] for node, value in values.items()}
     kinds = set().union(*(map(type, value) for value in lists.values()))
-    named = list if len(kinds) == 1 and kinds <= SCALAR_TYPES else partial(map, _canonical_json)  # comparing large sets must be fast
+    identities = list if len(kinds) == 1 and kinds <= SCALAR_TYPES else partial(map, _canonical_json)  # comparing large sets must be fast
     # Index each list by its elements' identities (the element or its JSON). A node lacks those of the union that it does
     # not have.
-    elements = {node: dict(zip(named(value), value, strict=True)) for node, value in lists.items()}
-    all_elements = {name: element for held in elements.values() for name, element in held.items()}
-    lacks = {node: [all_elements[name] for name in filterfalse(held.__contains__, all_elements)] for node, held in elements.items()}
+    elements = {node: dict(zip(identities(value), value, strict=True)) for node, value in lists.items()}
+    all_elements = {identity: element for node_elements in elements.values() for identity, element in node_elements.items()}
+    lacks = {
+        node: [all_elements[identity] for identity in filterfalse(node_elements.__contains__, all_elements)]
+        for node, node_elements in elements.items()
+    }
     if lacks := {node: absent for node, absent in lacks.items() if absent}:
         return Difference(key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in lists})
     return Difference(key, values)  # the same elements in a different order, or with duplicates
 
 
-def format_difference(one: Difference) -> str:
+def format_difference(difference: Difference) -> str:
     """Describe a difference in one line."""
-    parts = [f"{node} {format_missing_elements(one, node)}" for node in one.lacks]
+    parts = [f"{node} {format_missing_elements(difference, node)}" for node in difference.lacks]
     by_value: dict[str, list[str]] = {}
-    for node, value in one.values.items():
+    for node, value in difference.values.items():
         by_value.setdefault(format_short_json(value), []).append(node)
     parts += [f"{value} on {', '.join(nodes)}" for value, nodes in by_value.items()]
-    return f"{escape_file_name(one.key)}: {'; '.join(parts)}"
+    return f"{escape_file_name(difference.key)}: {'; '.join(parts)}"
 
 
-def format_missing_elements(one: Difference, node: str) -> str:
+def format_missing_elements(difference: Difference, node: str) -> str:
     """Describe the elements that a node's list lacks, listing the first few."""
-    shown = ", ".join(map(format_short_json, one.lacks[node][:MAX_LISTED_ELEMENTS])) + (
-        ", …" if one.behind[node] > MAX_LISTED_ELEMENTS else ""
+    shown = ", ".join(map(format_short_json, difference.lacks[node][:MAX_LISTED_ELEMENTS])) + (
+        ", …" if difference.behind[node] > MAX_LISTED_ELEMENTS else ""
     )
-    return f"lacks {one.behind[node]} ({shown})"
+    return f"lacks {difference.behind[node]} ({shown})"
 
 
 def format_short_json(value: Any) -> str:

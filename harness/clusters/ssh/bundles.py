@@ -55,8 +55,8 @@ class Bundles:
     def of(self, target: Target) -> Bundle:
         """Return the bundle for this instance of the target. Raise SetupError if it was not prepared."""
         recipe = recipe_of(target)
-        for known, bundle in self._known:
-            if known == recipe:
+        for known_recipe, bundle in self._known:
+            if known_recipe == recipe:
                 return bundle
         folder = f"{self._directory}/{recipe_hash(recipe)}" if self._known else self._directory
         packages = [Path(package_folder) for package_folder in python_packages(recipe, True, self._say).values()]

@@ -59,9 +59,9 @@ def parse_certificate(blob: bytes) -> Certificate:
 
 def certificate_problem(certificate: Certificate, name: str, algorithms: Sequence[str]) -> str:
     """Return why the certificate does not identify the host as `name`, or "" if it does. The caller checks its authority."""
-    kind = paramiko.Message(certificate.signature).get_text()
-    if kind not in algorithms:
-        return f"it is signed by {kind}, which CASignatureAlgorithms leaves out"
+    signature_algorithm = paramiko.Message(certificate.signature).get_text()
+    if signature_algorithm not in algorithms:
+        return f"it is signed by {signature_algorithm}, which CASignatureAlgorithms leaves out"
     try:
         authority: Any = paramiko.PKey.from_type_string(paramiko.Message(certificate.authority).get_text(), certificate.authority)
     except Exception:  # UnknownKeyType, or any error for a damaged key
@@ -88,10 +88,10 @@ def matches_pattern(name: str, pattern: str) -> bool:
 
 
 def _strings(packed: bytes) -> list[str]:
-    message, found = paramiko.Message(packed), []
+    message, strings = paramiko.Message(packed), []
     while message.get_remainder():
-        found.append(message.get_text())
-    return found
+        strings.append(message.get_text())
+    return strings
 
 
 def _format_time(seconds: int) -> str:

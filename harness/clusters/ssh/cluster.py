@@ -22,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.backends.fleet import AgentFleet
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
@@ -66,18 +66,18 @@ class SshCluster:
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id
-        named = parse_hosts(spec.ssh.hosts)
-        if len(spec.nodes) > len(named):
+        hosts = parse_hosts(spec.ssh.hosts)
+        if len(spec.nodes) > len(hosts):
             raise UsageError(
-                f"{len(spec.nodes)} nodes on {len(named)} hosts: one node runs on each", way_out="name more hosts, or fewer --nodes"
+                f"{len(spec.nodes)} nodes on {len(hosts)} hosts: one node runs on each", way_out="name more hosts, or fewer --nodes"
             )
-        self.nodes: Sequence[Node] = [Node(node.name, node.index, node.role, str(host)) for node, host in zip(spec.nodes, named)]
+        self.nodes: Sequence[Node] = [Node(node.name, node.index, node.role, str(host)) for node, host in zip(spec.nodes, hosts)]
         self._hosts = {
             node.name: NodeHost(host, spec.ssh, spec.run_id, spec.logs / node.name / "service.log", *self._host_callbacks(node.name))
-            for node, host in zip(spec.nodes, named)
+            for node, host in zip(spec.nodes, hosts)
         }
         self._disks: dict[str, HostDisk] = {}  # separate disks for nodes, if the run needs them
-        self.plane = AgentPlane(self, spec.emit, spec.say)
+        self.plane = AgentBackend(self, spec.emit, spec.say)
         self._pool = ThreadPoolExecutor(THREADS, "ssh")
         self._forwards: dict[tuple[str, int], PortForward] = {}
         self._bundles = Bundles(run_directory(spec.run_id), spec.say)
@@ -113,9 +113,9 @@ class SshCluster:
     async def up(self) -> None:
         """Connect to all hosts concurrently, copy the files, and start the supervisors and fault agents."""
         self._loop = asyncio.get_running_loop()
-        first, machine = self._bundles.of(self.spec.target), platform.machine()
-        await self._for_each_host(lambda host: host.open(first, machine), self._hosts)
-        self._copied.add(first.folder)
+        first_bundle, machine = self._bundles.of(self.spec.target), platform.machine()
+        await self._for_each_host(lambda host: host.open(first_bundle, machine), self._hosts)
+        self._copied.add(first_bundle.folder)
         for host in self._hosts.values():
             if host.connection.accepted:
                 self.spec.say(host.connection.accepted)
@@ -143,8 +143,8 @@ class SshCluster:
 
     async def start(self, nodes: Sequence[str]) -> None:
         """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
-        found = await asyncio.gather(*(self._in_thread(self._start, self._node(name)) for name in nodes), return_exceptions=True)
-        for name, result in zip(nodes, found, strict=True):
+        results = await asyncio.gather(*(self._in_thread(self._start, self._node(name)) for name in nodes), return_exceptions=True)
+        for name, result in zip(nodes, results, strict=True):
             if isinstance(result, SetupError) and self._started:
                 self.spec.emit("start-failed", {"node": name, "says": result.seen})
             elif isinstance(result, BaseException):
@@ -165,13 +165,13 @@ class SshCluster:
 
     async def status(self, node: str) -> Status:
         """Return the state of a node's service."""
-        found = await self._in_thread(self._hosts[node].request, "status")
-        return Status(found["running"], found["pids"], found["code"])
+        answer = await self._in_thread(self._hosts[node].request, "status")
+        return Status(answer["running"], answer["pids"], answer["code"])
 
     async def place(self, node: str) -> NodeLocation:
         """Return the node's current processes, and those addresses of its host that no other host has."""
-        found = await self._in_thread(self._hosts[node].request, "status")
-        place = NodeLocation(found["pids"], "", self.addresses(node), data=self._data(node))
+        answer = await self._in_thread(self._hosts[node].request, "status")
+        place = NodeLocation(answer["pids"], "", self.addresses(node), data=self._data(node))
         disk = self._disks.get(node)
         return place if disk is None or not disk.device else place._replace(disk=disk.mount, device=disk.device)
 
@@ -191,11 +191,11 @@ class SshCluster:
         node_env = {**self._bundles.of(self.runs(node)).env, **env, RUN_ENV_VAR: self.run_id, NODE_ENV_VAR: node}
         request = {"name": name, "argv": wrap_kill_on_eof(argv), "env": node_env, "cwd": self._data(node), "timeout_s": timeout_s}
         try:
-            found = await self._in_thread(lambda: host.request("exec", timeout_s + EXEC_GRACE_S, **request))
+            answer = await self._in_thread(lambda: host.request("exec", timeout_s + EXEC_GRACE_S, **request))
         except asyncio.CancelledError:
             await self._in_thread(lambda: host.request("end_exec", name=name))
             raise
-        return Completed(found["code"], found["out"], found["err"])
+        return Completed(answer["code"], answer["out"], answer["err"])
 
     async def put(self, node: str, path: str, content: bytes) -> None:
         """Write a file, and create its folders."""
@@ -272,9 +272,9 @@ class SshCluster:
         await self.plane.close()
         for forward in self._forwards.values():
             forward.close()
-        left = await asyncio.gather(*(self._in_thread(host.close) for host in self._hosts.values()), return_exceptions=True)
+        close_errors = await asyncio.gather(*(self._in_thread(host.close) for host in self._hosts.values()), return_exceptions=True)
         self._pool.shutdown(wait=False)
-        failures = [str(failure) for failure in left if failure]
+        failures = [str(failure) for failure in close_errors if failure]
         if failures:
             raise SetupError(
                 "; ".join(failures), "the rest is removed", f"splitbrain heal --ssh-hosts {shlex.quote(','.join(self.spec.ssh.hosts))}"
@@ -283,17 +283,19 @@ class SshCluster:
     def agent_link(self) -> AgentFleet:
         """Return the fault agents: one for each host, each with its own ssh connection."""
         hosts = self._hosts
-        inside = {name for name, disk in self._disks.items() if disk.device}
-        argv = {name: ssh_pipe.pipe_argv(host.host, self.spec.ssh, host.agent_command(name in inside)) for name, host in hosts.items()}
+        with_own_disk = {name for name, disk in self._disks.items() if disk.device}
+        argv = {
+            name: ssh_pipe.pipe_argv(host.host, self.spec.ssh, host.agent_command(name in with_own_disk)) for name, host in hosts.items()
+        }
         return AgentFleet(list(hosts), argv.__getitem__, lambda name: hosts[name].facts.connection)
 
     def _host_callbacks(self, name: str) -> tuple[Callable[[int, bool, str], None], Callable[[str], None]]:
         """Return a host's `on_exit` and `on_lost` callbacks, which are called in its reader thread."""
 
-        def on_exit(code: int, asked: bool, last: str) -> None:
-            if not asked:
+        def on_exit(code: int, expected: bool, last_line: str) -> None:
+            if not expected:
                 how = f"by signal {-code}" if code < 0 else f"with code {code}"
-                last_output = f"; it said last: {last}" if last else ""
+                last_output = f"; it said last: {last_line}" if last_line else ""
                 self._emit("unexpected-exit", {"node": name, "code": code, "says": f"{name} ended unexpectedly {how}{last_output}"})
 
         def on_lost(why: str) -> None:
@@ -328,9 +330,9 @@ class SshCluster:
     async def _first_start(self) -> None:
         """Choose a route to each node after the services first start. From here on, failures count as part of the run."""
         ports = sorted(set(self.spec.target.ports.values()))
-        closed = await asyncio.gather(*(self._is_unreachable(node, port) for node in self.nodes for port in ports))
-        for (node, port), is_closed in zip([(node, port) for node in self.nodes for port in ports], closed, strict=True):
-            if is_closed:
+        unreachable = await asyncio.gather(*(self._is_unreachable(node, port) for node in self.nodes for port in ports))
+        for (node, port), is_unreachable in zip([(node, port) for node in self.nodes for port in ports], unreachable, strict=True):
+            if is_unreachable:
                 self._forwards[node.name, port] = PortForward(self._hosts[node.name].connection.transport, self.address(node), port)
         self.spec.emit("endpoints", {node.name: self._describe_route(node) for node in self.nodes})
         if self._forwards:
@@ -346,11 +348,11 @@ class SshCluster:
 
     def _describe_route(self, node: Node) -> str:
         ports = sorted(set(self.spec.target.ports.values()))
-        shown = []
+        routes = []
         for port in ports:
-            host, number = self.endpoint(node, port)
-            shown.append(f"{'through ssh' if (node.name, port) in self._forwards else 'host address'} {host}:{number}")
-        return "; ".join(shown)
+            host, local_port = self.endpoint(node, port)
+            routes.append(f"{'through ssh' if (node.name, port) in self._forwards else 'host address'} {host}:{local_port}")
+        return "; ".join(routes)
 
     async def _file_operation(self, node: str, step: Callable[[], T]) -> T:
         try:

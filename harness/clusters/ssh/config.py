@@ -76,10 +76,10 @@ def read_settings(host: Host, ssh: Ssh, jumps: int = 0) -> Settings:
     user = host.user or ssh.user
     if user and not _USER.fullmatch(user):
         raise UsageError(f"{user!r} is not a user name", way_out="give a user of the hosts")
-    found, unread = _query_ssh(host, user), ""
-    if found is None:
-        found, unread = _parse_with_paramiko(host, user), _unsupported_line_note()
-    return _Reader(host, found).settings(ssh, jumps, unread)
+    options, unread = _query_ssh(host, user), ""
+    if options is None:
+        options, unread = _parse_with_paramiko(host, user), _unsupported_line_note()
+    return _SettingsReader(host, options).settings(ssh, jumps, unread)
 
 
 def ssh_home() -> Path:
@@ -116,9 +116,9 @@ def _query_ssh(host: Host, user: str) -> RawOptions | None:
     argv = [program, "-G", *(["-l", user] if user else []), *(["-p", str(host.port)] if host.port else [])]
     home_folder, temporary_config = ssh_home(), ""
     try:
-        with contextlib.ExitStack() as until_read:
+        with contextlib.ExitStack() as stack:
             if home_folder != _passwd_home():  # ssh would read the files of another home, so it gets them explicitly
-                file = until_read.enter_context(tempfile.NamedTemporaryFile("w", prefix="splitbrain-ssh-", errors="surrogateescape"))
+                file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix="splitbrain-ssh-", errors="surrogateescape"))
                 file.write(_config_text(home_folder))
                 file.flush()
                 temporary_config = file.name
@@ -130,11 +130,11 @@ def _query_ssh(host: Host, user: str) -> RawOptions | None:
     except OSError:
         return None
     if done.returncode == 0:
-        found: RawOptions = {}
+        options: RawOptions = {}
         for line in done.stdout.splitlines():
             name, _, value = line.partition(" ")
-            found.setdefault(name.lower(), []).append(value)
-        return found
+            options.setdefault(name.lower(), []).append(value)
+        return options
     if "No user exists" in done.stderr or "usage" in done.stderr.lower():  # ssh cannot run here, or does not support -G
         return None
     message = " ".join(done.stderr.replace(temporary_config or "\0", str(home_folder / ".ssh" / "config")).split())[-400:]
@@ -152,12 +152,12 @@ def _run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
 def _config_text(home_folder: Path) -> str:
     """Return the user's config followed by the system's. As in ssh, the first value of an option wins."""
     try:
-        own = (home_folder / ".ssh" / "config").read_text(errors="surrogateescape")
+        user_config = (home_folder / ".ssh" / "config").read_text(errors="surrogateescape")
     except OSError:
-        own = ""
-    known = " ".join(f'"{home_folder}/.ssh/{name}"' for name in ("known_hosts", "known_hosts2"))
+        user_config = ""
+    known_hosts_files = " ".join(f'"{home_folder}/.ssh/{name}"' for name in ("known_hosts", "known_hosts2"))
     system = f"Include {SYSTEM_CONFIG}\nMatch all\n" if os.path.exists(SYSTEM_CONFIG) else ""
-    return f"{own}\nMatch all\n{system}UserKnownHostsFile {known}\n"
+    return f"{user_config}\nMatch all\n{system}UserKnownHostsFile {known_hosts_files}\n"
 
 
 def _parse_with_paramiko(host: Host, user: str) -> RawOptions:
@@ -170,10 +170,10 @@ def _parse_with_paramiko(host: Host, user: str) -> RawOptions:
     except (OSError, ImportError, ValueError, paramiko.SSHException) as error:  # ImportError: Match exec needs another package
         hint = "install the ssh program (Debian: apt-get install openssh-client), which reads all of it"
         raise UsageError(f"{path} cannot be used without the ssh program: {error}", way_out=hint) from error
-    found = {name: value if isinstance(value, list) else [str(value)] for name, value in raw.items() if value is not None}
+    options = {name: value if isinstance(value, list) else [str(value)] for name, value in raw.items() if value is not None}
     if user:
-        found["user"] = [user]
-    return found
+        options["user"] = [user]
+    return options
 
 
 def _unsupported_line_note() -> str:
@@ -189,42 +189,42 @@ def _unsupported_line_note() -> str:
     return ""
 
 
-class _Reader:
+class _SettingsReader:
     """Builds `Settings` from the raw option values."""
 
-    def __init__(self, host: Host, found: RawOptions) -> None:
-        self._options, self._home, self._passwd = found, ssh_home(), _passwd_home()
+    def __init__(self, host: Host, options: RawOptions) -> None:
+        self._options, self._home, self._passwd = options, ssh_home(), _passwd_home()
         self.hostname = self._value("hostname", host.name)
         self.port = host.port or self._port()
         self.user = self._value("user") or _local_user()
         self._alias = self._value("hostkeyalias").lower()
-        own, local = _local_user(), socket.gethostname()
+        local_user, local_hostname = _local_user(), socket.gethostname()
         self._tokens = {
             "%": "%",
             "d": str(self._home),
             "h": self.hostname,
             "i": str(os.getuid()),
             "k": self._alias or host.name,
-            "L": local.partition(".")[0],
-            "l": local,
+            "L": local_hostname.partition(".")[0],
+            "l": local_hostname,
             "n": host.name,
             "p": str(self.port),
             "r": self.user,
-            "u": own,
+            "u": local_user,
         }
-        whole = f"{local}{self.hostname}{self.port}{self.user}"
-        self._tokens["C"] = hashlib.sha1(whole.encode(), usedforsecurity=False).hexdigest()
+        connection_text = f"{local_hostname}{self.hostname}{self.port}{self.user}"
+        self._tokens["C"] = hashlib.sha1(connection_text.encode(), usedforsecurity=False).hexdigest()
 
     def settings(self, ssh: Ssh, jumps: int, unread: str) -> Settings:
         """Return all settings. A key given by --ssh-key replaces the configured ones, except for a jump host, where it is added."""
-        named = self._options.get("identityfile") or [f"~/.ssh/{name}" for name in DEFAULT_KEYS]
-        keys = [self._path(value) for value in named if value != "none"]
+        configured = self._options.get("identityfile") or [f"~/.ssh/{name}" for name in DEFAULT_KEYS]
+        keys = [self._path(value) for value in configured if value != "none"]
         if ssh.key:
             keys = [Path(os.path.expanduser(ssh.key)), *(keys if jumps else [])]
         jump = ssh.jump or self._value("proxyjump")
         connect = self._value("connecttimeout")
         algorithms = self._value("hostkeyalgorithms")
-        own = self._paths("userknownhostsfile", "~/.ssh/known_hosts ~/.ssh/known_hosts2")
+        user_known_hosts = self._paths("userknownhostsfile", "~/.ssh/known_hosts ~/.ssh/known_hosts2")
         return Settings(
             hostname=self.hostname,
             port=self.port,
@@ -236,8 +236,8 @@ class _Reader:
             bind=self._value("bindaddress"),
             connect_s=float(connect) if connect.isdigit() else 0.0,
             alias=self._alias,
-            record=own[0] if own else None,
-            known=[*own, *self._paths("globalknownhostsfile", GLOBAL_KNOWN_HOSTS)],
+            record=user_known_hosts[0] if user_known_hosts else None,
+            known=[*user_known_hosts, *self._paths("globalknownhostsfile", GLOBAL_KNOWN_HOSTS)],
             known_command=self._expanded(self._value("knownhostscommand")),
             revoked=self._paths("revokedhostkeys"),
             strict=self._strict(),
@@ -274,22 +274,22 @@ class _Reader:
         return [each for each in preferred if each != "publickey" or self._value("pubkeyauthentication").lower() not in ("no", "false")]
 
     def _agent(self) -> str:
-        named = self._options.get("identityagent", ["SSH_AUTH_SOCK"])[0].strip()
-        if named == "none":
+        configured = self._options.get("identityagent", ["SSH_AUTH_SOCK"])[0].strip()
+        if configured == "none":
             return ""
-        if named == "SSH_AUTH_SOCK" or (named.startswith("$") and "{" not in named):
-            return os.environ.get(named.removeprefix("$"), "")
-        return str(self._path(named))
+        if configured == "SSH_AUTH_SOCK" or (configured.startswith("$") and "{" not in configured):
+            return os.environ.get(configured.removeprefix("$"), "")
+        return str(self._path(configured))
 
     def _expanded(self, text: str, variables: bool = True) -> str:
         """Expand ssh's tokens, such as %h. With `variables`, also expand ${NAME}; commands leave that to their shell."""
 
-        def one(found: re.Match[str]) -> str:
-            if found[1]:
-                return self._tokens.get(found[1], found[0])
-            return os.environ.get(found[2], found[0]) if variables else found[0]
+        def expand_token(match: re.Match[str]) -> str:
+            if match[1]:
+                return self._tokens.get(match[1], match[0])
+            return os.environ.get(match[2], match[0]) if variables else match[0]
 
-        return _TOKEN.sub(one, text)
+        return _TOKEN.sub(expand_token, text)
 
     def _path(self, text: str) -> Path:
         text = self._expanded(text.strip().strip('"'))
@@ -310,10 +310,12 @@ class _Reader:
         paths: list[Path] = []
         while words:
             # Prefer the longest run of words that names an existing file.
-            best = next((n for n in range(len(words), 1, -1) if os.path.isfile(self._path(" ".join(words[:n])))), 0)
-            if not best:
-                best = next((n for n in range(1, len(words)) if words[n][0] in '/~%$"' or os.path.exists(self._path(words[0]))), len(words))
-            text, words = " ".join(words[:best]), words[best:]
+            word_count = next((n for n in range(len(words), 1, -1) if os.path.isfile(self._path(" ".join(words[:n])))), 0)
+            if not word_count:
+                word_count = next(
+                    (n for n in range(1, len(words)) if words[n][0] in '/~%$"' or os.path.exists(self._path(words[0]))), len(words)
+                )
+            text, words = " ".join(words[:word_count]), words[word_count:]
             if text.lower() != "none":
                 paths.append(self._path(text))
         return paths

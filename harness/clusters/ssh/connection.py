@@ -45,7 +45,7 @@ class Connection:
         self.host, self.accepted = host, ""
         self._ssh, self._jumps = ssh, jumps
         password = read_password(ssh.password)
-        if ssh.key and not any(os.path.isfile(os.path.expanduser(f"{ssh.key}{end}")) for end in ("", ".pub")):
+        if ssh.key and not any(os.path.isfile(os.path.expanduser(f"{ssh.key}{suffix}")) for suffix in ("", ".pub")):
             raise UsageError(f"--ssh-key {ssh.key} is not a file", way_out="give the path of a private key")
         self._settings: Settings = read_settings(host, ssh, jumps)
         self.hostname, self.port, self.user = self._settings.hostname, self._settings.port, self._settings.user
@@ -91,13 +91,13 @@ class Connection:
 
     def _open_via_jump(self, jump: str) -> Any:
         # For the chain "a,b,c", connect to c, which is in turn reached through "a,b".
-        first, _, last = jump.rpartition(",")
-        via = _parse_jump_host(last)
-        own = self._ssh
+        earlier_jumps, _, last_jump = jump.rpartition(",")
+        via = _parse_jump_host(last_jump)
+        ssh_options = self._ssh
         refused: SplitbrainError | None = None
-        for user in [via.user] if via.user else dict.fromkeys(["", own.user]):  # first as ssh would, then as --ssh-user
+        for user in [via.user] if via.user else dict.fromkeys(["", ssh_options.user]):  # first as ssh would, then as --ssh-user
             try:
-                jump_options = Ssh(own.hosts, "", own.key, first, own.password, own.accept_new)
+                jump_options = Ssh(ssh_options.hosts, "", ssh_options.key, earlier_jumps, ssh_options.password, ssh_options.accept_new)
                 self._jump = Connection(via._replace(user=user), jump_options, self._jumps + 1)
                 break
             except _LoginRefused as error:

@@ -26,13 +26,13 @@ def dial(settings: Settings) -> socket.socket:
     """Connect to the host directly. A failed connection raises SetupError without a hint, because the caller knows what to suggest."""
     destination, limit = (settings.hostname, settings.port), settings.connect_s or CONNECT_TIMEOUT_S
     try:
-        found = socket.getaddrinfo(*destination, settings.family, socket.SOCK_STREAM)
+        candidates = socket.getaddrinfo(*destination, settings.family, socket.SOCK_STREAM)
     except (socket.gaierror, UnicodeError) as error:
         why = error.strerror if isinstance(error, socket.gaierror) else "it is not a host name"
         raise SetupError(f"the name {settings.hostname} does not resolve: {why}", "nothing was started", "check --ssh-hosts") from error
-    last: OSError | None = None
-    for family, kind, number, _, address in found:
-        sock = socket.socket(family, kind, number)
+    last_error: OSError | None = None
+    for family, kind, protocol, _, address in candidates:
+        sock = socket.socket(family, kind, protocol)
         try:
             sock.settimeout(limit)
             if settings.bind:
@@ -40,13 +40,13 @@ def dial(settings: Settings) -> socket.socket:
             sock.connect(address)
         except OSError as error:
             sock.close()
-            last = error
+            last_error = error
             continue
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if hasattr(socket, "TCP_USER_TIMEOUT"):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(UNACKED_TIMEOUT_S * 1e3))
         return sock
-    why = "did not answer" if isinstance(last, TimeoutError) else ((last and last.strerror) or str(last)).lower()
+    why = "did not answer" if isinstance(last_error, TimeoutError) else ((last_error and last_error.strerror) or str(last_error)).lower()
     raise SetupError(f"{settings.hostname} port {settings.port}: {why}")
 
 

@@ -50,15 +50,15 @@ class HostFacts(NamedTuple):
 
 def gather_facts(connection: Connection) -> HostFacts:
     """Run the script on the host and return its findings. Raise SetupError if it does not run."""
-    done = connection.run(["sh", "-c", FACTS_SCRIPT])
+    result = connection.run(["sh", "-c", FACTS_SCRIPT])
     values: dict[str, list[str]] = {}
-    for line in done.stdout.splitlines():
+    for line in result.stdout.splitlines():
         mark, _, rest = line.partition(" ")
         if mark == LINE_PREFIX:
-            what, _, value = rest.partition(" ")
-            values.setdefault(what, []).append(value.strip())
+            fact_name, _, value = rest.partition(" ")
+            values.setdefault(fact_name, []).append(value.strip())
     if "machine" not in values:
-        why = (done.stderr or done.stdout).strip()[-200:] or f"code {done.code}"
+        why = (result.stderr or result.stdout).strip()[-200:] or f"code {result.code}"
         problem = f"{connection.host} does not run commands: {why}"
         raise SetupError(problem, "nothing was started", f"check whether this works: {connection.equivalent_command()}")
     user, _, uid = values.get("user", [""])[0].rpartition(" ")
@@ -83,8 +83,8 @@ def require_prerequisites(connection: Connection, facts: HostFacts) -> None:
     if not facts.python:
         raise SetupError(f"{host} has no python3", "nothing was started", "install it there; its standard library is enough")
     if facts.version < MIN_PYTHON:
-        shown = ".".join(map(str, facts.version)) or "unknown"
-        raise SetupError(f"the python3 of {host} is {shown}", "nothing was started", "install Python 3.9 or newer there")
+        version_text = ".".join(map(str, facts.version)) or "unknown"
+        raise SetupError(f"the python3 of {host} is {version_text}", "nothing was started", "install Python 3.9 or newer there")
     if facts.sudo:
         raise SetupError(f"{facts.user} is not root on {host}, and {facts.sudo}", "nothing was started", sudo_hint(facts))
     if len(facts.connection) != 4:
@@ -97,19 +97,19 @@ def sudo_hint(facts: HostFacts) -> str:
     return f"add `{facts.user} ALL=(ALL) NOPASSWD: ALL` to its /etc/sudoers.d/splitbrain, or give --ssh-user root"
 
 
-def peer_address(connection: Connection, facts: HostFacts, own: Sequence[str]) -> str:
+def peer_address(connection: Connection, facts: HostFacts, host_addresses: Sequence[str]) -> str:
     """Return the host's address for its peers: the given one, or else that of our connection. Raise SetupError if it is unusable."""
     host = connection.host
     if host.address:
-        if host.address not in own:
-            problem = f"{host} has no address {host.address}; it has {', '.join(own) or 'none'}"
+        if host.address not in host_addresses:
+            problem = f"{host} has no address {host.address}; it has {', '.join(host_addresses) or 'none'}"
             raise SetupError(problem, "nothing was started", f"give one of those: --ssh-hosts {host.name}=ADDRESS")
         return host.address
     reached_at = str(ipaddress.ip_address(facts.connection[2].partition("%")[0]))
-    if ipaddress.ip_address(reached_at).is_loopback or reached_at not in own:
+    if ipaddress.ip_address(reached_at).is_loopback or reached_at not in host_addresses:
         problem = f"{host} is reached at {reached_at}, which its peers cannot use"
         raise SetupError(
-            problem, "nothing was started", f"choose one of {', '.join(own) or 'its addresses'}: --ssh-hosts {host.name}=ADDRESS"
+            problem, "nothing was started", f"choose one of {', '.join(host_addresses) or 'its addresses'}: --ssh-hosts {host.name}=ADDRESS"
         )
     return reached_at
 
@@ -126,12 +126,12 @@ def _version(values: Mapping[str, Sequence[str]]) -> tuple[int, ...]:
 
 def _sudo_problem(connection: Connection) -> str:
     """Return why `sudo -n` does not give root, or "" if it does."""
-    done = connection.run(["sudo", "-n", "--", "id", "-u"])
-    if done.code == 0 and done.stdout.split()[-1:] == ["0"]:
+    result = connection.run(["sudo", "-n", "--", "id", "-u"])
+    if result.code == 0 and result.stdout.split()[-1:] == ["0"]:
         return ""
-    message = " ".join(done.stderr.split())[-200:]
+    message = " ".join(result.stderr.split())[-200:]
     if "password" in message:
         return "sudo asks for a password there"
-    if done.code == 127:
+    if result.code == 127:
         return "there is no sudo"
-    return f"sudo -n refuses: {message or f'code {done.code}'}"
+    return f"sudo -n refuses: {message or f'code {result.code}'}"

@@ -65,11 +65,11 @@ class SftpSession:
             raise SetupError(problem, "nothing was started", "add to its sshd_config: Subsystem sftp internal-sftp") from error
 
     @contextlib.contextmanager
-    def _translate_errors(self, what: str) -> Iterator[None]:
+    def _translate_errors(self, action: str) -> Iterator[None]:
         try:
             yield
         except SSH_ERRORS as error:
-            problem = f"{what} on {self._connection.host} failed: {ssh_error_reason(error)}"
+            problem = f"{action} on {self._connection.host} failed: {ssh_error_reason(error)}"
             raise SetupError(problem, "nothing was started", "check the free disk space and the permissions of /var/tmp") from error
 
     def make_directory(self, path: str) -> None:

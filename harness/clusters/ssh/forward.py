@@ -61,15 +61,15 @@ class PortForward:
 
 
 def _pump(client: socket.socket, channel: Any) -> None:
-    ends = [client, channel]
-    while ends:
-        for ready in select.select(ends, [], [])[0]:
+    readable_ends = [client, channel]
+    while readable_ends:
+        for ready in select.select(readable_ends, [], [])[0]:
             data = ready.recv(CHUNK)
             other = channel if ready is client else client
             if data:
                 other.sendall(data)
                 continue
-            ends.remove(ready)
+            readable_ends.remove(ready)
             if ready is channel:
                 return  # the node has closed, so the client's data could not arrive
             channel.shutdown_write()

@@ -50,18 +50,18 @@ class NodeHost:
         self._has_directory = False
         self._request_ids = itertools.count(1)
         self._waiting: dict[int, Future[dict[str, Any]]] = {}
-        self._lock = threading.Lock()
-        self._last: deque[str] = deque(maxlen=3)
+        self._send_lock = threading.Lock()
+        self._last_log_lines: deque[str] = deque(maxlen=3)
         self._stderr_lines: deque[str] = deque(maxlen=5)
         log.parent.mkdir(parents=True, exist_ok=True)
         self._log = log.open("ab", buffering=0)
 
-    def open(self, kit: Bundle, machine: str) -> None:
+    def open(self, bundle: Bundle, machine: str) -> None:
         """Connect, check the host, copy the files and start the supervisor. Raise SetupError if something is missing."""
         self.connection = Connection(self.host, self._ssh)
         self.facts = facts_of.gather_facts(self.connection)
         facts_of.require_prerequisites(self.connection, self.facts)
-        if kit.programs and self.facts.machine != machine:
+        if bundle.programs and self.facts.machine != machine:
             problem = f"{self.host} is {self.facts.machine}, and the target's programs here are for {machine}"
             raise SetupError(problem, "nothing was started", "run splitbrain on a machine like the hosts")
         uploads = SftpSession(self.connection)
@@ -72,32 +72,32 @@ class NodeHost:
             uploads.write(f"{self.directory}/keeper.py", read_module_source("supervisor"))
         finally:
             uploads.close()
-        self.copy(kit)
+        self.copy(bundle)
         self._start_supervisor()
         self.addresses = facts_of.normalize_addresses(self.request("addresses")["addresses"])
         self.address = facts_of.peer_address(self.connection, self.facts, self.addresses)
 
-    def copy(self, kit: Bundle) -> None:
+    def copy(self, bundle: Bundle) -> None:
         """Copy a target's programs, files and Python packages to the host. Raise SetupError if they cannot run there."""
         local_python, remote_python = (".".join(map(str, version)) for version in (sys.version_info[:2], self.facts.version))
-        if kit.packages and local_python != remote_python:
+        if bundle.packages and local_python != remote_python:
             problem = f"{self.host} has Python {remote_python}, and the target's Python packages here are for {local_python}"
             raise SetupError(
                 problem, "nothing was started", f"run splitbrain with Python {remote_python}, or install {local_python} there as python3"
             )
         uploads = SftpSession(self.connection)
         try:
-            for name, path in kit.files.items():
-                uploads.write(kit.file(name), path.read_bytes())
-            for name, path in kit.programs.items():
-                uploads.write(kit.program(name), path.read_bytes(), 0o755)
-            for name, path in kit.packages.items():
-                uploads.write(kit.library(name), path.read_bytes())
+            for name, path in bundle.files.items():
+                uploads.write(bundle.file(name), path.read_bytes())
+            for name, path in bundle.programs.items():
+                uploads.write(bundle.program(name), path.read_bytes(), 0o755)
+            for name, path in bundle.packages.items():
+                uploads.write(bundle.library(name), path.read_bytes())
         finally:
             uploads.close()
-        for name in kit.programs:
-            done = self.connection.run(["ldd", kit.program(name)])
-            missing = [line.split()[0] for line in done.stdout.splitlines() if "not found" in line and line.strip()]
+        for name in bundle.programs:
+            result = self.connection.run(["ldd", bundle.program(name)])
+            missing = [line.split()[0] for line in result.stdout.splitlines() if "not found" in line and line.strip()]
             if missing:
                 problem = f"{name} needs shared libraries that {self.host} lacks: {', '.join(missing)}"
                 raise SetupError(problem, "nothing was started", "install them there")
@@ -134,21 +134,21 @@ class NodeHost:
         """
         if self.lost:
             raise self._lost_error()
-        number = next(self._request_ids)
+        request_id = next(self._request_ids)
         answer: Future[dict[str, Any]] = Future()
-        self._waiting[number] = answer
+        self._waiting[request_id] = answer
         try:
-            with self._lock:
-                self._channel.sendall(json.dumps({"id": number, "do": do, **fields}).encode() + b"\n")
+            with self._send_lock:
+                self._channel.sendall(json.dumps({"id": request_id, "do": do, **fields}).encode() + b"\n")
             reply = self._await(answer, do, within_s)
         except SSH_ERRORS as error:
             raise self._lost_error(ssh_error_reason(error)) from error
         finally:
-            self._waiting.pop(number, None)
+            self._waiting.pop(request_id, None)
         if "error" in reply:
             raise SupervisorError(reply["error"], bool(reply.get("missing")))
-        done: dict[str, Any] = reply["ok"]
-        return done
+        result: dict[str, Any] = reply["ok"]
+        return result
 
     def _await(self, answer: Future[dict[str, Any]], doing: str, limit_s: float) -> dict[str, Any]:
         try:
@@ -160,9 +160,9 @@ class NodeHost:
 
     def _lost_error(self, why: str = "") -> SplitbrainError:
         problem = f"the connection to {self.host} was lost: {self.lost or why}"
-        left = "its service and its faults end with the connection"
+        consequence = "its service and its faults end with the connection"
         return self.error_class(
-            problem, left, f"splitbrain heal --ssh-hosts {shlex.quote(str(self.host))} shows whether anything is left there"
+            problem, consequence, f"splitbrain heal --ssh-hosts {shlex.quote(str(self.host))} shows whether anything is left there"
         )
 
     def get(self, path: str) -> bytes:
@@ -178,19 +178,19 @@ class NodeHost:
         if self._closing:
             return ""
         self._closing = True
-        left = ""
+        problem = ""
         # `open` may have failed at any step, so undo only what exists, in reverse order.
         if hasattr(self, "_channel"):
             with contextlib.suppress(*SSH_ERRORS):
                 self._channel.shutdown_write()  # the supervisor exits when its stdin closes
-            left = self._wait_for_exit()
+            problem = self._wait_for_exit()
         if self._has_directory and self.connection.alive:  # a supervisor that failed or never started has removed nothing
             with contextlib.suppress(SplitbrainError):
                 self.connection.run(self.as_root(["rm", "-rf", "--", self.directory]))
         if hasattr(self, "connection"):
             self.connection.close()
         self._log.close()
-        return left
+        return problem
 
     def _wait_for_exit(self) -> str:
         deadline = time.monotonic() + EXIT_TIMEOUT_S
@@ -205,16 +205,16 @@ class NodeHost:
         )
 
     def _read(self) -> None:
-        rest, why = b"", "its keeper ended"
+        partial_line, why = b"", "its keeper ended"
         try:
             while data := self._channel.recv(CHUNK):
-                *lines, rest = (rest + data).split(b"\n")
+                *lines, partial_line = (partial_line + data).split(b"\n")
                 for line in lines:
                     self._handle_line(json.loads(line))
         except SSH_ERRORS as error:
             why = ssh_error_reason(error)
         except ValueError:
-            why = f"its keeper said {rest[-100:]!r}"
+            why = f"its keeper said {partial_line[-100:]!r}"
         self._handle_disconnect(why if self.connection.alive else "the connection ended")
 
     def _read_stderr(self) -> None:
@@ -222,22 +222,22 @@ class NodeHost:
             while data := self._channel.recv_stderr(CHUNK):
                 self._stderr_lines.extend(data.decode(errors="replace").splitlines())
 
-    def _handle_line(self, line: dict[str, Any]) -> None:
-        if "log" in line:
-            self._write_log(line["log"])
-        elif "exit" in line:
-            self._on_exit(line["exit"], line["asked"], self._last[-1] if self._last else "")
-        elif "ready" in line:
-            self._ready.set_result(line)
-        elif (answer := self._waiting.get(line["id"])) is not None:
-            answer.set_result(line)
+    def _handle_line(self, message: dict[str, Any]) -> None:
+        if "log" in message:
+            self._write_log(message["log"])
+        elif "exit" in message:
+            self._on_exit(message["exit"], message["asked"], self._last_log_lines[-1] if self._last_log_lines else "")
+        elif "ready" in message:
+            self._ready.set_result(message)
+        elif (answer := self._waiting.get(message["id"])) is not None:
+            answer.set_result(message)
 
     def _write_log(self, lines: Sequence[str]) -> None:
         """Write to logs/<node>/service.log with the controller's time (UTC), like other clusters."""
         now = time.time()
         stamp = time.strftime("%H:%M:%S", time.gmtime(now)) + f".{int(now * 1e3) % 1000:03d} "
         lines = list(map(mask, lines))
-        self._last.extend(lines)
+        self._last_log_lines.extend(lines)
         with contextlib.suppress(OSError, ValueError):  # full disk: writing the history fails too, and ends the run
             self._log.write("".join(f"{stamp}{line}\n" for line in lines).encode())
 
@@ -245,11 +245,11 @@ class NodeHost:
         message = "; ".join([why, *self._stderr_lines])
         # A disconnect during `close` is expected, and is not a loss. In both cases, fail the requests that are still
         # waiting.
-        ending, self.lost = self._closing, self.lost if self._closing else message
+        was_closing, self.lost = self._closing, self.lost if self._closing else message
         for answer in [self._ready, *self._waiting.values()]:
             if not answer.done():
                 answer.set_exception(ConnectionError(message))
-        if not ending:
+        if not was_closing:
             self._on_lost(message)
 
 

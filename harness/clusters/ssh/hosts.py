@@ -38,19 +38,19 @@ def parse_host(text: str) -> Host:
     """Parse one host. Raise UsageError if it is malformed."""
     user, at, rest = text.rpartition("@")
     bare = _bare_ipv6(rest)
-    found = _HOST.fullmatch(f"{user}{at}[{bare}]" if bare else text)
-    if found is None:
+    match = _HOST.fullmatch(f"{user}{at}[{bare}]" if bare else text)
+    if match is None:
         raise UsageError(f"{text!r} is not a host", way_out=SYNTAX_HINT)
-    port = int(found["port"] or 0)
-    if found["port"] and not 0 < port < 65536:
+    port = int(match["port"] or 0)
+    if match["port"] and not 0 < port < 65536:
         raise UsageError(f"{text!r} has the port {port}", way_out="ports go from 1 to 65535")
-    address = found["peer"] or ""
+    address = match["peer"] or ""
     if address:
         try:
             address = str(ipaddress.ip_address(address))
         except ValueError:
             raise UsageError(f"{text!r} has {address!r} where its address should be", way_out=SYNTAX_HINT) from None
-    return Host(found["six"] or found["name"], found["user"] or "", port, address)
+    return Host(match["six"] or match["name"], match["user"] or "", port, address)
 
 
 def parse_hosts(texts: Sequence[str]) -> list[Host]:

@@ -78,11 +78,11 @@ class HostServices:
         try:
             with ThreadPoolExecutor() as pool:
                 self._connect([pool.submit(Connection, host, ssh) for host in parse_hosts(ssh.hosts)])
-                found = list(pool.map(list_services, self._connections))
+                services_by_host = list(pool.map(list_services, self._connections))
         except BaseException:
             self.close()
             raise
-        located = [(host, each) for host, on_host in zip(self._connections, found, strict=True) for each in on_host]
+        located = [(host, each) for host, on_host in zip(self._connections, services_by_host, strict=True) for each in on_host]
         self.nodes = [Node(f"n{i + 1}", i, label=each.facts.name, also=(host.host.name,)) for i, (host, each) in enumerate(located)]
         self.seen = {node.name: each.facts for node, (_, each) in zip(self.nodes, located, strict=True)}
         self._services = {node.name: each for node, each in zip(self.nodes, located, strict=True)}
@@ -117,22 +117,22 @@ class HostServices:
 @contextlib.contextmanager
 def open_hosts(ssh: Ssh) -> Iterator[HostServices]:
     """Open the hosts for a `with` block. Raise SetupError or UsageError if that fails."""
-    found = HostServices(ssh)
+    hosts = HostServices(ssh)
     try:
-        yield found
+        yield hosts
     finally:
-        found.close()
+        hosts.close()
 
 
 def list_services(connection: Connection) -> list[ListeningService]:
     """Return the services that listen on the host, except standard system daemons. Raise SetupError if the script fails."""
-    done = connection.run(["sh", "-c", AS_ROOT], LIST_SERVICES_SCRIPT.encode())
-    lines = [line.removeprefix(OUTPUT_PREFIX) for line in done.stdout.splitlines() if line.startswith(OUTPUT_PREFIX)]
+    result = connection.run(["sh", "-c", AS_ROOT], LIST_SERVICES_SCRIPT.encode())
+    lines = [line.removeprefix(OUTPUT_PREFIX) for line in result.stdout.splitlines() if line.startswith(OUTPUT_PREFIX)]
     if not lines:
-        why = done.stderr.strip().rpartition("\n")[2] or f"python3 ended with {done.code}"
+        why = result.stderr.strip().rpartition("\n")[2] or f"python3 ended with {result.code}"
         raise SetupError(f"{connection.host} does not say what runs there: {why}", "nothing was touched", "install python3 there")
-    found = [_service(connection.host.name, each) for each in json.loads(lines[-1]) if each["argv"][0]]
-    return [each for each in found if os.path.basename(each.facts.command[0]).rstrip(":") not in SYSTEM_DAEMONS]
+    services = [_service(connection.host.name, each) for each in json.loads(lines[-1]) if each["argv"][0]]
+    return [each for each in services if os.path.basename(each.facts.command[0]).rstrip(":") not in SYSTEM_DAEMONS]
 
 
 def _service(host: str, process: Mapping[str, Any]) -> ListeningService:

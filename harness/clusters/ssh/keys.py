@@ -94,8 +94,8 @@ class _IdentityFile:
     def _public(self) -> PublicKey | None:
         """Return the public key from the .pub file, or from the private key if no passphrase hides it; None if it is unknown."""
         for path in (self.path, self.path.with_name(f"{self.path.name}.pub")):
-            if (found := read_public(path)) is not None:
-                return found
+            if (public_key := read_public(path)) is not None:
+                return public_key
         if not os.path.isfile(self.path):
             return None
         try:
@@ -110,8 +110,8 @@ class _IdentityFile:
         if self._key is None:
             if self.public is not None and self.public.key_type.startswith("sk-"):
                 raise UnusableKey(f"{self.path} belongs to a security key, which only the ssh agent can use")
-            bare = self.path.with_suffix("")
-            path = bare if self.path.suffix == ".pub" and os.path.isfile(bare) else self.path
+            without_suffix = self.path.with_suffix("")
+            path = without_suffix if self.path.suffix == ".pub" and os.path.isfile(without_suffix) else self.path
             try:
                 self._key = load_private_key(path.read_bytes(), self._passphrase)
             except UnusableKey as error:
@@ -163,13 +163,13 @@ def _missing_private_key() -> Any:
 def certified_key(certificate: PublicKey) -> PublicKey:
     """Return the plain key inside a certificate."""
     message = paramiko.Message(certificate.key_blob)
-    plain = message.get_text().removesuffix(CERTIFICATE_SUFFIX)
+    plain_type = message.get_text().removesuffix(CERTIFICATE_SUFFIX)
     encoded = paramiko.Message()
-    encoded.add_string(plain)
+    encoded.add_string(plain_type)
     message.get_binary()  # a nonce
-    for _ in range({"ssh-ed25519": 1}.get(plain, 2)):
+    for _ in range({"ssh-ed25519": 1}.get(plain_type, 2)):
         encoded.add_string(message.get_binary())
-    return PublicKey(plain, encoded.asbytes())
+    return PublicKey(plain_type, encoded.asbytes())
 
 
 def read_public(path: Path) -> PublicKey | None:

@@ -71,56 +71,56 @@ class HostKeys:
     def algorithms(self) -> list[str]:
         """Return the host key algorithms in order of preference: those of known keys first."""
         wanted = self._settings.host_algorithms
-        all_kinds = [f"{algorithm}{mark}" for mark in (CERTIFICATE_SUFFIX, "") for algorithm in ALGORITHMS]
+        all_kinds = [f"{algorithm}{suffix}" for suffix in (CERTIFICATE_SUFFIX, "") for algorithm in ALGORITHMS]
         offered = [kind for kind in all_kinds if not wanted or kind in wanted]
         lines = [*self._known, *self._portless]
         certified = any(line.mark == AUTHORITY and not line.kind.startswith("sk-") for line in lines)  # a security key's cannot be checked
         kinds = {line.kind for line in lines if not line.mark}
 
-        def unknown(algorithm: str) -> bool:
+        def is_unknown(algorithm: str) -> bool:
             if algorithm.endswith(CERTIFICATE_SUFFIX) and certified:
                 return False
             plain = algorithm.removesuffix(CERTIFICATE_SUFFIX)
             return ("ssh-rsa" if plain.startswith("rsa-") else plain) not in kinds
 
-        return sorted(offered or ALGORITHMS, key=unknown)
+        return sorted(offered or ALGORITHMS, key=is_unknown)
 
-    def check(self, seen: PresentedKey, local: bool) -> bool:
+    def check(self, presented: PresentedKey, is_local: bool) -> bool:
         """Accept the host's key, or raise SetupError.
 
         Return False if the key is accepted only because of `StrictHostKeyChecking no`; the host must then not be sent a password.
         """
-        if local and self._settings.localhost_trusted and not self._settings.alias:
+        if is_local and self._settings.localhost_trusted and not self._settings.alias:
             return True
         # Revocation is checked before any entry that would accept the key.
-        if why := self._revoked(seen):
+        if why := self._revoked(presented):
             raise SetupError(
-                f"the host key of {self.name} ({fingerprint(seen.key)}) is revoked: {why}", NOTHING_SENT, "do not trust that host"
+                f"the host key of {self.name} ({fingerprint(presented.key)}) is revoked: {why}", NOTHING_SENT, "do not trust that host"
             )
         certificate_note = ""
         # Accept a valid certificate (the problem is "", not None) or a recorded key.
         for lines in (self._known, self._portless):
-            problem = self._certificate_problem(seen, lines)
-            if problem == "" or any(line.key == seen.key for line in lines if not line.mark):
+            problem = self._certificate_problem(presented, lines)
+            if problem == "" or any(line.key == presented.key for line in lines if not line.mark):
                 return True
             certificate_note = certificate_note or (f"; it has a certificate, but {problem}" if problem else "")
         # Other keys on record mean that the key has changed. Without any, the host is new.
-        if others := [line for line in self._known if not line.mark]:
-            return self._handle_changed_key(seen, others, certificate_note)
+        if known_keys := [line for line in self._known if not line.mark]:
+            return self._handle_changed_key(presented, known_keys, certificate_note)
         if self._strict in ("yes", "ask"):
-            raise self._unknown_key_error(seen, certificate_note)
-        self._write(seen)
+            raise self._unknown_key_error(presented, certificate_note)
+        self._write(presented)
         return True
 
-    def _certificate_problem(self, seen: PresentedKey, lines: Sequence[KnownHostsEntry]) -> str | None:
+    def _certificate_problem(self, presented: PresentedKey, lines: Sequence[KnownHostsEntry]) -> str | None:
         """Return why the host's certificate is invalid, "" if it is valid, or None if no authority in these lines signed it."""
-        found = seen.certificate
-        if found is None or not any(line.mark == AUTHORITY and line.key == found.authority for line in lines):
+        certificate = presented.certificate
+        if certificate is None or not any(line.mark == AUTHORITY and line.key == certificate.authority for line in lines):
             return None
-        return certificates.certificate_problem(found, self._host, self._settings.ca_algorithms)
+        return certificates.certificate_problem(certificate, self._host, self._settings.ca_algorithms)
 
-    def _revoked(self, seen: PresentedKey) -> str:
-        keys = [seen.key, *([seen.certificate.authority] if seen.certificate else [])]
+    def _revoked(self, presented: PresentedKey) -> str:
+        keys = [presented.key, *([presented.certificate.authority] if presented.certificate else [])]
         for line in [*self._known, *self._portless]:
             if line.mark == REVOKED and line.key in keys:
                 return line.place
@@ -129,47 +129,47 @@ class HostKeys:
                 return why
         return ""
 
-    def _handle_changed_key(self, seen: PresentedKey, others: Sequence[KnownHostsEntry], certificate_note: str) -> bool:
-        line = next((line for line in others if line.kind == seen.kind), others[0])
-        what = (
-            f"the host key of {self.name} is {fingerprint(seen.key)}, but known_hosts has {fingerprint(line.key)} "
+    def _handle_changed_key(self, presented: PresentedKey, known_keys: Sequence[KnownHostsEntry], certificate_note: str) -> bool:
+        line = next((line for line in known_keys if line.kind == presented.kind), known_keys[0])
+        mismatch = (
+            f"the host key of {self.name} is {fingerprint(presented.key)}, but known_hosts has {fingerprint(line.key)} "
             f"({line.place}){certificate_note}"
         )
         if self._strict == "no":
-            self.note = f"{what}: accepted, because your ssh configuration has StrictHostKeyChecking no"
+            self.note = f"{mismatch}: accepted, because your ssh configuration has StrictHostKeyChecking no"
             return False
         file = line.place.rpartition(" line ")[0]
         raise SetupError(
-            f"{what}: it was reinstalled, or the connection is intercepted",
+            f"{mismatch}: it was reinstalled, or the connection is intercepted",
             NOTHING_SENT,
-            f"if it was reinstalled: ssh-keygen -f {shlex.quote(file)} -R {shlex.quote(self.name)}, then {self._record_command(seen)}",
+            f"if it was reinstalled: ssh-keygen -f {shlex.quote(file)} -R {shlex.quote(self.name)}, then {self._record_command(presented)}",
         )
 
-    def _unknown_key_error(self, seen: PresentedKey, certificate_note: str) -> SplitbrainError:
-        where = self._settings.record or "any file of known hosts"
+    def _unknown_key_error(self, presented: PresentedKey, certificate_note: str) -> SplitbrainError:
+        known_hosts_file = self._settings.record or "any file of known hosts"
         return SetupError(
-            f"the host key of {self.name} ({seen.kind} {fingerprint(seen.key)}) is not in {where}{certificate_note}",
+            f"the host key of {self.name} ({presented.kind} {fingerprint(presented.key)}) is not in {known_hosts_file}{certificate_note}",
             NOTHING_SENT,
-            f"compare it with the host's own (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub there), then: {self._record_command(seen)}; "
+            f"compare it with the host's own (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub there), then: {self._record_command(presented)}; "
             "or give --ssh-accept-new",
         )
 
-    def _record_command(self, seen: PresentedKey) -> str:
+    def _record_command(self, presented: PresentedKey) -> str:
         """Return the command that would record the key. ssh-keyscan supports neither jump hosts nor aliases."""
         settings = self._settings
         if settings.record is None or settings.record == Path(os.devnull):
             return "set UserKnownHostsFile in your ssh configuration, and try again"
         file = shlex.quote(str(settings.record))
         if settings.jump or settings.command or settings.alias:
-            return f"echo {shlex.quote(self._line(seen))} >> {file}"
+            return f"echo {shlex.quote(self._line(presented))} >> {file}"
         return f"ssh-keyscan -p {settings.port} {shlex.quote(settings.hostname)} >> {file}"
 
-    def _line(self, seen: PresentedKey) -> str:
-        return f"{self.name} {seen.kind} {base64.b64encode(seen.key).decode()}"
+    def _line(self, presented: PresentedKey) -> str:
+        return f"{self.name} {presented.kind} {base64.b64encode(presented.key).decode()}"
 
-    def _write(self, seen: PresentedKey) -> None:
+    def _write(self, presented: PresentedKey) -> None:
         path = self._settings.record
-        self.note = f"{self.name} was not known: its key {fingerprint(seen.key)} is now in {path}"
+        self.note = f"{self.name} was not known: its key {fingerprint(presented.key)} is now in {path}"
         if path is None:
             self.note = f"{self.name} is not known, and there is no known_hosts file to write"
             return
@@ -177,9 +177,9 @@ class HostKeys:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             lacks_newline = path.is_file() and path.stat().st_size and not path.read_bytes().endswith(b"\n")
             with path.open("a") as file:
-                file.write("\n" * bool(lacks_newline) + self._line(seen) + "\n")
+                file.write("\n" * bool(lacks_newline) + self._line(presented) + "\n")
         except OSError as error:  # ssh continues too
-            self.note = f"{self.name} was not known, and its key {fingerprint(seen.key)} cannot be recorded: {error}"
+            self.note = f"{self.name} was not known, and its key {fingerprint(presented.key)} cannot be recorded: {error}"
 
     def _lines(self, name: str) -> Iterator[KnownHostsEntry]:
         """Yield the entries for a name, from all files and from KnownHostsCommand."""
@@ -206,10 +206,10 @@ class HostKeys:
 def parse_known_hosts(text: str, name: str, file: str) -> Iterator[KnownHostsEntry]:
     """Yield the known_hosts entries for a name. Like ssh, skip comments and malformed lines."""
     for number, line in enumerate(text.split("\n"), 1):
-        names = line.lstrip().partition(" ")[0]
-        if names[:1] not in ("@", "|") and name not in line.lower() and "*" not in line and "?" not in line:
+        host_field = line.lstrip().partition(" ")[0]
+        if host_field[:1] not in ("@", "|") and name not in line.lower() and "*" not in line and "?" not in line:
             continue  # a fast path for most lines of a long file
-        if names.startswith("|") and "\t" not in names and not _matches_hashed(names, name):
+        if host_field.startswith("|") and "\t" not in host_field and not _matches_hashed(host_field, name):
             continue
         words = line.split()
         mark = words.pop(0) if words and words[0].startswith("@") else ""
@@ -224,19 +224,19 @@ def parse_known_hosts(text: str, name: str, file: str) -> Iterator[KnownHostsEnt
             yield KnownHostsEntry(mark, words[1], key, f"{file} line {number}")
 
 
-def matches_host_field(names: str, name: str) -> bool:
+def matches_host_field(host_field: str, name: str) -> bool:
     """Return True if a line's first field matches the host. It is a hashed name, or a list of patterns in which `!` excludes."""
-    if names.startswith("|"):
-        return _matches_hashed(names, name)
-    patterns = names.lower().split(",")
+    if host_field.startswith("|"):
+        return _matches_hashed(host_field, name)
+    patterns = host_field.lower().split(",")
     if any(pattern.startswith("!") and matches_pattern(name, pattern[1:]) for pattern in patterns):
         return False
     return any(matches_pattern(name, pattern) for pattern in patterns)
 
 
-def _matches_hashed(names: str, name: str) -> bool:
+def _matches_hashed(host_field: str, name: str) -> bool:
     # The format is |1|salt|HMAC-SHA1 of the name, both in base64.
-    parts = names.split("|")
+    parts = host_field.split("|")
     if len(parts) != 4 or parts[1] != "1":
         return False
     try:

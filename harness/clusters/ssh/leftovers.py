@@ -29,10 +29,10 @@ def heal_hosts(ssh: Ssh, everyone: bool, say: Say) -> tuple[int, int]:
     removed = failed = 0
     hosts = parse_hosts(ssh.hosts)
     with ThreadPoolExecutor(MAX_CONCURRENT_HOSTS) as pool:
-        for host, (done, left) in zip(hosts, pool.map(lambda host: _heal(host, ssh, everyone), hosts), strict=True):
-            for message in [*done, *left]:
+        for host, (removed_messages, failure_messages) in zip(hosts, pool.map(lambda host: _heal(host, ssh, everyone), hosts), strict=True):
+            for message in [*removed_messages, *failure_messages]:
                 say(f"ssh, {host}: {message}")
-            removed, failed = removed + len(done), failed + len(left)
+            removed, failed = removed + len(removed_messages), failed + len(failure_messages)
     return removed, failed
 
 
@@ -53,10 +53,10 @@ def diagnose_hosts(ssh: Ssh) -> Sequence[Diagnosis]:
     """Return the lines of `splitbrain doctor` for these hosts. The first says whether a run would work on all of them."""
     hosts = parse_hosts(ssh.hosts)
     with ThreadPoolExecutor(MAX_CONCURRENT_HOSTS) as pool:
-        found = list(pool.map(lambda host: _diagnose(host, ssh), hosts))
-    bad = [str(host) for host, lines in zip(hosts, found, strict=True) if not lines[0].good]
-    description = f"{len(hosts)} can be used" if not bad else f"{', '.join(bad)} cannot be used"
-    return [Diagnosis("hosts", not bad, description, "see below"), *(line for lines in found for line in lines)]
+        lines_by_host = list(pool.map(lambda host: _diagnose(host, ssh), hosts))
+    unusable = [str(host) for host, lines in zip(hosts, lines_by_host, strict=True) if not lines[0].good]
+    description = f"{len(hosts)} can be used" if not unusable else f"{', '.join(unusable)} cannot be used"
+    return [Diagnosis("hosts", not unusable, description, "see below"), *(line for lines in lines_by_host for line in lines)]
 
 
 def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
@@ -69,24 +69,24 @@ def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
             lines = [Diagnosis(str(host), True, f"{facts.kernel} {facts.machine}, {how}, Python {python}; {kind}")]
             if note := session.connection.accepted:
                 lines.append(Diagnosis(f"{host}: host key", True, note))
-            tried = session.run("agent.zip", "volume", "try", session.directory, limit_s=PROBE_TIMEOUT_S)
-            disk = volumes.parse_volume_report(tried.code, tried.stdout, tried.stderr)
+            disk_trial = session.run("agent.zip", "volume", "try", session.directory, limit_s=PROBE_TIMEOUT_S)
+            disk = volumes.parse_volume_report(disk_trial.code, disk_trial.stdout, disk_trial.stderr)
             request = {"id": 1, "do": "open", "run": f"doctor{secrets.token_hex(3)}", "links": "receiver", "keep": [list(facts.connection)]}
             request["volumes"] = disk
             done = session.run("agent.zip", stdin=json.dumps(request).encode() + b"\n", limit_s=PROBE_TIMEOUT_S)
     except SplitbrainError as error:
         return [Diagnosis(str(host), False, error.seen, error.way_out)]
     try:
-        found = json.loads(done.stdout.partition("\n")[0])["ok"]["mechanisms"]
+        mechanisms = json.loads(done.stdout.partition("\n")[0])["ok"]["mechanisms"]
     except (ValueError, KeyError):
         return [
             *lines,
             Diagnosis(f"{host}: fault agent", False, (done.stderr or done.stdout).strip()[-200:] or f"ended with code {done.code}"),
         ]
-    for effect, each in sorted(found.items()):
-        works, name, why = each.get("works", True), each.get("name", ""), each.get("why", "")
+    for effect, mechanism in sorted(mechanisms.items()):
+        works, name, why = mechanism.get("works", True), mechanism.get("name", ""), mechanism.get("why", "")
         description = (name + (f" ({why})" if why else "")) if works else why or name
-        lines.append(Diagnosis(f"{host}: {effect}", works, description, each.get("mend", "")))
+        lines.append(Diagnosis(f"{host}: {effect}", works, description, mechanism.get("mend", "")))
     return lines
 
 

@@ -41,7 +41,7 @@ class Transport(paramiko.Transport):  # type: ignore[misc]
         return self._host_keys
 
 
-class _Handler(AuthOnlyHandler):  # type: ignore[misc]
+class _AuthHandler(AuthOnlyHandler):  # type: ignore[misc]
     """paramiko's authentication handler, which can also ask whether a key is acceptable before signing."""
 
     key_accepted = False
@@ -117,14 +117,14 @@ class Login:
             allowed = error.allowed_types
         try:
             if allowed:
-                self._handler = self._transport.auth_handler = _Handler(self._transport)
+                self._handler = self._transport.auth_handler = _AuthHandler(self._transport)
             # A host may require several methods in a row, such as a key and then a password.
             while allowed:
-                allowed = self._next(allowed)
+                allowed = self._authenticate_once(allowed)
         finally:
             self._agent.close()
 
-    def _next(self, allowed: Sequence[str]) -> Sequence[str]:
+    def _authenticate_once(self, allowed: Sequence[str]) -> Sequence[str]:
         """Complete one authentication step. Return the methods that the host still requires, which are none once logged in."""
         try:
             for method in dict.fromkeys([*self._settings.methods, *PASSWORD_METHODS]):  # a given password must be used
@@ -172,9 +172,9 @@ class Login:
 
 def describe_keys(tried: Sequence[str]) -> str:
     """Describe the keys that were tried: files by name, and the agent's keys by their number."""
-    number = tried.count(AGENT_KEY_LABEL)
+    agent_key_count = tried.count(AGENT_KEY_LABEL)
     files = [label for label in dict.fromkeys(tried) if label != AGENT_KEY_LABEL]
     return (
-        ", ".join([*files, *([f"{number} of {AGENT_KEY_LABEL}"] if number else [])])
+        ", ".join([*files, *([f"{agent_key_count} of {AGENT_KEY_LABEL}"] if agent_key_count else [])])
         or "none was found, neither in the ssh agent nor as a file"
     )

@@ -56,24 +56,24 @@ class Supervisor:
     def __init__(self, root: str, user: str) -> None:
         self.root, self.user = root, user
         self.service: subprocess.Popen[bytes] | None = None
-        self.code: int | None = None  # of the latest start; None until its exit is noticed
+        self.exit_code: int | None = None  # of the latest start; None until its exit is noticed
         self.expected = False  # whether the harness asked for the exit
         self.commands: dict[str, subprocess.Popen[bytes]] = {}  # started by `exec`; not part of the service
-        self.forking = threading.Lock()  # keeps scans for the service's processes from overlapping the start of a command
+        self.exec_lock = threading.Lock()  # keeps scans for the service's processes from overlapping the start of a command
         self.disk = ""  # mount point of the node's file system
         self.device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
         self.partial_line = b""
-        self.out: queue.Queue[dict[str, Any]] = queue.Queue()
+        self.outbox: queue.Queue[dict[str, Any]] = queue.Queue()
         threading.Thread(target=self._write, daemon=True).start()
 
     def serve(self) -> None:
         """Execute commands until stdin closes."""
-        rest = b""
+        partial_command = b""
         while True:
             pipe = self._pipe()
-            waiting: list[Any] = [0, *([pipe] if pipe is not None else [])]
+            readable: list[Any] = [0, *([pipe] if pipe is not None else [])]
             # Wait for a command (descriptor 0) or for output. The timeout ensures that the service's exit is noticed.
-            ready = select.select(waiting, [], [], POLL_INTERVAL_S)[0]
+            ready = select.select(readable, [], [], POLL_INTERVAL_S)[0]
             if pipe is not None and pipe in ready:
                 self._read(pipe)
             self._check_exit()
@@ -84,7 +84,7 @@ class Supervisor:
                     continue
                 if not data:
                     return
-                *lines, rest = (rest + data).split(b"\n")
+                *lines, partial_command = (partial_command + data).split(b"\n")
                 for line in lines:
                     self._handle(json.loads(line))
 
@@ -102,27 +102,27 @@ class Supervisor:
         except (OSError, KeyError, ValueError, subprocess.SubprocessError) as error:
             self.send({"id": request["id"], "error": str(error), "missing": isinstance(error, FileNotFoundError)})
 
-    def do_start(self, ask: Request) -> dict[str, Any]:
+    def do_start(self, request: Request) -> dict[str, Any]:
         """Start the service unless it runs.
 
         The request has `argv`, `env`, `user` ("" for the ssh user), the folders `data` and `conf`, and `files` (name -> text, put in
         `conf`).
         """
-        if self.service is not None and self.code is None:
+        if self.service is not None and self.exit_code is None:
             return {"started": False}
         self._kill_processes()  # remaining processes of the last start
-        owner = pwd.getpwnam(ask["user"] or self.user)
-        for folder in (ask["data"], ask["conf"]):
+        owner = pwd.getpwnam(request["user"] or self.user)
+        for folder in (request["data"], request["conf"]):
             os.makedirs(folder, exist_ok=True)
             os.chown(folder, owner.pw_uid, owner.pw_gid)
-        for name, content in ask["files"].items():
-            self._write_file(os.path.join(ask["conf"], name), content.encode(), owner)
+        for name, content in request["files"].items():
+            self._write_file(os.path.join(request["conf"], name), content.encode(), owner)
         base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
-        self.code, self.expected, self.partial_line = None, False, b""
+        self.exit_code, self.expected, self.partial_line = None, False, b""
         self.service = subprocess.Popen(
-            ask["argv"],
-            env={**base_env, **ask["env"]},
-            cwd=ask["data"],
+            request["argv"],
+            env={**base_env, **request["env"]},
+            cwd=request["data"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -141,87 +141,87 @@ class Supervisor:
             pass
         return {"started": True}
 
-    def do_kill(self, ask: Request) -> dict[str, Any]:
+    def do_kill(self, request: Request) -> dict[str, Any]:
         """Send SIGKILL to the node's processes until none is left. An earlier exit of the service is still reported as unexpected."""
         self._check_exit()
-        if self.service is not None and self.code is None:
+        if self.service is not None and self.exit_code is None:
             self.expected = True
         self._kill_processes()
         return {}
 
-    def do_stop(self, ask: Request) -> dict[str, Any]:
+    def do_stop(self, request: Request) -> dict[str, Any]:
         """Send SIGTERM to the service and kill what is left after limit_s. Return {"late": whether the service had to be killed}."""
         self._check_exit()
-        if self.service is None or self.code is not None:
+        if self.service is None or self.exit_code is not None:
             return {"late": False}
         self.expected = True
         self.service.send_signal(signal.SIGTERM)
-        deadline = time.monotonic() + ask["limit_s"]
+        deadline = time.monotonic() + request["limit_s"]
         # Keep reading the output, or a service that logs while it shuts down could block on a full pipe.
-        while self.code is None and time.monotonic() < deadline:
+        while self.exit_code is None and time.monotonic() < deadline:
             pipe = self._pipe()
             if pipe is not None and select.select([pipe], [], [], 0.01)[0]:
                 self._read(pipe)
             self._check_exit()
-        late = self.code is None
+        timed_out = self.exit_code is None
         self._kill_processes()
-        return {"late": late}
+        return {"late": timed_out}
 
-    def do_status(self, ask: Request) -> dict[str, Any]:
+    def do_status(self, request: Request) -> dict[str, Any]:
         """Return whether the service runs, the pids of all the node's processes, and the exit code."""
-        return {"running": self.service is not None and self.code is None, "pids": self._node_processes(), "code": self.code}
+        return {"running": self.service is not None and self.exit_code is None, "pids": self._node_processes(), "code": self.exit_code}
 
-    def do_put(self, ask: Request) -> dict[str, Any]:
+    def do_put(self, request: Request) -> dict[str, Any]:
         """Write a file as the service's user."""
-        self._write_file(ask["path"], base64.b64decode(ask["content"]), pwd.getpwnam(ask["user"] or self.user))
+        self._write_file(request["path"], base64.b64decode(request["content"]), pwd.getpwnam(request["user"] or self.user))
         return {}
 
-    def do_get(self, ask: Request) -> dict[str, Any]:
+    def do_get(self, request: Request) -> dict[str, Any]:
         """Read a file."""
-        with open(ask["path"], "rb") as file:
+        with open(request["path"], "rb") as file:
             return {"content": base64.b64encode(file.read()).decode()}
 
-    def do_empty(self, ask: Request) -> dict[str, Any]:
+    def do_empty(self, request: Request) -> dict[str, Any]:
         """Remove a folder's content, but keep the folder."""
-        for entry in os.scandir(ask["path"]) if os.path.isdir(ask["path"]) else ():
+        for entry in os.scandir(request["path"]) if os.path.isdir(request["path"]) else ():
             if entry.is_dir(follow_symlinks=False):
                 shutil.rmtree(entry.path)
             else:
                 os.unlink(entry.path)
         return {}
 
-    def do_end_exec(self, ask: Request) -> dict[str, Any]:
+    def do_end_exec(self, request: Request) -> dict[str, Any]:
         """Kill a command of `exec` with its children."""
-        if ask["name"] in self.commands:
-            _kill_group(self.commands[ask["name"]])
+        if request["name"] in self.commands:
+            _kill_group(self.commands[request["name"]])
         return {}
 
-    def do_addresses(self, ask: Request) -> dict[str, Any]:
+    def do_addresses(self, request: Request) -> dict[str, Any]:
         """Return every address of this host except loopback."""
         return {"addresses": host_addresses()}
 
-    def do_disk(self, ask: Request) -> dict[str, Any]:
+    def do_disk(self, request: Request) -> dict[str, Any]:
         """Create a file system for the node by running the fault agent's program, and return its {"code", "out", "err"}.
 
         It is mounted in a mount namespace that only the supervisor and its children share, so it disappears with them.
         """
         if _libc.unshare(CLONE_NEWNS) != 0 or _libc.mount(b"none", b"/", None, MS_REC | MS_SLAVE, None) != 0:
             return {"code": 1, "out": "", "err": f"cannot create a mount namespace: {os.strerror(ctypes.get_errno())}"}
-        argv = [sys.executable, "-I", os.path.join(self.root, "agent.zip"), *ask["arguments"]]
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DISK_LIMIT_S)
-        self.disk = ask["mount"]
-        if done.returncode == 0:
-            devices = json.loads(done.stdout).get("devices", {})
+        argv = [sys.executable, "-I", os.path.join(self.root, "agent.zip"), *request["arguments"]]
+        result = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DISK_LIMIT_S)
+        self.disk = request["mount"]
+        if result.returncode == 0:
+            devices = json.loads(result.stdout).get("devices", {})
             self.device_fds += [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in devices.values()]
-        return {"code": done.returncode, "out": done.stdout, "err": done.stderr}
+        return {"code": result.returncode, "out": result.stdout, "err": result.stderr}
 
     def _write_file(self, path: str, content: bytes, owner: pwd.struct_passwd) -> None:
         folder = os.path.dirname(path)
-        missing: list[str] = []
+        missing_folders: list[str] = []
         while folder and not os.path.isdir(folder):
-            missing.append(folder)
+            missing_folders.append(folder)
             folder = os.path.dirname(folder)
-        for folder in reversed(missing):
+        for folder in reversed(missing_folders):
             os.mkdir(folder)
             os.chown(folder, owner.pw_uid, owner.pw_gid)
         with open(path, "wb") as file:
@@ -233,8 +233,8 @@ class Supervisor:
         owner, name = pwd.getpwnam(self.user), request.get("name") or str(request["id"])
         base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
         try:
-            with self.forking:  # until it is registered, a kill would take it for part of the service
-                done = subprocess.Popen(
+            with self.exec_lock:  # until it is registered, a kill would take it for part of the service
+                process = subprocess.Popen(
                     request["argv"],
                     env={**base_env, **request.get("env", {})},
                     cwd=request["cwd"] if os.path.isdir(request["cwd"]) else "/",
@@ -246,13 +246,13 @@ class Supervisor:
                     group=owner.pw_gid,
                     extra_groups=os.getgrouplist(owner.pw_name, owner.pw_gid),
                 )
-                self.commands[name] = done
+                self.commands[name] = process
         except (OSError, subprocess.SubprocessError) as error:
             self.send({"id": request["id"], "ok": {"code": 127, "out": "", "err": str(error)}})
             return
-        late, out, err = _wait_for_command(done, request["timeout_s"])
-        code = 124 if late else done.returncode if done.returncode >= 0 else 128 - done.returncode
-        err += f"no end within {request['timeout_s']:g} s".encode() if late else b""
+        timed_out, out, err = _wait_for_command(process, request["timeout_s"])
+        code = 124 if timed_out else process.returncode if process.returncode >= 0 else 128 - process.returncode
+        err += f"no end within {request['timeout_s']:g} s".encode() if timed_out else b""
         self.commands.pop(name)
         self.send({"id": request["id"], "ok": {"code": code, "out": out.decode(errors="replace"), "err": err.decode(errors="replace")}})
 
@@ -266,21 +266,21 @@ class Supervisor:
         *lines, self.partial_line = (self.partial_line + data).split(b"\n")
         if not data and self.partial_line:
             lines, self.partial_line = [self.partial_line], b""
-        if lines and self.out.qsize() < MAX_QUEUED_MESSAGES:
+        if lines and self.outbox.qsize() < MAX_QUEUED_MESSAGES:
             self.send({"log": [line.decode(errors="replace") for line in lines]})
 
     def _check_exit(self) -> None:
         """Report the service's exit, after its last output, if it has just exited."""
-        if self.service is None or self.code is not None or self.service.poll() is None:
+        if self.service is None or self.exit_code is not None or self.service.poll() is None:
             return
-        self.code = self.service.returncode
+        self.exit_code = self.service.returncode
         while (pipe := self._pipe()) is not None and select.select([pipe], [], [], 0)[0]:
             self._read(pipe)  # its last output
-        self.send({"exit": self.code, "asked": self.expected})
+        self.send({"exit": self.exit_code, "asked": self.expected})
 
     def _node_processes(self) -> list[int]:
         """Return the node's live processes: all descendants of the supervisor, except commands started by `exec`."""
-        with self.forking:
+        with self.exec_lock:
             return self._descendants()
 
     def _descendants(self) -> list[int]:
@@ -297,19 +297,19 @@ class Supervisor:
                     continue
                 children.setdefault(int(fields[1]), []).append(int(name))
                 states[int(name)] = fields[0]
-        found: list[int] = []
+        alive: list[int] = []
         commands = {command.pid for command in list(self.commands.values())}
         # Walk down from the supervisor, skipping the subtrees of `exec` commands.
         pending = [pid for pid in children.get(os.getpid(), ()) if pid not in commands]
         while pending:
             pid = pending.pop()
             if states[pid] not in (b"Z", b"X"):
-                found.append(pid)
+                alive.append(pid)
             elif pid in children.get(os.getpid(), ()) and (self.service is None or pid != self.service.pid):
                 # An adopted zombie (state Z or X). The service itself is left to Popen, which needs its exit code.
                 _reap(pid)
             pending += children.get(pid, ())
-        return sorted(found)
+        return sorted(alive)
 
     def _kill_processes(self) -> None:
         """Send SIGKILL to the node's processes until a scan finds none, since they may fork in between. Raise OSError on a timeout."""
@@ -329,11 +329,11 @@ class Supervisor:
 
     def send(self, line: dict[str, Any]) -> None:
         """Queue a line for the harness. A separate thread writes it, so a harness that does not read cannot block the supervisor."""
-        self.out.put(line)
+        self.outbox.put(line)
 
     def _write(self) -> None:
         while True:
-            data = json.dumps(self.out.get()).encode() + b"\n"
+            data = json.dumps(self.outbox.get()).encode() + b"\n"
             while data:
                 try:
                     data = data[os.write(1, data) :]
@@ -379,25 +379,25 @@ def _wait_for_command(command: subprocess.Popen[bytes], limit_s: float) -> tuple
     """Wait for a command, killing it after `limit_s`. Return whether it timed out, and the tails of its stdout and stderr."""
     assert command.stdout is not None and command.stderr is not None
     output = {command.stdout.fileno(): b"", command.stderr.fileno(): b""}
-    waiting, deadline, late = list(output), time.monotonic() + limit_s, False
+    open_pipes, deadline, timed_out = list(output), time.monotonic() + limit_s, False
     while True:
         exited = command.poll() is not None
-        ready = select.select(waiting, [], [], POLL_INTERVAL_S)[0]
+        ready = select.select(open_pipes, [], [], POLL_INTERVAL_S)[0]
         for pipe in ready:
             data = os.read(pipe, 1 << 16)
             output[pipe] = (output[pipe] + data)[-MAX_OUTPUT_BYTES:]
             if not data:
-                waiting.remove(pipe)
+                open_pipes.remove(pipe)
         if exited and not ready:  # do not wait for EOF: a background process may keep the pipes open
             break
         if not exited and time.monotonic() > deadline:
-            late = True
+            timed_out = True
             _kill_group(command)
     for each in (command.stdin, command.stdout, command.stderr):
         assert each is not None
         each.close()
     out, err = output.values()
-    return late, out, err
+    return timed_out, out, err
 
 
 def _die_with_supervisor() -> None:
@@ -406,17 +406,17 @@ def _die_with_supervisor() -> None:
 
 def host_addresses() -> list[str]:
     """Return the host's addresses except loopback: IPv4 from Linux's routing trie, IPv6 from its list of interfaces."""
-    found: list[str] = []
-    last = ""
+    addresses: list[str] = []
+    last_address = ""
     try:
         with open("/proc/net/fib_trie") as file:
             for line in file:
                 words = line.split()
                 # The trie lists an address on one line, and its routes on the next ones. "/32 host LOCAL" marks the host's own.
                 if words[:1] == ["|--"]:
-                    last = words[1]
-                elif words == ["/32", "host", "LOCAL"] and not last.startswith("127."):
-                    found.append(last)
+                    last_address = words[1]
+                elif words == ["/32", "host", "LOCAL"] and not last_address.startswith("127."):
+                    addresses.append(last_address)
     except OSError:
         pass
     try:
@@ -424,10 +424,10 @@ def host_addresses() -> list[str]:
             for line in file:
                 digits, _, _, _, _, interface = line.split()
                 if interface != "lo":
-                    found.append(":".join(digits[i : i + 4] for i in range(0, 32, 4)))
+                    addresses.append(":".join(digits[i : i + 4] for i in range(0, 32, 4)))
     except OSError:
         pass
-    return sorted(set(found))
+    return sorted(set(addresses))
 
 
 class _Terminated(BaseException):
@@ -446,9 +446,9 @@ def main(root: str, user: str) -> int:
     signal.signal(signal.SIGTERM, _raise_terminated)
     _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     with open("/proc/self/stat", "rb") as file:
-        started = file.read().rpartition(b")")[2].split()[19].decode()
+        start_ticks = file.read().rpartition(b")")[2].split()[19].decode()
     with open(os.path.join(root, "keeper"), "w") as file:
-        file.write(f"{os.getpid()} {started}\n")  # tells `heal` that the run is past its start-up
+        file.write(f"{os.getpid()} {start_ticks}\n")  # tells `heal` that the run is past its start-up
     supervisor = Supervisor(root, user)
     supervisor.send({"ready": os.getpid()})
     try:

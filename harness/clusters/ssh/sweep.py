@@ -29,13 +29,13 @@ EXIT_TIMEOUT_S = 5.0
 
 def processes_by_run() -> dict[str, dict[str, list[int]]]:
     """Return run id -> {"services": pids with that id in their environment, "agents": pids of its agents and supervisors}."""
-    found: dict[str, dict[str, list[int]]] = {}
+    by_run: dict[str, dict[str, list[int]]] = {}
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         if pid == os.getpid():
             continue
         for run, kind in _runs_of_process(pid):
-            found.setdefault(run, {"services": [], "agents": []})[kind].append(pid)
-    return found
+            by_run.setdefault(run, {"services": [], "agents": []})[kind].append(pid)
+    return by_run
 
 
 def _runs_of_process(pid: int) -> list[tuple[str, str]]:
@@ -53,14 +53,14 @@ def _runs_of_process(pid: int) -> list[tuple[str, str]]:
     except OSError:
         return []
     # Agents and supervisors (copied as keeper.py) have the run's directory in their command line.
-    ours = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
-    agents = [(match[1], "agents") for match in ours if match]
-    return agents or [(mark, "services") for mark in run_ids if re.fullmatch(r"[a-z0-9]+", mark)]
+    script_matches = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
+    agents = [(match[1], "agents") for match in script_matches if match]
+    return agents or [(run_id, "services") for run_id in run_ids if re.fullmatch(r"[a-z0-9]+", run_id)]
 
 
 def runs_with_leftovers() -> set[str]:
     """Return the ids of the runs that left a directory or an nftables table."""
-    found = {
+    run_ids = {
         match[1]
         for name in os.listdir(RUNS_FOLDER)
         if (match := RUN_DIRECTORY_NAME.fullmatch(name)) and not os.path.islink(f"{RUNS_FOLDER}/{name}")
@@ -69,8 +69,8 @@ def runs_with_leftovers() -> set[str]:
     if nft is not None:
         listed = subprocess.run([nft, "list", "tables"], capture_output=True, text=True, timeout=10).stdout
         # Skip bridge tables: they belong to runs on this host's Docker Engine, whose agents this script does not see.
-        found |= set(re.findall(r"^table (?:inet|netdev) splitbrain_([a-z0-9]+)(?:_[a-z]+)?$", listed, re.MULTILINE))
-    return found
+        run_ids |= set(re.findall(r"^table (?:inet|netdev) splitbrain_([a-z0-9]+)(?:_[a-z]+)?$", listed, re.MULTILINE))
+    return run_ids
 
 
 def is_starting(run: str) -> bool:
@@ -84,11 +84,11 @@ def is_starting(run: str) -> bool:
         return False
 
 
-def signal_and_wait(pids: list[int], number: int) -> None:
+def signal_and_wait(pids: list[int], signal_number: int) -> None:
     """Send a signal, and wait until the processes are gone."""
     for pid in pids:
         try:
-            os.kill(pid, number)
+            os.kill(pid, signal_number)
         except ProcessLookupError:
             pass
     deadline = time.monotonic() + EXIT_TIMEOUT_S
@@ -96,22 +96,22 @@ def signal_and_wait(pids: list[int], number: int) -> None:
         time.sleep(0.01)
 
 
-def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str], list[str]]:
+def sweep(run: str, processes: dict[str, list[int]], archive: str) -> tuple[list[str], list[str]]:
     """Remove the leftovers of one run. Return messages about what was removed and what is left."""
     removed: list[str] = []
     left: list[str] = []
-    signal_and_wait(found["agents"], signal.SIGTERM)  # alive only with `all`; they heal before they exit
-    if found["services"]:
-        signal_and_wait(found["services"], signal.SIGKILL)
-        survivors = [pid for pid in found["services"] if _runs_of_process(pid)]
-        removed += [f"process {pid} of its service" for pid in found["services"] if pid not in survivors]
+    signal_and_wait(processes["agents"], signal.SIGTERM)  # alive only with `all`; they heal before they exit
+    if processes["services"]:
+        signal_and_wait(processes["services"], signal.SIGKILL)
+        survivors = [pid for pid in processes["services"] if _runs_of_process(pid)]
+        removed += [f"process {pid} of its service" for pid in processes["services"] if pid not in survivors]
         left += [f"process {pid} does not die" for pid in survivors]
-    done = subprocess.run([sys.executable, "-I", archive, "heal", run], capture_output=True, text=True, timeout=60)
+    result = subprocess.run([sys.executable, "-I", archive, "heal", run], capture_output=True, text=True, timeout=60)
     try:
-        answer = json.loads(done.stdout)
+        answer = json.loads(result.stdout)
         removed, left = removed + answer["removed"], left + answer["left"]
     except ValueError:
-        left.append(f"the agent could not check for its faults: {done.stderr.strip()[-200:]}")
+        left.append(f"the agent could not check for its faults: {result.stderr.strip()[-200:]}")
     # The directory goes last, when no process or fault uses it any more.
     directory = f"{RUNS_FOLDER}/splitbrain-{run}"
     if os.path.isdir(directory) and not os.path.islink(directory):
@@ -122,16 +122,16 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
 
 def main(archive: str, everyone: bool) -> int:
     """Clean up, and print what was done."""
-    seen = processes_by_run()
+    processes = processes_by_run()
     no_processes: dict[str, list[int]] = {"services": [], "agents": []}
     removed: list[str] = []
     left: list[str] = []
     living: list[str] = []
-    for run in sorted(runs_with_leftovers() | set(seen)):
-        if not everyone and (seen.get(run, no_processes)["agents"] or is_starting(run)):
+    for run in sorted(runs_with_leftovers() | set(processes)):
+        if not everyone and (processes.get(run, no_processes)["agents"] or is_starting(run)):
             living.append(run)
             continue
-        gone, remaining = sweep(run, seen.get(run, no_processes), archive)
+        gone, remaining = sweep(run, processes.get(run, no_processes), archive)
         removed += [f"run {run}: {message}" for message in gone]
         left += [f"run {run}: {message}" for message in remaining]
     print(json.dumps({"removed": removed, "left": left, "living": living}))

@@ -51,14 +51,14 @@ class CachedIterator:
     def __init__(self, source: Iterable[Any]) -> None:
         self.source, self.drawn = iter(source), list[Any]()  # `drawn` holds the elements that were read so far
 
-    def element_at(self, at: int) -> Any:
+    def element_at(self, index: int) -> Any:
         """Return the element at `index`, reading it from the iterator if it is the next one. Raise IndexError after the last."""
-        if at == len(self.drawn):
+        if index == len(self.drawn):
             try:
                 self.drawn.append(next(self.source))
             except StopIteration:
-                raise IndexError(at) from None
-        return self.drawn[at]
+                raise IndexError(index) from None
+        return self.drawn[index]
 
 
 class Chain(Generator):
@@ -76,9 +76,9 @@ class Chain(Generator):
         current, at = self.current, self.at
         while True:
             if current is not None:
-                op, following = current.op(ctx)
+                op, successor = current.op(ctx)
                 if op is not None:
-                    return op, Chain(following, self.element, at)
+                    return op, Chain(successor, self.element, at)
             try:
                 current, at = lift(self.element(at)), at + 1
             except IndexError:
@@ -102,9 +102,9 @@ class Fn(Generator):
     def op(self, ctx: Context) -> Answer:
         current = self.current
         if current is not None:
-            op, following = current.op(ctx)
+            op, successor = current.op(ctx)
             if op is not None:
-                return op, Fn(self.call, following)
+                return op, Fn(self.call, successor)
         if not ctx.free:
             return PENDING, self  # call the function only when its op can be sent
         result = self.call(ctx)
@@ -112,8 +112,8 @@ class Fn(Generator):
             return None, None
         if type(result) is dict:  # the most frequent case
             return make_op(ctx, result), Fn(self.call)
-        op, following = lift(result).op(ctx)
-        return (op, Fn(self.call, following)) if op is not None else (None, None)
+        op, successor = lift(result).op(ctx)
+        return (op, Fn(self.call, successor)) if op is not None else (None, None)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if self.current is None:
@@ -172,8 +172,8 @@ def lift(thing: Any) -> Generator:
     if isinstance(thing, Mapping):
         return Once(thing)
     if callable(thing):
-        takes = len(inspect.signature(thing).parameters)
-        return Fn(thing if takes else lambda _: thing())
+        parameter_count = len(inspect.signature(thing).parameters)
+        return Fn(thing if parameter_count else lambda _: thing())
     if isinstance(thing, list | tuple):
         return Chain(None, tuple(thing).__getitem__)
     if isinstance(thing, Iterable) and not isinstance(thing, str | bytes):

@@ -30,10 +30,10 @@ class Limit(Generator):
     def op(self, ctx: Context) -> Answer:
         if self.n <= 0:
             return None, None
-        op, following = self.child.op(ctx)
+        op, successor = self.child.op(ctx)
         if op is None or op is PENDING:
-            return op, (Limit(self.n, following) if following is not None else None)
-        return op, (Limit(self.n - 1, following) if following is not None and self.n > 1 else None)
+            return op, (Limit(self.n, successor) if successor is not None else None)
+        return op, (Limit(self.n - 1, successor) if successor is not None and self.n > 1 else None)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
@@ -62,15 +62,15 @@ class TimeLimit(Generator):
         self.span, self.child, self.cutoff = span, lift(child), cutoff
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx)
+        op, successor = self.child.op(ctx)
         if op is None:
             return None, None
         if op is PENDING:
-            return (None, None) if self.cutoff is not None and ctx.time >= self.cutoff else (PENDING, self._with(following, self.cutoff))
+            return (None, None) if self.cutoff is not None and ctx.time >= self.cutoff else (PENDING, self._with(successor, self.cutoff))
         cutoff = self.cutoff if self.cutoff is not None else op.time + self.span
         if op.time >= cutoff:
             return (None, None) if ctx.time >= cutoff or ctx.all_free else (PENDING, self)
-        return op, (TimeLimit(self.span, following, cutoff) if following is not None else None)
+        return op, (TimeLimit(self.span, successor, cutoff) if successor is not None else None)
 
     def _with(self, child: Generator, cutoff: int | None) -> Generator:
         return self if child is self.child else TimeLimit(self.span, child, cutoff)
@@ -100,8 +100,8 @@ class ProcessLimit(Generator):
         seen = self.seen.union([ctx.process_of[t] for t in ctx.threads])
         if len(seen) > self.n:
             return None, None
-        op, following = self.child.op(ctx)
-        return op, (ProcessLimit(self.n, following, seen) if following is not None else None)
+        op, successor = self.child.op(ctx)
+        return op, (ProcessLimit(self.n, successor, seen) if successor is not None else None)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
@@ -125,17 +125,17 @@ class Stagger(Generator):
         self.dt, self.child, self.seed, self.due = dt, lift(child), seed, due
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx)
+        op, successor = self.child.op(ctx)
         if op is None:
             return None, None
         if op is PENDING:
-            return PENDING, (self if following is self.child else Stagger(self.dt, following, self.seed, self.due))
+            return PENDING, (self if successor is self.child else Stagger(self.dt, successor, self.seed, self.due))
         due = self.due if self.due is not None else ctx.time
         if op.time < due:
             op.time = due
-        if following is None:
+        if successor is None:
             return op, None
-        return op, Stagger(self.dt, following, self.seed + 1, op.time + mix64(self.seed) % max(1, 2 * self.dt))
+        return op, Stagger(self.dt, successor, self.seed + 1, op.time + mix64(self.seed) % max(1, 2 * self.dt))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
@@ -159,13 +159,13 @@ class Delay(Generator):
         self.dt, self.child, self.due = dt, lift(child), due
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx)
+        op, successor = self.child.op(ctx)
         if op is None:
             return None, None
         if op is PENDING:
             return PENDING, self
         op.time = max(op.time, self.due)
-        return op, (Delay(self.dt, following, op.time + self.dt) if following is not None else None)
+        return op, (Delay(self.dt, successor, op.time + self.dt) if successor is not None else None)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
@@ -198,13 +198,13 @@ class Until(Generator):
     def op(self, ctx: Context) -> Answer:
         if self.done:
             return None, None
-        op, following = self.child.op(ctx)
+        op, successor = self.child.op(ctx)
         if op is None:
             return None, None
         if op is PENDING:
-            return PENDING, (self if following is self.child else Until(following, self.mine))
+            return PENDING, (self if successor is self.child else Until(successor, self.mine))
         mine = self.mine if op.type in (SLEEP, LOG) else self.mine | {op.process}  # these have no completion
-        return op, Until(following, mine)
+        return op, Until(successor, mine)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
@@ -228,13 +228,13 @@ class Cycle(Generator):
 
     def op(self, ctx: Context) -> Answer:
         if self.current is not None:
-            op, following = self.current.op(ctx)
+            op, successor = self.current.op(ctx)
             if op is not None:
-                return op, Cycle(self.original, self.n, following)
+                return op, Cycle(self.original, self.n, successor)
         if self.n == 0:
             return None, None
-        op, following = self.original.op(ctx)
-        return (None, None) if op is None else (op, Cycle(self.original, self.n - 1, following))
+        op, successor = self.original.op(ctx)
+        return (None, None) if op is None else (op, Cycle(self.original, self.n - 1, successor))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if self.current is None:
@@ -260,10 +260,10 @@ class Filter(Generator):
     def op(self, ctx: Context) -> Answer:
         child: Generator | None = self.child
         while child is not None:
-            op, following = child.op(ctx)
+            op, successor = child.op(ctx)
             if op is None or op is PENDING or self.passes(op):
-                return op, (Filter(self.passes, following) if following is not None else None)
-            child = following
+                return op, (Filter(self.passes, successor) if successor is not None else None)
+            child = successor
         return None, None
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -291,26 +291,26 @@ class CycleTimes(Generator):
         start = self.start if self.start is not None else ctx.time
         total = sum(self.spans)
         # Find the current window: `i` is its child, and `window_start` its start time.
-        into = (ctx.time - start) % total
-        opens = ctx.time - into
+        time_in_window = (ctx.time - start) % total
+        window_start = ctx.time - time_in_window
         i = 0
-        while into >= self.spans[i]:
-            into -= self.spans[i]
-            opens += self.spans[i]
+        while time_in_window >= self.spans[i]:
+            time_in_window -= self.spans[i]
+            window_start += self.spans[i]
             i += 1
-        now = ctx
+        window_ctx = ctx
         for _ in range(MAX_WINDOWS):  # if the child's op falls after its window, ask the next child as of its window's start
-            op, following = self.children[i].op(now)
+            op, successor = self.children[i].op(window_ctx)
             if op is None:
                 return None, None
             if op is PENDING:
                 return PENDING, CycleTimes(self.spans, self.children, start)
-            if op.time < opens + self.spans[i]:
-                if following is None:
-                    following = lift(None)
-                return op, CycleTimes(self.spans, (*self.children[:i], following, *self.children[i + 1 :]), start)
-            opens += self.spans[i]
-            now = ctx.at(opens)
+            if op.time < window_start + self.spans[i]:
+                if successor is None:
+                    successor = lift(None)
+                return op, CycleTimes(self.spans, (*self.children[:i], successor, *self.children[i + 1 :]), start)
+            window_start += self.spans[i]
+            window_ctx = ctx.at(window_start)
             i = (i + 1) % len(self.children)
         return PENDING, CycleTimes(self.spans, self.children, start)
 
@@ -336,8 +336,8 @@ class OnUpdate(Generator):
         self.handle, self.child = handle, lift(child)
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx)
-        return op, (OnUpdate(self.handle, following) if following is not None else None)
+        op, successor = self.child.op(ctx)
+        return op, (OnUpdate(self.handle, successor) if successor is not None else None)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.handle(self.child.update(ctx, event), ctx, event)

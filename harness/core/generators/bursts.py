@@ -35,20 +35,20 @@ class _Bursts(Generator):
         self.pace, self.child, self.n, self.due = pace, child, n, due
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx)
+        op, successor = self.child.op(ctx)
         if op is None:
             return None, None
         if op is PENDING:
-            return PENDING, (self if following is self.child or following is None else _Bursts(self.pace, following, self.n, self.due))
+            return PENDING, (self if successor is self.child or successor is None else _Bursts(self.pace, successor, self.n, self.due))
         if op.time < self.due:
             op.time = self.due
-        if following is None:
+        if successor is None:
             return op, None
         burst, cycle, max_gap_ns, seed = self.pace
         # Each cycle opens with `burst` single operations, so that the clients have connected before the first burst. The next `burst`
         # operations have no gaps between them.
         gap = 0 if burst <= self.n % cycle < 2 * burst - 1 else mix64(seed + self.n) % max_gap_ns
-        return op, _Bursts(self.pace, following, self.n + 1, op.time + gap)
+        return op, _Bursts(self.pace, successor, self.n + 1, op.time + gap)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)

@@ -58,25 +58,25 @@ class AnyOf(Generator):
     def op(self, ctx: Context) -> Answer:
         best: Candidate | None = None
         for i, child in enumerate(self.children):
-            op, following = child.op(ctx)
+            op, successor = child.op(ctx)
             if op is None and self.shortest:
                 return None, None
-            best = pick_soonest(best, Candidate(op, (i, following), 1, self.turn))
+            best = pick_soonest(best, Candidate(op, (i, successor), 1, self.turn))
         if best is None or best.op is None:
             return None, None
         if best.op is PENDING:
             return PENDING, self
-        i, following = best.tag
+        i, successor = best.tag
         # Keep the ended child as an exhausted generator, so that the next call ends the whole.
-        if following is None and self.shortest:
-            following = lift(None)
-        rest = (following,) if following is not None else ()
+        if successor is None and self.shortest:
+            successor = lift(None)
+        rest = (successor,) if successor is not None else ()
         return best.op, AnyOf((*self.children[:i], *rest, *self.children[i + 1 :]), self.shortest, self.turn + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = tuple([child.update(ctx, event) for child in self.children])
-        same = all(a is b for a, b in zip(updated, self.children, strict=True))
-        return self if same else AnyOf(updated, self.shortest, self.turn)
+        unchanged = all(a is b for a, b in zip(updated, self.children, strict=True))
+        return self if unchanged else AnyOf(updated, self.shortest, self.turn)
 
 
 def any_of(*children: Any) -> Generator:
@@ -100,15 +100,15 @@ class Mix(Generator):
     def op(self, ctx: Context) -> Answer:
         order = self._order()
         pending = False
-        ended: set[int] = set()
+        exhausted: set[int] = set()
         for i in order:
-            op, following = self.children[i].op(ctx)
+            op, successor = self.children[i].op(ctx)
             if op is None:
-                ended.add(i)
+                exhausted.add(i)
             elif op is PENDING:
                 pending = True
             else:
-                return op, self._successor(ended, i, following)
+                return op, self._successor(exhausted, i, successor)
         return (PENDING, self) if pending else (None, None)
 
     def _order(self) -> list[int]:
@@ -117,30 +117,30 @@ class Mix(Generator):
         if n == 0:
             return []
         # Sample a point in the total weight, and find the child whose share contains it.
-        at = mix64(self.seed) % sum(self.weights)
+        sample = mix64(self.seed) % sum(self.weights)
         first = 0
-        while at >= self.weights[first]:
-            at -= self.weights[first]
+        while sample >= self.weights[first]:
+            sample -= self.weights[first]
             first += 1
         return [(first + k) % n for k in range(n)]
 
-    def _successor(self, ended: set[int], taken: int, following: Generator | None) -> Generator:
+    def _successor(self, exhausted: set[int], chosen: int, successor: Generator | None) -> Generator:
         """Return the next Mix: child `chosen` is replaced by `successor`, and exhausted children are removed."""
-        if not ended and following is not None:
-            children = (*self.children[:taken], following, *self.children[taken + 1 :])
+        if not exhausted and successor is not None:
+            children = (*self.children[:chosen], successor, *self.children[chosen + 1 :])
             return Mix(children, self.weights, self.seed + 1)
-        kept = [
-            (following if i == taken else child, weight)
+        remaining = [
+            (successor if i == chosen else child, weight)
             for i, (child, weight) in enumerate(zip(self.children, self.weights, strict=True))
-            if i not in ended
+            if i not in exhausted
         ]
-        kept = [(child, weight) for child, weight in kept if child is not None]
-        return Mix(tuple(child for child, _ in kept), tuple(weight for _, weight in kept), self.seed + 1)  # type: ignore[misc]
+        remaining = [(child, weight) for child, weight in remaining if child is not None]
+        return Mix(tuple(child for child, _ in remaining), tuple(weight for _, weight in remaining), self.seed + 1)  # type: ignore[misc]
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = tuple([child.update(ctx, event) for child in self.children])
-        same = all(a is b for a, b in zip(updated, self.children, strict=True))
-        return self if same else Mix(updated, self.weights, self.seed)
+        unchanged = all(a is b for a, b in zip(updated, self.children, strict=True))
+        return self if unchanged else Mix(updated, self.weights, self.seed)
 
 
 def mix(*children: Any, seed: int = 0) -> Generator:
@@ -168,16 +168,16 @@ class FlipFlop(Generator):
         child = self.children[self.due]
         if child is None:
             return None, None
-        op, following = child.op(ctx)
+        op, successor = child.op(ctx)
         if op is None or op is PENDING:
             return op, (self if op is PENDING else None)
-        children = (*self.children[: self.due], following, *self.children[self.due + 1 :])
+        children = (*self.children[: self.due], successor, *self.children[self.due + 1 :])
         return op, FlipFlop(children, (self.due + 1) % len(children))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = tuple([None if child is None else child.update(ctx, event) for child in self.children])
-        same = all(a is b for a, b in zip(updated, self.children, strict=True))
-        return self if same else FlipFlop(updated, self.due)
+        unchanged = all(a is b for a, b in zip(updated, self.children, strict=True))
+        return self if unchanged else FlipFlop(updated, self.due)
 
 
 def flip_flop(*children: Any) -> Generator:
@@ -194,8 +194,8 @@ class Mapped(Generator):
         self.change, self.child = change, lift(child)
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx)
-        wrapped = None if following is None else Mapped(self.change, following)
+        op, successor = self.child.op(ctx)
+        wrapped = None if successor is None else Mapped(self.change, successor)
         return (op if op is None or op is PENDING else self.change(op)), wrapped
 
     def update(self, ctx: Context, event: Op) -> Generator:

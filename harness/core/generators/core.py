@@ -60,8 +60,8 @@ class Context:
     def free(self) -> tuple[Thread, ...]:
         """The idle threads."""
         if self._free is None:  # filtered on demand: most updated generators never need it
-            own = self.threads
-            self._free = tuple([t for t in self._all if t in own])
+            own_threads = self.threads
+            self._free = tuple([t for t in self._all if t in own_threads])
         return self._free
 
     @free.setter

@@ -42,13 +42,13 @@ class Sequential(Generator):
         n, key, child = self.n, self.key, self.child
         while True:
             if child is not None:
-                op, following = child.op(ctx)
+                op, successor = child.op(ctx)
                 if op is PENDING:
                     return PENDING, Sequential(self.key_of, self.of_key, n, key, child)
                 if op is not None:
                     if op.type not in (SLEEP, LOG):
                         op.value = {"key": key, "value": op.value}
-                    return op, Sequential(self.key_of, self.of_key, n, key, following)
+                    return op, Sequential(self.key_of, self.of_key, n, key, successor)
             key = self.key_of(n)
             if key is None:
                 return None, None
@@ -111,7 +111,7 @@ class Concurrent(Generator):
     def op(self, ctx: Context) -> Answer:
         if not self.groups:
             self._create_groups(ctx)
-        n, taken, ties = self.n, -1, 0
+        n, best_index, tie_count = self.n, -1, 0
         groups: list[Group] | None = None  # a copy of self.groups, made when the first group changes
         best: Any = None  # the earliest op; `pick_soonest` is inlined, since this loop dominates the cost of keyed loads
         for i, group in enumerate(self.groups):
@@ -127,28 +127,28 @@ class Concurrent(Generator):
             if op is None or op is PENDING:
                 continue
             if best is None or op.time < best.time:
-                best, taken, ties = op, i, 1
+                best, best_index, tie_count = op, i, 1
             elif op.time == best.time:
-                ties += 1
+                tie_count += 1
                 # Reservoir sampling: the k-th of several simultaneous ops replaces the choice with probability 1/k.
-                if mix64(self.turn * 31 + op.time + ties) % ties == 0:
-                    best, taken = op, i
+                if mix64(self.turn * 31 + op.time + tie_count) % tie_count == 0:
+                    best, best_index = op, i
         current_groups = self.groups if groups is None else tuple(groups)
         if best is None:
-            busy = any(group.child is not None for group in current_groups)
-            return (PENDING, self._with(current_groups, n, 0)) if busy else (None, None)
+            has_keys_left = any(group.child is not None for group in current_groups)
+            return (PENDING, self._with(current_groups, n, 0)) if has_keys_left else (None, None)
         # Advance only the winning group, which drops its cached answer. The others keep theirs.
-        group = current_groups[taken]
+        group = current_groups[best_index]
         assert group.answer is not None
-        following = group.answer[1]
-        after = (
-            *current_groups[:taken],
-            Group(group.threads, group.key, following if following is not None else EXHAUSTED),
-            *current_groups[taken + 1 :],
+        successor = group.answer[1]
+        new_groups = (
+            *current_groups[:best_index],
+            Group(group.threads, group.key, successor if successor is not None else EXHAUSTED),
+            *current_groups[best_index + 1 :],
         )
         time = best.time if best.time > ctx.time else ctx.time  # a copy, since the answer stays cached if this op is not taken
         value = best.value if best.type in (SLEEP, LOG) else {"key": group.key, "value": best.value}
-        return Op(-1, time, best.process, best.type, best.f, value, None, best.node, best.ext), self._with(after, n, 1)
+        return Op(-1, time, best.process, best.type, best.f, value, None, best.node, best.ext), self._with(new_groups, n, 1)
 
     def _ask_group(self, ctx: Context, group: Group, n: int) -> tuple[Answer, Group, int]:
         """Ask a group's generator for an op, moving on to new keys while it is exhausted.
@@ -156,13 +156,13 @@ class Concurrent(Generator):
         Return its answer, the updated group, and the number of keys used so far.
         """
         child, key = group.child, group.key
-        own = ctx.only(group.threads)
+        group_ctx = ctx.only(group.threads)
         while child is not None:
-            op, following = child.op(own)
+            op, successor = child.op(group_ctx)
             if op is not None:
-                answer = (op, following)
+                answer = (op, successor)
                 # Do not cache PENDING while a thread is free: the answer may then change without any event in this group.
-                return answer, Group(group.threads, key, child, None if op is PENDING and own.free else answer, ctx.idled), n
+                return answer, Group(group.threads, key, child, None if op is PENDING and group_ctx.free else answer, ctx.idled), n
             key = self.key_of(n)
             if key is None:
                 child = None
@@ -170,8 +170,8 @@ class Concurrent(Generator):
                 n, child = n + 1, lift(self.of_key(key))
         return (None, None), Group(group.threads, None, None), n
 
-    def _with(self, groups: tuple[Group, ...], n: int, turns: int) -> Concurrent:
-        return Concurrent(self.per_key, self.key_of, self.of_key, n, groups, self.of_thread, self.turn + turns)
+    def _with(self, groups: tuple[Group, ...], n: int, turn_increment: int) -> Concurrent:
+        return Concurrent(self.per_key, self.key_of, self.of_key, n, groups, self.of_thread, self.turn + turn_increment)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         i = self.of_thread.get(ctx.thread_of(event)) if self.groups else None
@@ -183,8 +183,8 @@ class Concurrent(Generator):
         child = group.child
         if isinstance(event.value, dict) and event.value.get("key") == group.key:
             child = child.update(ctx.only(group.threads), _unwrap_key(event))
-        after = (*self.groups[:i], Group(group.threads, group.key, child), *self.groups[i + 1 :])
-        return self._with(after, self.n, 0)
+        new_groups = (*self.groups[:i], Group(group.threads, group.key, child), *self.groups[i + 1 :])
+        return self._with(new_groups, self.n, 0)
 
 
 def sequential_keys(key_of: KeyOf, of_key: GeneratorOfKey) -> Generator:

@@ -18,8 +18,8 @@ Complete = Callable[[Op], Op]
 SECOND = 1_000_000_000
 
 
-def _make_completion(op: Op, type_: str, after: int) -> Op:
-    return Op(-1, op.time + after, op.process, type_, op.f, op.value, None, op.node, op.ext)
+def _make_completion(op: Op, type_: str, delay_ns: int) -> Op:
+    return Op(-1, op.time + delay_ns, op.process, type_, op.f, op.value, None, op.node, op.ext)
 
 
 def quick(op: Op) -> Op:
@@ -70,39 +70,45 @@ def simulate(
     for number, (time, f, value) in enumerate(facts):
         heapq.heappush(in_flight, (time, number - len(facts), Op(-1, time, FACT, INVOKE, f, value), FACT))
     history: list[Op] = []
-    started = 0
+    started_count = 0
     while True:
-        op, following = current.op(ctx) if started < limit else (None, None)
+        op, successor = current.op(ctx) if started_count < limit else (None, None)
         # Start the op if it is due no later than the next completion.
         if op is not None and op is not PENDING and (not in_flight or op.time <= in_flight[0][0]):
-            started += 1
-            current = _start_op(op, following, ctx, history, complete, in_flight, started)
+            started_count += 1
+            current = _start_op(op, successor, ctx, history, complete, in_flight, started_count)
             continue
         if not in_flight:
             assert op is None, "the generator is pending, but no op is in flight that could change that"
             return history
-        if op is PENDING and following is not None:
-            current = following
+        if op is PENDING and successor is not None:
+            current = successor
         # Otherwise discard it, advance to the next completion or fact, and ask again.
-        time, _, done, thread = heapq.heappop(in_flight)
+        time, _, completion, thread = heapq.heappop(in_flight)
         ctx.time = max(ctx.time, time)
         if thread == FACT:
-            current = current.update(ctx, done)
+            current = current.update(ctx, completion)
             continue
         ctx.free = (*ctx.free, thread)
-        if done.type in (SLEEP, LOG):
+        if completion.type in (SLEEP, LOG):
             ctx.idled += 1
             continue
-        done.index = len(history)
-        history.append(done)
-        current = current.update(ctx, done)
+        completion.index = len(history)
+        history.append(completion)
+        current = current.update(ctx, completion)
         # The op may still take effect, so its process is retired and the thread gets a new one.
-        if done.type == INFO and isinstance(done.process, int):
-            process_of[thread] = done.process + clients
+        if completion.type == INFO and isinstance(completion.process, int):
+            process_of[thread] = completion.process + clients
 
 
 def _start_op(
-    op: Op, following: Any, ctx: Context, history: list[Op], complete: Complete, in_flight: list[tuple[int, int, Op, Thread]], started: int
+    op: Op,
+    successor: Any,
+    ctx: Context,
+    history: list[Op],
+    complete: Complete,
+    in_flight: list[tuple[int, int, Op, Thread]],
+    started_count: int,
 ) -> Generator:
     """Start an op that is due, and return the generator's successor."""
     ctx.time = op.time = max(ctx.time, op.time)
@@ -110,14 +116,14 @@ def _start_op(
     assert thread in ctx.free, f"{op} is for a thread that is busy"
     assert op.process == ctx.process_of[thread], f"{op} is for a process that is retired: {thread} runs {ctx.process_of[thread]}"
     ctx.free = tuple(t for t in ctx.free if t != thread)
-    current = lift(following)
+    current = lift(successor)
     if op.type in (SLEEP, LOG):
         ctx.idled += 1
-        heapq.heappush(in_flight, (op.time + (round(op.value * SECOND) if op.type == SLEEP else 0), started, op, thread))
+        heapq.heappush(in_flight, (op.time + (round(op.value * SECOND) if op.type == SLEEP else 0), started_count, op, thread))
         return current
     op.index = len(history)
     history.append(op)
     current = current.update(ctx, op)
-    done = complete(op)
-    heapq.heappush(in_flight, (done.time, started, done, thread))
+    completion = complete(op)
+    heapq.heappush(in_flight, (completion.time, started_count, completion, thread))
     return current

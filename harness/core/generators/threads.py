@@ -29,12 +29,12 @@ class OnThreads(Generator):
     def _select_threads(self, ctx: Context) -> frozenset[Thread]:
         if ctx.threads is not self.seen:  # filtered once for each set of threads
             self.seen, self.threads = ctx.threads, frozenset(filter(self.passes, ctx.threads))
-        own: frozenset[Thread] = self.threads
-        return own
+        selected: frozenset[Thread] = self.threads
+        return selected
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx.only(self._select_threads(ctx)))
-        return op, (None if following is None else OnThreads(self.passes, following, self.seen, self.threads))
+        op, successor = self.child.op(ctx.only(self._select_threads(ctx)))
+        return op, (None if successor is None else OnThreads(self.passes, successor, self.seen, self.threads))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if ctx.thread_of(event) not in self._select_threads(ctx):
@@ -89,13 +89,13 @@ class EachThread(Generator):
             copy = self.copies.get(key, self.original)
             if copy is None:
                 continue
-            op, following = copy.op(ctx.only(frozenset((thread,))))
+            op, successor = copy.op(ctx.only(frozenset((thread,))))
             if op is None:
-                following = None
-            best = pick_soonest(best, Candidate(op, (key, following)))
+                successor = None
+            best = pick_soonest(best, Candidate(op, (key, successor)))
         if best is not None and best.op is not None:
-            key, following = best.tag
-            return best.op, (self if best.op is PENDING else type(self)(self.original, {**self.copies, key: following}))
+            key, successor = best.tag
+            return best.op, (self if best.op is PENDING else type(self)(self.original, {**self.copies, key: successor}))
         return (None, None) if ctx.all_free else (PENDING, self)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -177,21 +177,21 @@ class Reserve(Generator):
                 start += count
             rest = frozenset(ordered[start:]) | frozenset(t for t in ctx.threads if isinstance(t, str))
             self.seen, self.sets = ctx.threads, (*sets, rest)
-        own: tuple[frozenset[Thread], ...] = self.sets
-        return own
+        thread_sets: tuple[frozenset[Thread], ...] = self.sets
+        return thread_sets
 
     def op(self, ctx: Context) -> Answer:
         best: Candidate | None = None
         for i, (threads, child) in enumerate(zip(self._split_threads(ctx), self.children, strict=True)):
             if child is not None:
-                op, following = child.op(ctx.only(threads))
-                best = pick_soonest(best, Candidate(op, (i, following), len(threads), self.turn))
+                op, successor = child.op(ctx.only(threads))
+                best = pick_soonest(best, Candidate(op, (i, successor), len(threads), self.turn))
         if best is None or best.op is None:
             return None, None
         if best.op is PENDING:
             return PENDING, self
-        i, following = best.tag
-        children = (*self.children[:i], following, *self.children[i + 1 :])
+        i, successor = best.tag
+        children = (*self.children[:i], successor, *self.children[i + 1 :])
         return best.op, Reserve(self.counts, children, self.turn + 1, self.seen, self.sets)
 
     def update(self, ctx: Context, event: Op) -> Generator:

@@ -389,15 +389,15 @@ def missing(client: type, capability: type) -> list[str]:
 def own_name(client: type, capability: type, method: str) -> str:
     """Return the client class's name for a method of the capability. Raise UsageError if its `capability_methods` is invalid."""
     table = getattr(client, "capability_methods", {})
-    named: Mapping[str, str] = next((table[base] for base in capability.__mro__ if method in table.get(base, ())), {})
-    name = named.get(method, method)
-    if method in named and not callable(getattr(client, name, None)):
+    renames: Mapping[str, str] = next((table[base] for base in capability.__mro__ if method in table.get(base, ())), {})
+    name = renames.get(method, method)
+    if method in renames and not callable(getattr(client, name, None)):
         message = f"{client.__name__}.capability_methods has {name!r} for {capability.__name__}.{method}, and there is no such method"
         raise UsageError(message, way_out=f"name a method of {client.__name__}")
-    for known, own in table.items():
-        if unknown := sorted(own.keys() - set(methods(known))):
-            message = f"{client.__name__}.capability_methods names {unknown[0]!r}, which is not a method of {known.__name__}"
-            raise UsageError(message, way_out=f"its methods: {', '.join(methods(known))}")
+    for declared_capability, declared_renames in table.items():
+        if unknown := sorted(declared_renames.keys() - set(methods(declared_capability))):
+            message = f"{client.__name__}.capability_methods names {unknown[0]!r}, which is not a method of {declared_capability.__name__}"
+            raise UsageError(message, way_out=f"its methods: {', '.join(methods(declared_capability))}")
     return name
 
 

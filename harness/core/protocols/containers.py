@@ -52,14 +52,14 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
 
     def words(self) -> list[str]:
         """Return the words of its command. A script passed to `sh -c` is split too, with environment variables expanded."""
-        found: list[str] = []
-        for before, word in zip(["", *self.command], self.command, strict=False):
-            found += self.split(word) if SHELL_SCRIPT_FLAG.fullmatch(before) else [word]
-        return found
+        words: list[str] = []
+        for previous, word in zip(["", *self.command], self.command, strict=False):
+            words += self.split(word) if SHELL_SCRIPT_FLAG.fullmatch(previous) else [word]
+        return words
 
     def filled(self, text: str) -> str:
         """Expand $NAME and ${NAME:-default} in a text, using the container's environment."""
-        return SHELL_VARIABLE.sub(lambda each: self.env.get(each[1] or each[3]) or each[2] or "", text)
+        return SHELL_VARIABLE.sub(lambda match: self.env.get(match[1] or match[3]) or match[2] or "", text)
 
     def split(self, text: str) -> list[str]:
         """Split a shell command into words, with environment variables expanded."""
@@ -129,9 +129,9 @@ class Survey(NamedTuple):
 
 def find_option_value(words: Sequence[str], *names: str) -> str:
     """Return the value of the last `--name value`, `--name=value` or `-n value` among a command's words, or ""."""
-    found = ""
+    last_value = ""
     for word, following in zip(words, [*words[1:], ""]):
         name, equals, value = word.partition("=")
         if name in names:
-            found = value if equals else following
-    return found
+            last_value = value if equals else following
+    return last_value

@@ -97,9 +97,9 @@ class View(NamedTuple):
 
     def of(self, cluster: Cluster) -> View:
         """Return a copy of the view with this cluster and its information about shared namespaces."""
-        near: Sequence[Sequence[str]] = getattr(cluster, "together", ())
+        groups: Sequence[Sequence[str]] = getattr(cluster, "together", ())
         linkless = frozenset(getattr(cluster, "linkless", ()))
-        return self._replace(together=near, linkless=linkless, apart=frozenset(get_non_target_nodes(cluster)), cluster=cluster)
+        return self._replace(together=groups, linkless=linkless, apart=frozenset(get_non_target_nodes(cluster)), cluster=cluster)
 
 
 class Fault(Protocol):

@@ -43,8 +43,8 @@ class Node(msgspec.Struct, frozen=True):
 
     def own_ports(self, usual: Mapping[str, int]) -> list[int]:
         """Return all of the target's ports on this node: the detected ones, or else those of `usual` (`Target.ports`)."""
-        known = self.instance.ports if self.instance is not None else {}
-        return sorted(set((known or usual).values()))
+        detected = self.instance.ports if self.instance is not None else {}
+        return sorted(set((detected or usual).values()))
 
 
 def node_names(count: int) -> list[str]:

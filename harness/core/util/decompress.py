@@ -28,7 +28,7 @@ _CORRUPTION_ERRORS = (EOFError, OSError, ValueError, RuntimeError, zlib.error, l
 
 def decompress_history(path: Path, data: bytes) -> bytes:
     """Return the decompressed data. Raise HistoryError if it is damaged, too large, or not supported by this Python."""
-    kind = next(kind for mark, kind in MAGIC_BYTES.items() if data.startswith(mark))
+    kind = next(kind for magic, kind in MAGIC_BYTES.items() if data.startswith(magic))
     try:
         with _open_compressed(path, BytesIO(data), kind) as file:
             content = _read_bounded(path, file)
@@ -77,5 +77,5 @@ def _open_compressed(path: Path, file: IO[bytes], kind: str) -> Any:
     raise HistoryError(message, way_out=f"unpack it: {UNPACK_COMMANDS[kind]} {shlex.quote(str(path))}")
 
 
-def _reject_archive(path: Path, what: str) -> NoReturn:
-    raise HistoryError(f"{path} is an archive of {what}", way_out="unpack it, and use its folder or the history in it")
+def _reject_archive(path: Path, contents: str) -> NoReturn:
+    raise HistoryError(f"{path} is an archive of {contents}", way_out="unpack it, and use its folder or the history in it")

@@ -57,9 +57,9 @@ def is_memory_low(proc: Path = _PROC, groups: Path = _GROUPS) -> bool:
 
 
 def _iter_machine_limit(proc: Path) -> Iterator[FreeMemory]:
-    found = _read_fields(proc / "meminfo")
-    if "MemAvailable" in found:
-        yield FreeMemory(found["MemAvailable"] << 10, f"this machine has {format_bytes(found.get('MemTotal', 0) << 10)}")
+    meminfo = _read_fields(proc / "meminfo")
+    if "MemAvailable" in meminfo:
+        yield FreeMemory(meminfo["MemAvailable"] << 10, f"this machine has {format_bytes(meminfo.get('MemTotal', 0) << 10)}")
 
 
 def _iter_process_limits(proc: Path) -> Iterator[FreeMemory]:
@@ -82,25 +82,25 @@ def _iter_cgroup_limits(proc: Path, groups: Path) -> Iterator[FreeMemory]:
         number, controllers, path = line.split(":", 2)
         # Hierarchy 0 is cgroup v2. In v1, the memory controller has a hierarchy of its own.
         if number == "0":
-            roots, names = [groups, groups / "unified"], ("memory.max", "memory.current", "inactive_file", "active_file")
+            roots, file_and_field_names = [groups, groups / "unified"], ("memory.max", "memory.current", "inactive_file", "active_file")
         elif "memory" in controllers.split(","):
-            names = ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file")
+            file_and_field_names = ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file")
             roots = [groups / "memory"]
         else:
             continue
         for root in roots:
             group = root / path.strip("/")
-            for one in (group, *group.parents) if group.is_dir() else (root,):
-                if (bound := _read_cgroup_limit(one, *names)) is not None:
+            for cgroup in (group, *group.parents) if group.is_dir() else (root,):
+                if (bound := _read_cgroup_limit(cgroup, *file_and_field_names)) is not None:
                     yield bound
-                if one == root:
+                if cgroup == root:
                     break
 
 
-def _read_cgroup_limit(group: Path, limit_file: str, usage_file: str, *cached: str) -> FreeMemory | None:
+def _read_cgroup_limit(group: Path, limit_file: str, usage_file: str, *page_cache_fields: str) -> FreeMemory | None:
     try:
         limit = int((group / limit_file).read_text())
-        taken = int((group / usage_file).read_text())
+        used = int((group / usage_file).read_text())
     except (OSError, ValueError):  # missing, or "max"
         return None
     if limit >= 1 << 60:
@@ -108,7 +108,7 @@ def _read_cgroup_limit(group: Path, limit_file: str, usage_file: str, *cached: s
     # The page cache counts as used, but can be reclaimed.
     stats = _read_fields(group / "memory.stat")
     return FreeMemory(
-        max(0, limit - taken + sum(stats.get(name, 0) for name in cached)), f"the control group's limit is {format_bytes(limit)}"
+        max(0, limit - used + sum(stats.get(name, 0) for name in page_cache_fields)), f"the control group's limit is {format_bytes(limit)}"
     )
 
 
@@ -126,10 +126,10 @@ def format_bytes(size: float) -> str:
     return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{max(1, round(size / MB))} MB"
 
 
-def check_fits_as_objects(path: Path, data: bytes, times: float = OBJECT_FACTOR) -> None:
+def check_fits_as_objects(path: Path, data: bytes, factor: float = OBJECT_FACTOR) -> None:
     """Raise HistoryError if there is not enough memory for one object per operation. Small files are not checked."""
     if len(data) > MAX_UNCHECKED_BYTES:
-        check_fits(path, len(data), times, data[:HEAD_BYTES], held=1.0)
+        check_fits(path, len(data), factor, data[:HEAD_BYTES], held=1.0)
 
 
 def check_fits_as_arrays(path: Path, size: int, head: bytes, copies: int = 1) -> None:
@@ -137,32 +137,32 @@ def check_fits_as_arrays(path: Path, size: int, head: bytes, copies: int = 1) ->
 
     `head` is its beginning. `copies` is the number of copies of the text itself: 0 if it is memory-mapped.
     """
-    kind = next(kind for kind, known in _KINDS.items() if known.match(head))
+    kind = next(kind for kind, pattern in _KINDS.items() if pattern.match(head))
     check_fits(path, size, ARRAY_FACTORS[kind] + copies, head)
 
 
-def check_fits(path: Path, size: int, times: float, head: bytes, held: float = 0.0) -> None:
+def check_fits(path: Path, size: int, factor: float, head: bytes, held: float = 0.0) -> None:
     """Raise HistoryError unless `factor` * `size` bytes fit into memory, of which `held` * `size` are already allocated."""
     available = measure_free_memory()
-    times, base = (max(times, VIRTUAL_FACTOR), BASE_VIRTUAL_MEMORY) if available.virtual else (times, BASE_MEMORY)
-    need = round(size * times) + base
+    factor, base = (max(factor, VIRTUAL_FACTOR), BASE_VIRTUAL_MEMORY) if available.virtual else (factor, BASE_MEMORY)
+    need = round(size * factor) + base
     # What is already allocated is part of the need but no longer free, so add it back.
-    taken = size * held + (base if held else 0)
-    left = available.size + taken
-    if need > left:
+    already_allocated = size * held + (base if held else 0)
+    usable = available.size + already_allocated
+    if need > usable:
         raise HistoryError(
-            f"{path} has {format_bytes(size)} and needs about {format_bytes(need)} of memory, but only {format_bytes(left)} are free: "
+            f"{path} has {format_bytes(size)} and needs about {format_bytes(need)} of memory, but only {format_bytes(usable)} are free: "
             f"{available.bound}",
             "it was not read",
-            _format_hint(path, head, 0.8 * min(size, (left - base) / times)),
+            _format_hint(path, head, 0.8 * min(size, (usable - base) / factor)),
         )
 
 
 def _format_hint(path: Path, head: bytes, size: float) -> str:
     """Suggest more memory or, if the history has one op per line, checking only its first `size` bytes."""
-    more = "provide that much memory"
+    general_hint = "provide that much memory"
     lines = head.count(b"\n")
     if size < MB or not lines or not head.lstrip().startswith((b"{", b"#jepsen")) or path.suffix in (".gz", ".bz2", ".xz", ".zip", ".zst"):
-        return more
-    first = int(size * lines / (head.rfind(b"\n") + 1))
-    return f"{more}, or check only its beginning: head -n {first} {shlex.quote(str(path))} > part{path.suffix}"
+        return general_hint
+    line_count = int(size * lines / (head.rfind(b"\n") + 1))
+    return f"{general_hint}, or check only its beginning: head -n {line_count} {shlex.quote(str(path))} > part{path.suffix}"

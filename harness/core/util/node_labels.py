@@ -28,7 +28,7 @@ def _label_line(line: str, names: Names) -> str:
     message, marker, quoted_output = line.partition(LOGGED_MARKER if LOGGED_MARKER in line else LAST_OUTPUT_MARKER)
     for node, name in names.items():
         message = message.replace(f"{node} ({name})", node)  # avoid repeating the name
-    return _NODE.sub(lambda found: names.get(found[0], found[0]), message) + marker + quoted_output
+    return _NODE.sub(lambda match: names.get(match[0], match[0]), message) + marker + quoted_output
 
 
 def label_nodes_in_data(value: Any, names: Names, texts: bool = True) -> Any:
@@ -36,15 +36,15 @@ def label_nodes_in_data(value: Any, names: Names, texts: bool = True) -> Any:
     if not names:
         return value
     if isinstance(value, dict):
-        return {names.get(key, key): label_nodes_in_data(each, names, texts) for key, each in value.items()}
+        return {names.get(key, key): label_nodes_in_data(item, names, texts) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [label_nodes_in_data(each, names, texts) for each in value]
+        return [label_nodes_in_data(item, names, texts) for item in value]
     return label_nodes(value, names) if texts and isinstance(value, str) else value
 
 
 def label_nodes_in_error(error: E, names: Names) -> E:
     """Replace node names by their labels in the error's message, and return the error."""
-    error.seen, error.left, error.way_out = (label_nodes(words, names) for words in (error.seen, error.left, error.way_out))
+    error.seen, error.left, error.way_out = (label_nodes(part, names) for part in (error.seen, error.left, error.way_out))
     return error
 
 

@@ -35,10 +35,10 @@ def normalize_text(path: Path, data: bytes) -> bytes:
     if data.endswith(b"\0"):
         data = data.rstrip(b"\0")  # zeros that a crash may leave at the end of a file
     # The first line end decides the convention: CRLF, or bare CR if there is no newline at all.
-    at = data.find(b"\n")
-    if at > 0 and data[at - 1] == ord("\r"):
+    first_newline = data.find(b"\n")
+    if first_newline > 0 and data[first_newline - 1] == ord("\r"):
         data = data.replace(b"\r\n", b"\n")
-    elif at < 0 and b"\r" in data:
+    elif first_newline < 0 and b"\r" in data:
         data = data.replace(b"\r", b"\n")
     return _strip_fence_and_comments(data) if data.startswith(FENCE) or _COMMENTS.match(data) else data
 
@@ -50,13 +50,13 @@ def _strip_fence_and_comments(data: bytes) -> bytes:
         end = next((i for i, line in enumerate(lines[1:], 1) if line.strip() == FENCE), len(lines))
         lines = [b"", *lines[1:end], b""]
     text = b"\n".join(lines)
-    above = _COMMENTS.match(text)
-    return text if above is None else b"\n" * above[0].count(b"\n") + text[above.end() :]
+    comments = _COMMENTS.match(text)
+    return text if comments is None else b"\n" * comments[0].count(b"\n") + text[comments.end() :]
 
 
 def _to_utf8(path: Path, data: bytes) -> bytes:
     encoding = next((name for mark, name in _BOMS.items() if data.startswith(mark)), "")
-    encoding = encoding or next((name for name, letters in _UTF16_WITHOUT_BOM.items() if letters.match(data)), "")
+    encoding = encoding or next((name for name, pattern in _UTF16_WITHOUT_BOM.items() if pattern.match(data)), "")
     if not encoding:
         return data.removeprefix(UTF8_BOM)
     unit = 4 if encoding == "utf-32" else 2
@@ -73,13 +73,13 @@ def check_utf8(path: Path, data: bytes) -> None:
     try:
         data.decode()
     except UnicodeDecodeError as error:
-        where, what, hint = describe_encoding_error(path, data, error)
-        raise HistoryError(f"{where}: not an operation: {what}", way_out=hint) from error
+        location, problem, hint = describe_encoding_error(path, data, error)
+        raise HistoryError(f"{location}: not an operation: {problem}", way_out=hint) from error
 
 
 def describe_encoding_error(path: Path, data: bytes, error: UnicodeDecodeError) -> tuple[str, str, str]:
     """Return (file and line, message, hint) for a text that is not UTF-8."""
     line = data.count(b"\n", 0, error.start) + 1
-    what = f"byte 0x{data[error.start]:02x} is not UTF-8, so the file is binary, or text in an old encoding"
+    problem = f"byte 0x{data[error.start]:02x} is not UTF-8, so the file is binary, or text in an old encoding"
     hint = f"save it as UTF-8; from Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 {shlex.quote(str(path))} > NEW"
-    return f"{path}, line {line}", what, hint
+    return f"{path}, line {line}", problem, hint

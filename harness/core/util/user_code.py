@@ -73,24 +73,24 @@ def describe_hook_bug(name: str, error: BaseException) -> str:
     """Describe a programming error in a target's method. Return "" if a node that is down or lagging may have caused it."""
     if not isinstance(error, (*PROGRAMMING_ERRORS, TypeError, AttributeError)):
         return ""
-    where = locate_in_user_code(error)
-    return f"the target's {name} failed{f' ({where})' if where else ''}: {summarize_error(error)}"
+    location = locate_in_user_code(error)
+    return f"the target's {name} failed{f' ({location})' if location else ''}: {summarize_error(error)}"
 
 
 def locate_in_user_code(error: BaseException) -> str:
     """Return where in a user's file the error was raised, "mydb.py, line 12, in ready", or "" if it was raised elsewhere."""
-    last = _find_user_frame(error.__traceback__)
-    if last is None:
+    user_frame = _find_user_frame(error.__traceback__)
+    if user_frame is None:
         return ""
-    code = last.tb_frame.f_code
-    inside = f", in {code.co_name}" if code.co_name != "<module>" else ""
-    return f"{os.path.relpath(code.co_filename)}, line {last.tb_lineno}{inside}"
+    code = user_frame.tb_frame.f_code
+    in_function = f", in {code.co_name}" if code.co_name != "<module>" else ""
+    return f"{os.path.relpath(code.co_filename)}, line {user_frame.tb_lineno}{in_function}"
 
 
 def to_user_error(error: BaseException) -> UsageError | None:
     """Convert an exception from the user's code to a UsageError. Return None if it was raised elsewhere."""
-    where = locate_in_user_code(error)
-    return UsageError(f"{where}: {type(error).__name__}: {mask(str(error))}", way_out="correct that line") if where else None
+    location = locate_in_user_code(error)
+    return UsageError(f"{location}: {type(error).__name__}: {mask(str(error))}", way_out="correct that line") if location else None
 
 
 def report_unexpected_error(error: BaseException) -> int:
@@ -117,12 +117,12 @@ def report_unexpected_error(error: BaseException) -> int:
 
 def _find_user_frame(frames: TracebackType | None) -> TracebackType | None:
     """Return the innermost frame in a user's file, or None if that called Splitbrain. Errors in libraries count as the user's."""
-    last = None
+    user_frame = None
     while frames is not None:
         file = frames.tb_frame.f_code.co_filename
         if file.startswith(PACKAGE_FOLDER):
-            last = None
+            user_frame = None
         elif any(file.startswith(folder) for folder in _folders) and f"{os.sep}site-packages{os.sep}" not in file:
-            last = frames
+            user_frame = frames
         frames = frames.tb_next
-    return last
+    return user_frame

@@ -32,64 +32,66 @@ class Letter(msgspec.Struct):
     why: str
 
 
-def classify_partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
+def classify_partitioned(partitioned: Window, sides: Sequence[Window]) -> Letter:
     """Return the letter for the partition, given a window for the clients of all sides together and one for each side."""
     for side in sides:
-        for f, served in (("reads", side.reads), ("writes", side.writes)):
-            if served.asked < MIN_ATTEMPTS:
-                return Letter("?", f"only {served.asked} {f} were tried on {_format_nodes(side)} during the cut")
+        for f, stats in (("reads", side.reads), ("writes", side.writes)):
+            if stats.asked < MIN_ATTEMPTS:
+                return Letter("?", f"only {stats.asked} {f} were tried on {_format_nodes(side)} during the cut")
     evidence = "; ".join(
         f"{_format_nodes(side)} served {_format_share(side.reads)} of reads, {_format_share(side.writes)} of writes" for side in sides
     )
     available = [side for side in sides if _is_available(side.reads) and _is_available(side.writes)]
     if len(available) == len(sides):
-        return Letter("A", f"{evidence}; {_describe_consistency(cut)}")
+        return Letter("A", f"{evidence}; {_describe_consistency(partitioned)}")
     if not available:
-        return Letter("-", f"{evidence}: no side has both; {_describe_consistency(cut)}")
-    if cut.linearizable == "unknown" or cut.reads.ok < MIN_OK_OPS:
-        return Letter("?", f"{evidence}; {cut.why or f'only {cut.reads.ok} reads were ok'}")
-    return Letter("C" if cut.linearizable is True else "-", f"{evidence}; {_describe_consistency(cut)}")
+        return Letter("-", f"{evidence}: no side has both; {_describe_consistency(partitioned)}")
+    if partitioned.linearizable == "unknown" or partitioned.reads.ok < MIN_OK_OPS:
+        return Letter("?", f"{evidence}; {partitioned.why or f'only {partitioned.reads.ok} reads were ok'}")
+    return Letter("C" if partitioned.linearizable is True else "-", f"{evidence}; {_describe_consistency(partitioned)}")
 
 
-def classify_healthy(quiet: Window, trip_ms: float) -> Letter:
+def classify_healthy(healthy: Window, round_trip_ms: float) -> Letter:
     """Return the letter for normal operation, given its window and the shortest round trip between two nodes, in ms."""
-    for f, served in (("reads", quiet.reads), ("writes", quiet.writes)):
-        if served.ok < MIN_OK_OPS:
-            return Letter("?", f"only {served.ok} {f} were ok without a partition")
-    if quiet.linearizable == "unknown":
-        return Letter("?", quiet.why)
-    costs = {"reads": quiet.reads.p50_ms or 0.0, "writes": quiet.writes.p50_ms or 0.0}
-    cheap = [f for f, ms in costs.items() if ms < trip_ms]
-    latencies = _join_with_and(f"{f} take {ms:g} ms" for f, ms in costs.items())
-    evidence = f"{latencies} in the median, a round trip at least {trip_ms:g}; {_describe_consistency(quiet)}"
-    if quiet.linearizable is True:
-        return Letter("C" if len(cheap) < len(costs) else "-", evidence)
-    return Letter("L" if cheap else "-", evidence)
+    for f, stats in (("reads", healthy.reads), ("writes", healthy.writes)):
+        if stats.ok < MIN_OK_OPS:
+            return Letter("?", f"only {stats.ok} {f} were ok without a partition")
+    if healthy.linearizable == "unknown":
+        return Letter("?", healthy.why)
+    medians_ms = {"reads": healthy.reads.p50_ms or 0.0, "writes": healthy.writes.p50_ms or 0.0}
+    faster_than_round_trip = [f for f, ms in medians_ms.items() if ms < round_trip_ms]
+    latencies = _join_with_and(f"{f} take {ms:g} ms" for f, ms in medians_ms.items())
+    evidence = f"{latencies} in the median, a round trip at least {round_trip_ms:g}; {_describe_consistency(healthy)}"
+    if healthy.linearizable is True:
+        return Letter("C" if len(faster_than_round_trip) < len(medians_ms) else "-", evidence)
+    return Letter("L" if faster_than_round_trip else "-", evidence)
 
 
-def _is_available(served: OpStatistics) -> bool:
-    return served.share >= MIN_AVAILABILITY
+def _is_available(stats: OpStatistics) -> bool:
+    return stats.share >= MIN_AVAILABILITY
 
 
-def _describe_consistency(seen: Window) -> str:
+def _describe_consistency(window: Window) -> str:
     """Describe whether a window was linearizable, and its stalest read."""
-    if not seen.reads.ok:
+    if not window.reads.ok:
         return "no read was answered, so consistency is unknown"
-    if seen.linearizable == "unknown":
-        return f"whether it is linearizable is unknown: {seen.why}"
-    if seen.linearizable is True:
-        return f"{seen.reads.ok} reads, linearizable"
-    if not seen.stale:
+    if window.linearizable == "unknown":
+        return f"whether it is linearizable is unknown: {window.why}"
+    if window.linearizable is True:
+        return f"{window.reads.ok} reads, linearizable"
+    if not window.stale:
         return "not linearizable, though no read missed an acknowledged write: a later read did not see a value that an earlier one saw"
-    return f"not linearizable: {seen.stale_share:.1%} of reads were stale, by up to {seen.versions} versions and {seen.behind_ms:g} ms"
+    return (
+        f"not linearizable: {window.stale_share:.1%} of reads were stale, by up to {window.versions} versions and {window.behind_ms:g} ms"
+    )
 
 
 def _format_nodes(side: Window) -> str:
     return _join_with_and(side.nodes)
 
 
-def _format_share(served: OpStatistics) -> str:
-    return f"{served.share:.0%}"
+def _format_share(stats: OpStatistics) -> str:
+    return f"{stats.share:.0%}"
 
 
 def _join_with_and(words: Iterable[str]) -> str:

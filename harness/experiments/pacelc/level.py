@@ -88,19 +88,21 @@ def check_time(plan: Plan, failover_s: float) -> None:
     """Raise UsageError if the partition would be too short to measure."""
     unused_s = 2 * failover_s + DEADLINE_S
     if plan.time_limit * PARTITION_FOR - unused_s < MIN_PARTITION_S:
-        least = math.ceil((unused_s + MIN_PARTITION_S) / PARTITION_FOR)
-        raise UsageError(f"--time-limit {plan.time_limit:g} makes the partition too short to measure", way_out=f"--time-limit {least}")
+        min_time_limit = math.ceil((unused_s + MIN_PARTITION_S) / PARTITION_FOR)
+        raise UsageError(
+            f"--time-limit {plan.time_limit:g} makes the partition too short to measure", way_out=f"--time-limit {min_time_limit}"
+        )
 
 
 def measure_level(level: str, plan: Plan) -> LevelResult:
     """Run the plan and compute the level's results."""
-    ended = run_in_subprocess(plan)
-    if ended.folder is None:
-        why = Letter("?", f"the run gave nothing to measure: {ended.says or f'exit code {ended.exit_code}'}")
-        return LevelResult(level, dict(plan.target_options), why, why)
-    found = analyze_run(level, plan, ended.folder)
-    (ended.folder / "pacelc.json").write_bytes(msgspec.json.encode(found))
-    return found
+    result = run_in_subprocess(plan)
+    if result.folder is None:
+        unknown_letter = Letter("?", f"the run gave nothing to measure: {result.says or f'exit code {result.exit_code}'}")
+        return LevelResult(level, dict(plan.target_options), unknown_letter, unknown_letter)
+    level_result = analyze_run(level, plan, result.folder)
+    (result.folder / "pacelc.json").write_bytes(msgspec.json.encode(level_result))
+    return level_result
 
 
 def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
@@ -108,55 +110,57 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
     target, history = make_target(plan), read_history(folder / "history.jsonl")
     faults = {kind: _find_verified_fault(history, kind) for kind in ("delay", "partition")}
     if missing := [fault for fault in faults.values() if isinstance(fault, str)]:
-        why = Letter("?", "; ".join(missing))
-        return LevelResult(level, dict(plan.target_options), why, why, str(folder))
-    delay, cut = faults["delay"], faults["partition"]
-    assert isinstance(delay, FaultInterval) and isinstance(cut, FaultInterval)
+        unknown_letter = Letter("?", "; ".join(missing))
+        return LevelResult(level, dict(plan.target_options), unknown_letter, unknown_letter, str(folder))
+    delay, partition = faults["delay"], faults["partition"]
+    assert isinstance(delay, FaultInterval) and isinstance(partition, FaultInterval)
     calls = list(history.calls())
-    behind = measure_read_lags(calls)
+    read_lags = measure_read_lags(calls)
     nodes = sorted({call.invoke.node for call in calls if call.invoke.node})
     # A window begins once its fault is in effect, and for the partition once elections are over. It ends one operation
     # timeout early, so that all its operations complete within it.
-    before = Span(nodes, _find_completion_time(history, delay.invoked), cut.start - _to_ns(DEADLINE_S))
-    during = Span(
+    healthy_span = Span(nodes, _find_completion_time(history, delay.invoked), partition.start - _to_ns(DEADLINE_S))
+    partition_span = Span(
         nodes,
-        _find_completion_time(history, cut.invoked) + _to_ns(2 * get_failover_time(target)),
-        _find_heal_time(history, cut) - _to_ns(DEADLINE_S),
+        _find_completion_time(history, partition.invoked) + _to_ns(2 * get_failover_time(target)),
+        _find_heal_time(history, partition) - _to_ns(DEADLINE_S),
     )
-    spans = {"quiet": before, "cut": during}
-    minority = cut.value["nodes"]
+    spans = {"quiet": healthy_span, "cut": partition_span}
+    minority = partition.value["nodes"]
     for side in (minority, [node for node in nodes if node not in minority]):
-        spans["cut-" + "-".join(side)] = during._replace(nodes=side)
-    quiet, in_cut, *sides = (_check_window(history, calls, behind, span, folder / f"{name}.jsonl") for name, span in spans.items())
+        spans["cut-" + "-".join(side)] = partition_span._replace(nodes=side)
+    healthy_window, partition_window, *sides = (
+        _check_window(history, calls, read_lags, span, folder / f"{name}.jsonl") for name, span in spans.items()
+    )
     # The shortest possible round trip: both directions with the least delay that jitter allows.
     trip_ms = 2 * get_delay_ms(delay) * (1 - JITTER_SHARE)
-    measured = LevelResult(
+    level_result = LevelResult(
         level,
         dict(plan.target_options),
-        classify_partitioned(in_cut, sides),
-        classify_healthy(quiet, round(trip_ms, 1)),
+        classify_partitioned(partition_window, sides),
+        classify_healthy(healthy_window, round(trip_ms, 1)),
         str(folder),
-        quiet,
-        in_cut,
+        healthy_window,
+        partition_window,
         sides,
     )
-    _predict(measured, target, plan.seed, before, behind, read_events(folder / "events.jsonl"))
-    return measured
+    _predict(level_result, target, plan.seed, healthy_span, read_lags, read_events(folder / "events.jsonl"))
+    return level_result
 
 
-def get_delay_ms(late: FaultInterval) -> float:
+def get_delay_ms(delay_fault: FaultInterval) -> float:
     """Return the link delay of the verified delay fault, in milliseconds."""
-    return float(late.value["params"]["delay"]) * 1e3
+    return float(delay_fault.value["params"]["delay"]) * 1e3
 
 
 def _find_verified_fault(history: History, kind: str) -> FaultInterval | str:
     """Return the run's fault of this kind if it was verified and affected messages, otherwise the reason why it does not count."""
-    found = next((fault for fault in fault_intervals(history) if fault.kind == kind), None)
-    if found is None:
+    interval = next((fault for fault in fault_intervals(history) if fault.kind == kind), None)
+    if interval is None:
         return f"{kind} was never tried"
-    if not found.in_place:
-        return f"{kind} was not in place: {found.why}"
-    return found if found.exercised else f"{kind} was in place, but affected no message"
+    if not interval.in_place:
+        return f"{kind} was not in place: {interval.why}"
+    return interval if interval.exercised else f"{kind} was in place, but affected no message"
 
 
 def _find_completion_time(history: History, invoked: int) -> int:
@@ -164,38 +168,38 @@ def _find_completion_time(history: History, invoked: int) -> int:
     return next(call.completion.time for call in history.calls(nemesis=True) if call.invoke.index == invoked and call.completion)
 
 
-def _find_heal_time(history: History, cut: FaultInterval) -> int:
+def _find_heal_time(history: History, partition: FaultInterval) -> int:
     """Return the time at which healing of the partition began."""
-    return next(call.invoke.time for call in history.calls(nemesis=True) if call.completion and call.completion.index == cut.last)
+    return next(call.invoke.time for call in history.calls(nemesis=True) if call.completion and call.completion.index == partition.last)
 
 
-def _check_window(history: History, calls: Sequence[Call], behind: Sequence[ReadLag], span: Span, file: Path) -> Window:
+def _check_window(history: History, calls: Sequence[Call], read_lags: Sequence[ReadLag], span: Span, file: Path) -> Window:
     """Measure a window, write its part of the history to `file`, and check that for linearizability."""
-    found = measure_window(calls, behind, span)
-    if not found.reads.ok:
-        found.why = "no read was ok"
-        return found
+    window = measure_window(calls, read_lags, span)
+    if not window.reads.ok:
+        window.why = "no read was ok"
+        return window
     write_history(extract_window_history(history, span), file)
     results = check_path(file, CheckRequest(as_model="register"))
-    found.linearizable = results.valid if results.valid is not None else "unknown"
-    found.why, found.history = results.error or (results.reason if results.valid == "unknown" else ""), str(file)
-    return found
+    window.linearizable = results.valid if results.valid is not None else "unknown"
+    window.why, window.history = results.error or (results.reason if results.valid == "unknown" else ""), str(file)
+    return window
 
 
 def _predict(
-    measured: LevelResult, target: Target, seed: int, span: Span, behind: Sequence[ReadLag], events: Sequence[Mapping[str, Any]]
+    level_result: LevelResult, target: Target, seed: int, span: Span, read_lags: Sequence[ReadLag], events: Sequence[Mapping[str, Any]]
 ) -> None:
     """Add the prediction to the measurements, or the reason why there is none."""
     quorum = target.quorum(len(span.nodes))
     if quorum is None:
-        measured.unpredicted = "it does not use quorums of R and W"
+        level_result.unpredicted = "it does not use quorums of R and W"
         return
     times = collect_round_trips(events, span)
     if not (times.peer and times.own):
-        measured.unpredicted = "the nodes did not say how long replicas took"
+        level_result.unpredicted = "the nodes did not say how long replicas took"
         return
-    reads = [(one.since_ns / 1e6, not one.missed) for one in behind if one.since_ns is not None and span.contains(one.read)]
-    measured.predicted = pbs.compare_with_reads(pbs.simulate_visibility_times(times, quorum, len(span.nodes), seed), reads)
+    reads = [(lag.since_ns / 1e6, not lag.missed) for lag in read_lags if lag.since_ns is not None and span.contains(lag.read)]
+    level_result.predicted = pbs.compare_with_reads(pbs.simulate_visibility_times(times, quorum, len(span.nodes), seed), reads)
 
 
 def collect_round_trips(events: Sequence[Mapping[str, Any]], span: Span) -> pbs.ReplicaTimes:

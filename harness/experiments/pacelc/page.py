@@ -20,28 +20,28 @@ LEGEND = (
 )
 
 
-def format_level_row(found: LevelResult) -> list[str]:
+def format_level_row(result: LevelResult) -> list[str]:
     """Return a level's cells in the table."""
-    if found.quiet is None:
-        return [found.level, found.letters, *["-"] * (len(HEADERS) - 2)]
-    sides = [f"{side.reads.share:.0%} / {side.writes.share:.0%}" for side in found.sides]
+    if result.quiet is None:
+        return [result.level, result.letters, *["-"] * (len(HEADERS) - 2)]
+    sides = [f"{side.reads.share:.0%} / {side.writes.share:.0%}" for side in result.sides]
     return [
-        found.level,
-        found.letters,
-        _format_latency(found.quiet.reads),
-        _format_latency(found.quiet.writes),
-        f"{found.quiet.stale_share:.1%}",
+        result.level,
+        result.letters,
+        _format_latency(result.quiet.reads),
+        _format_latency(result.quiet.writes),
+        f"{result.quiet.stale_share:.1%}",
         *sides,
     ]
 
 
-def _format_latency(served: OpStatistics) -> str:
-    return f"{served.p50_ms:.0f} / {served.p99_ms:.0f}" if served.p50_ms is not None and served.p99_ms is not None else "-"
+def _format_latency(stats: OpStatistics) -> str:
+    return f"{stats.p50_ms:.0f} / {stats.p99_ms:.0f}" if stats.p50_ms is not None and stats.p99_ms is not None else "-"
 
 
-def describe_level(found: LevelResult) -> str:
+def describe_level(result: LevelResult) -> str:
     """Describe a level's class and the reasons for it."""
-    return f"{found.level} is {found.letters}. In the partition: {found.partition.why}. Otherwise: {found.otherwise.why}."
+    return f"{result.level} is {result.letters}. In the partition: {result.partition.why}. Otherwise: {result.otherwise.why}."
 
 
 def draw_levels(target: str, levels: Sequence[LevelResult]) -> str:
@@ -67,9 +67,11 @@ def format_pacelc_page(target: str, conditions: str, levels: Sequence[LevelResul
         lines += ["", "## Staleness: predicted from the nodes' times (PBS), and measured by clients", ""]
         lines += ["| level | time from acknowledgement to read | reads | saw the write | predicted |", "|---|---|---|---|---|"]
         for result in predicted:
-            for p in result.predicted:
-                after = f"{p.least_ms:g} to {p.below_ms:g} ms" if p.below_ms is not None else f"{p.least_ms:g} ms and more"
-                lines.append(f"| {result.level} | {after} | {p.reads} | {p.measured:.1%} | {p.predicted:.1%} |")
+            for bucket in result.predicted:
+                after = (
+                    f"{bucket.least_ms:g} to {bucket.below_ms:g} ms" if bucket.below_ms is not None else f"{bucket.least_ms:g} ms and more"
+                )
+                lines.append(f"| {result.level} | {after} | {bucket.reads} | {bucket.measured:.1%} | {bucket.predicted:.1%} |")
     lines += [
         "",
         "## Evidence",

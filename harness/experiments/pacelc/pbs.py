@@ -45,26 +45,28 @@ def simulate_visibility_times(times: ReplicaTimes, quorum: Quorum, nodes: int, s
     shape = (trials, n)
     # Each array has a row per trial and a column per replica. Nodes 0 to n-1 are the replicas, so a coordinator with a
     # higher number is none of them.
-    writer, reader = (rng.integers(nodes, size=(trials, 1)) == np.arange(n) for _ in range(2))  # which replica is the coordinator
-    written = rng.choice(np.asarray(times.peer), shape)
-    own = rng.choice(np.asarray(times.own), shape)
+    is_write_coordinator, is_read_coordinator = (
+        rng.integers(nodes, size=(trials, 1)) == np.arange(n) for _ in range(2)
+    )  # which replica is the coordinator
+    write_round_trip = rng.choice(np.asarray(times.peer), shape)
+    local_write = rng.choice(np.asarray(times.own), shape)
     # Times since the write began. A remote replica stores it after half a round trip, and the W-th answer acknowledges
     # it.
-    stored_at = np.where(writer, own, written / 2)
-    acknowledged = np.sort(np.where(writer, own, written), axis=1)[:, w - 1 : w]
+    stored_at = np.where(is_write_coordinator, local_write, write_round_trip / 2)
+    acknowledged = np.sort(np.where(is_write_coordinator, local_write, write_round_trip), axis=1)[:, w - 1 : w]
     # Times since the read began. Only the R earliest responses count.
-    read_arrives = np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
-    response_arrives = read_arrives + np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
-    first = np.argsort(response_arrives, axis=1, kind="stable")[:, :r]
+    read_arrives = np.where(is_read_coordinator, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
+    response_arrives = read_arrives + np.where(is_read_coordinator, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
+    first_responders = np.argsort(response_arrives, axis=1, kind="stable")[:, :r]
     # A replica returns the write if the read reaches it after the write did. One such replica among the first R is
     # enough.
-    visible_after = np.take_along_axis(stored_at - read_arrives - acknowledged, first, axis=1).min(axis=1)
+    visible_after = np.take_along_axis(stored_at - read_arrives - acknowledged, first_responders, axis=1).min(axis=1)
     return np.asarray(np.sort(visible_after), dtype=np.float64)
 
 
-def predict_freshness(moments: Floats, since_ms: Sequence[float]) -> Floats:
+def predict_freshness(visibility_times: Floats, since_ms: Sequence[float]) -> Floats:
     """Return, for each time after the acknowledgement, the probability that a read sees the write."""
-    return np.searchsorted(moments, np.asarray(since_ms, dtype=np.float64), side="right") / len(moments)
+    return np.searchsorted(visibility_times, np.asarray(since_ms, dtype=np.float64), side="right") / len(visibility_times)
 
 
 class FreshnessBucket(msgspec.Struct):
@@ -82,12 +84,14 @@ class FreshnessBucket(msgspec.Struct):
 BOUNDS_MS = (0.0, 5.0, 10.0, 20.0, 40.0, 80.0, None)
 
 
-def compare_with_reads(moments: Floats, reads: Sequence[tuple[float, bool]]) -> list[FreshnessBucket]:
+def compare_with_reads(visibility_times: Floats, reads: Sequence[tuple[float, bool]]) -> list[FreshnessBucket]:
     """Compare prediction and measurement, grouped by the time since the latest acknowledged write. `reads` holds (ms, saw the write)."""
-    points = []
-    for least, below in pairwise(BOUNDS_MS):
-        assert least is not None, "only the last bound is open"
-        if inside := [(since, saw) for since, saw in reads if least <= since and (below is None or since < below)]:
-            predicted = float(np.mean(predict_freshness(moments, [since for since, _ in inside])))
-            points.append(FreshnessBucket(least, below, len(inside), sum(saw for _, saw in inside) / len(inside), predicted))
-    return points
+    buckets = []
+    for low_ms, high_ms in pairwise(BOUNDS_MS):
+        assert low_ms is not None, "only the last bound is open"
+        if bucket_reads := [(since, saw) for since, saw in reads if low_ms <= since and (high_ms is None or since < high_ms)]:
+            predicted = float(np.mean(predict_freshness(visibility_times, [since for since, _ in bucket_reads])))
+            buckets.append(
+                FreshnessBucket(low_ms, high_ms, len(bucket_reads), sum(saw for _, saw in bucket_reads) / len(bucket_reads), predicted)
+            )
+    return buckets

@@ -43,27 +43,27 @@ def measure_read_lags(calls: Iterable[Call]) -> list[ReadLag]:
     writes: dict[str, _Writes] = {}
     reads = []
     for call in calls:
-        done = call.completion
-        if done is None or done.type != OK:
+        completion = call.completion
+        if completion is None or completion.type != OK:
             continue
-        if done.f == "read":
+        if completion.f == "read":
             reads.append(call)
             continue
-        of_key = writes.setdefault(done.value["key"], _Writes())
-        of_key.values.append(done.value["value"])
-        of_key.positions.append(done.index)
-        of_key.times.append(done.time)
+        key_writes = writes.setdefault(completion.value["key"], _Writes())
+        key_writes.values.append(completion.value["value"])
+        key_writes.positions.append(completion.index)
+        key_writes.times.append(completion.time)
     return [_measure_read(read, writes.get(read.invoke.value["key"], _Writes())) for read in reads]
 
 
 def _measure_read(read: Call, writes: _Writes) -> ReadLag:
     assert read.completion is not None
-    begun = read.invoke
+    invocation = read.invoke
     # Count the writes acknowledged before the read began, and how many of them it saw. Values increase, so a read that
     # returns v has seen every write up to v.
-    acknowledged = bisect_left(writes.positions, begun.index)
-    if not acknowledged:
+    acknowledged_count = bisect_left(writes.positions, invocation.index)
+    if not acknowledged_count:
         return ReadLag(read, None, 0, 0)
-    seen = min(bisect_right(writes.values, read.completion.value["value"] or 0), acknowledged)
-    behind_ns = begun.time - writes.times[seen] if seen < acknowledged else 0
-    return ReadLag(read, begun.time - writes.times[acknowledged - 1], acknowledged - seen, behind_ns)
+    seen_count = min(bisect_right(writes.values, read.completion.value["value"] or 0), acknowledged_count)
+    behind_ns = invocation.time - writes.times[seen_count] if seen_count < acknowledged_count else 0
+    return ReadLag(read, invocation.time - writes.times[acknowledged_count - 1], acknowledged_count - seen_count, behind_ns)

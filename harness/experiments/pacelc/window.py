@@ -69,30 +69,30 @@ class Window(msgspec.Struct):
         return self.stale / self.reads.ok if self.reads.ok else 0.0
 
 
-def measure_window(calls: Sequence[Call], behind: Iterable[ReadLag], span: Span) -> Window:
+def measure_window(calls: Sequence[Call], read_lags: Iterable[ReadLag], span: Span) -> Window:
     """Measure a window. The caller fills in `linearizable` from a checker."""
-    served = {f: _summarize_calls([call for call in calls if call.invoke.f == f and span.contains(call)]) for f in ("read", "write")}
-    found = [one for one in behind if span.contains(one.read)]
+    stats = {f: _summarize_calls([call for call in calls if call.invoke.f == f and span.contains(call)]) for f in ("read", "write")}
+    lags_in_window = [lag for lag in read_lags if span.contains(lag.read)]
     return Window(
         nodes=sorted(span.nodes),
-        reads=served["read"],
-        writes=served["write"],
-        stale=sum(one.missed > 0 for one in found),
-        versions=max((one.missed for one in found), default=0),
-        behind_ms=round(max((one.behind_ns / 1e6 for one in found), default=0.0), 1),
+        reads=stats["read"],
+        writes=stats["write"],
+        stale=sum(lag.missed > 0 for lag in lags_in_window),
+        versions=max((lag.missed for lag in lags_in_window), default=0),
+        behind_ms=round(max((lag.behind_ns / 1e6 for lag in lags_in_window), default=0.0), 1),
     )
 
 
 def _summarize_calls(calls: Sequence[Call]) -> OpStatistics:
-    done = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.completion.type == OK]
-    latencies_ms = [(completion.time - invoke.time) / 1e6 for invoke, completion in done]
+    succeeded = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.completion.type == OK]
+    latencies_ms = [(completion.time - invoke.time) / 1e6 for invoke, completion in succeeded]
     if not latencies_ms:
         return OpStatistics(len(calls))
     return OpStatistics(len(calls), len(latencies_ms), _percentile(latencies_ms, 50), _percentile(latencies_ms, 99))
 
 
-def _percentile(values: Sequence[float], of: int) -> float:
-    return round(float(np.percentile(values, of)), 2)
+def _percentile(values: Sequence[float], percent: int) -> float:
+    return round(float(np.percentile(values, percent)), 2)
 
 
 def extract_window_history(history: History, span: Span) -> History:

@@ -32,12 +32,15 @@ def extract_availability_features(history: History, begin: int, end: int) -> Ite
 
 def extract_timed_availability(history: History, begin: int, end: int) -> Iterator[TimedFeature]:
     """Yield the availability features, each with the time at which its last state began."""
-    since = _find_states(history, begin, end)
-    states = [state for state, _ in since]
+    timed_states = _find_states(history, begin, end)
+    states = [state for state, _ in timed_states]
     for depth in range(2, MAX_DEPTH + 1):
-        for at in range(len(states) - depth + 1):
+        for start in range(len(states) - depth + 1):
             # Sorting the nodes' words makes the feature independent of which node was which.
-            yield "service " + " ".join(sorted(map("".join, zip(*states[at : at + depth], strict=True)))), since[at + depth - 1][1]
+            yield (
+                "service " + " ".join(sorted(map("".join, zip(*states[start : start + depth], strict=True)))),
+                timed_states[start + depth - 1][1],
+            )
 
 
 def _find_states(history: History, begin: int, end: int) -> list[tuple[tuple[str, ...], int]]:
@@ -49,12 +52,12 @@ def _find_states(history: History, begin: int, end: int) -> list[tuple[tuple[str
             steps = served.setdefault(op.node, set())
             if op.type == OK:
                 steps.add((op.time - begin) // STEP_NS)
-    seen = [
+    state_by_step = [
         tuple(SERVES if {step, step + 1} & steps else FAILS for steps in served.values())  # a gap of one step is noise
         for step in range((end - begin) // STEP_NS - 1)
     ]
     # Find the stretches of equal states and drop the short ones. That can leave equal neighbours, of which the first is
     # kept.
-    stretches = ((state, list(steps)) for state, steps in groupby(range(len(seen)), seen.__getitem__))
+    stretches = ((state, list(steps)) for state, steps in groupby(range(len(state_by_step)), state_by_step.__getitem__))
     lasting = [(state, begin + (steps[0] + 1) * STEP_NS) for state, steps in stretches if len(steps) >= MIN_STATE_STEPS]
-    return [next(same) for _, same in groupby(lasting, lambda each: each[0])]
+    return [next(same) for _, same in groupby(lasting, lambda timed_state: timed_state[0])]

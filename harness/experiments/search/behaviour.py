@@ -45,18 +45,18 @@ def extract_timed_features(folder: Path, history: History, events: Sequence[Mapp
     begin, end = phases.get("healthy", 0), phases.get("down", int(events[-1]["time"]) if events else 0)
     lines: dict[str, list[LogLine]] = {}
     for line in ServiceLines(folder / "logs", events).between(begin, end):
-        if len(of_node := lines.setdefault(line.node, [])) < MAX_LINES_PER_NODE:
-            of_node.append(line)
-    found: dict[str, float | None] = dict.fromkeys((*_extract_replica_features(events), *_extract_exit_features(events)))
-    for some in (
+        if len(node_lines := lines.setdefault(line.node, [])) < MAX_LINES_PER_NODE:
+            node_lines.append(line)
+    first_seen_s: dict[str, float | None] = dict.fromkeys((*_extract_replica_features(events), *_extract_exit_features(events)))
+    for features in (
         _extract_log_features(lines),
         _extract_primary_features(events),
         _extract_error_features(history),
         extract_timed_availability(history, begin, phases.get("settle", end)),
     ):
-        for feature, time in some:
-            found.setdefault(feature, (time - phases.get("fault", begin)) / 1e9)
-    return found
+        for feature, time in features:
+            first_seen_s.setdefault(feature, (time - phases.get("fault", begin)) / 1e9)
+    return first_seen_s
 
 
 def make_log_template(text: str) -> str:
@@ -78,18 +78,23 @@ def bucket_count(count: int) -> str:
 
 def _extract_log_features(lines: Mapping[str, Sequence[LogLine]]) -> Iterator[TimedFeature]:
     """Yield a feature for each log template, noting whether one node or several logged it, and for the order of new templates."""
-    templates = sorted((line.time, node, make_log_template(line.text)) for node, some in lines.items() for line in some)
-    nodes: dict[str, set[str]] = {}
-    firsts = []
+    templates = sorted((line.time, node, make_log_template(line.text)) for node, node_lines in lines.items() for line in node_lines)
+    nodes_by_template: dict[str, set[str]] = {}
+    first_occurrences = []
     for time, node, text in templates:
-        if text not in nodes:
-            firsts.append((time, node, text))
-        nodes.setdefault(text, set()).add(node)
-    yield from ((f"log {text}: on {'one node' if len(nodes[text]) == 1 else 'several'}", time) for time, _, text in firsts)
+        if text not in nodes_by_template:
+            first_occurrences.append((time, node, text))
+        nodes_by_template.setdefault(text, set()).add(node)
+    yield from (
+        (f"log {text}: on {'one node' if len(nodes_by_template[text]) == 1 else 'several'}", time) for time, _, text in first_occurrences
+    )
     # Keep only the first new template after each quiet gap. Within a burst, the order is noise.
-    burst_starts = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= MIN_ORDER_GAP_NS)]
-    for (_, one, first), (time, other, second) in pairwise(burst_starts):
-        yield f"order {first} > {second}: {'same' if one == other else 'other'} node", time
+    burst_starts = [
+        *islice(first_occurrences, 1),
+        *(after for before, after in pairwise(first_occurrences) if after[0] - before[0] >= MIN_ORDER_GAP_NS),
+    ]
+    for (_, first_node, first), (time, second_node, second) in pairwise(burst_starts):
+        yield f"order {first} > {second}: {'same' if first_node == second_node else 'other'} node", time
 
 
 def _extract_primary_features(events: Iterable[Mapping[str, Any]]) -> Iterator[TimedFeature]:
@@ -104,17 +109,17 @@ def _extract_primary_features(events: Iterable[Mapping[str, Any]]) -> Iterator[T
 
 def _extract_error_features(history: History) -> Iterator[TimedFeature]:
     """Yield a feature for each way in which operations failed, with the rough count and the number of nodes."""
-    ended: Counter[tuple[str, str, str]] = Counter()
-    where: dict[tuple[str, str, str], set[str]] = {}
-    first: dict[tuple[str, str, str], int] = {}
+    counts: Counter[tuple[str, str, str]] = Counter()
+    nodes_by_kind: dict[tuple[str, str, str], set[str]] = {}
+    first_time: dict[tuple[str, str, str], int] = {}
     for op in history.ops:
         if op.is_client and op.type not in (INVOKE, OK):
             kind = (op.f, op.type, make_log_template(str(op.error or "")))
-            ended[kind] += 1
-            first.setdefault(kind, op.time)
-            where.setdefault(kind, set()).add(op.node or "")
-    for (f, type_, error), count in ended.items():
-        yield f"op {f} {type_} {error}: {bucket_count(count)} on {len(where[f, type_, error])}", first[f, type_, error]
+            counts[kind] += 1
+            first_time.setdefault(kind, op.time)
+            nodes_by_kind.setdefault(kind, set()).add(op.node or "")
+    for (f, type_, error), count in counts.items():
+        yield f"op {f} {type_} {error}: {bucket_count(count)} on {len(nodes_by_kind[f, type_, error])}", first_time[f, type_, error]
 
 
 def _extract_replica_features(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
@@ -123,10 +128,10 @@ def _extract_replica_features(events: Iterable[Mapping[str, Any]]) -> Iterator[s
         if event["event"] == "convergence":
             yield f"replicas apart at most {bucket_count(event.get('worst', 0))}, at the end {bucket_count(event.get('still', 0))}"
             for heal in event.get("heals", ()):
-                took = heal.get("equal_after_s")
+                convergence_s = heal.get("equal_after_s")
                 yield (
                     f"replicas apart after a heal {bucket_count(heal.get('apart', 0))}, for "
-                    f"{'good' if took is None else bucket_count(round(took * 4))}"
+                    f"{'good' if convergence_s is None else bucket_count(round(convergence_s * 4))}"
                 )
 
 

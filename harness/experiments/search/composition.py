@@ -61,53 +61,55 @@ def discover_moves(plan: Plan) -> Moves:
     setup = set_up(msgspec.structs.replace(plan))
     long_plan = msgspec.structs.replace(plan, time_limit=SAMPLE_SIZE * max(plan.interval, 3 * setup.failover_s, 2.0))
     has_primary = type(setup.target).primaries is not Target.primaries and len(setup.nodes) > 1
-    found: dict[str, list[dict[str, Any]]] = {}
+    lines_by_move: dict[str, list[dict[str, Any]]] = {}
     for line in setup._replace(plan=long_plan).schedule(setup.nodes).strikes():
         if line["target"] == PRIMARY and not has_primary:
             line["target"] = ONE
         selector = {PRIMARY: "the primary"}.get(line["target"], line["target"])
         name = " ".join(filter(None, (line["fault"], line.get("shape"), selector and f"of {selector}")))
-        found.setdefault(name, []).append(line)
-    return Moves([Move(name, drawn) for name, drawn in found.items()], len(setup.nodes), setup.failover_s, plan.time_limit)
+        lines_by_move.setdefault(name, []).append(line)
+    return Moves([Move(name, lines) for name, lines in lines_by_move.items()], len(setup.nodes), setup.failover_s, plan.time_limit)
 
 
-def compose_schedule(moves: Moves, prospects: TraitScores, tried: Collection[str], rng: Random) -> tuple[GeneratedSchedule, list[Step]]:
+def compose_schedule(moves: Moves, scores: TraitScores, tried: Collection[str], rng: Random) -> tuple[GeneratedSchedule, list[Step]]:
     """Compose a schedule that fills the time limit. Moves that are not in `tried` come first, and do not overlap other faults."""
     placed: list[_PlacedStep] = []
     untried = [move for move in moves.moves if move.name not in tried]
-    how = "faults not tried yet" if untried else "composed"
+    description = "faults not tried yet" if untried else "composed"
     while True:
         choices = [(move, _place_step(move, placed, moves, not untried, rng)) for move in untried or moves.moves]
         # The square root flattens the random weights, so that rare moves still get their turn.
-        weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.score, each.step.traits)) for move, each in choices]
+        weights = [math.sqrt(len(move.drawn)) * math.prod(map(scores.score, placed_step.step.traits)) for move, placed_step in choices]
         move, chosen = rng.choices(choices, weights)[0]
         # The schedule is full when the chosen step no longer fits.
         if placed and chosen.step.at_s + MIN_FAULT_S > moves.limit_s:
             break
         placed.append(chosen)
         untried = [other for other in untried if other is not move]
-    return GeneratedSchedule([each.line for each in placed], how), [each.step for each in placed]
+    return GeneratedSchedule([placed_step.line for placed_step in placed], description), [placed_step.step for placed_step in placed]
 
 
-def _place_step(move: Move, before: Sequence[_PlacedStep], moves: Moves, may_overlap: bool, rng: Random) -> _PlacedStep:
+def _place_step(move: Move, earlier_steps: Sequence[_PlacedStep], moves: Moves, may_overlap: bool, rng: Random) -> _PlacedStep:
     """Create a random step with this move after the steps so far. With `may_overlap`, it may touch or overlap the last one."""
     line = dict(rng.choice(move.drawn))
     fault, selector, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
     at_s, for_s = 0.0, max(MIN_FAULT_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
     traits = [move.name, f"{length} {fault}"]
-    if before:
-        last = before[-1]
+    if earlier_steps:
+        last = earlier_steps[-1]
         # Choose how this step follows the last one. Two faults of the same kind are not nested.
-        when = rng.choice(TIMINGS if last.step.fault != fault else (AFTER, AT_END)) if may_overlap else AFTER
-        at_s = _choose_start(when, before, moves.failover_s, rng)
+        timing = rng.choice(TIMINGS if last.step.fault != fault else (AFTER, AT_END)) if may_overlap else AFTER
+        at_s = _choose_start(timing, earlier_steps, moves.failover_s, rng)
         # If both steps hit a single node, choose whether it is the same one. A selector can refer to an earlier line by its
         # name.
-        where = rng.choice(("the same node", "another node")) if selector == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
-        if where:
-            line["target"] = last.line["name"] if where == "the same node" else f"one of others of {last.line['name']}"
-        traits += [f"{when}, {where}", f"{fault} {when} {last.step.fault}, {where}"]
+        node_relation = (
+            rng.choice(("the same node", "another node")) if selector == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
+        )
+        if node_relation:
+            line["target"] = last.line["name"] if node_relation == "the same node" else f"one of others of {last.line['name']}"
+        traits += [f"{timing}, {node_relation}", f"{fault} {timing} {last.step.fault}, {node_relation}"]
     for_s = max(MIN_FAULT_S, min(for_s, moves.limit_s - at_s))
-    line |= {"name": f"step{len(before) + 1}", "at": round(at_s, 3)}
+    line |= {"name": f"step{len(earlier_steps) + 1}", "at": round(at_s, 3)}
     # An instant fault has no duration in the schedule, but still takes up time when later steps are placed.
     if line.pop("instant", False):
         for_s = MIN_FAULT_S
@@ -116,11 +118,11 @@ def _place_step(move: Move, before: Sequence[_PlacedStep], moves: Moves, may_ove
     return _PlacedStep(Step(fault, traits, round(at_s, 3), round(for_s, 3)), line, selector)
 
 
-def _choose_start(when: str, before: Sequence[_PlacedStep], failover_s: float, rng: Random) -> float:
+def _choose_start(timing: str, earlier_steps: Sequence[_PlacedStep], failover_s: float, rng: Random) -> float:
     """Choose a step's start time: during the last step, at its end, or after all steps have ended."""
-    last = before[-1].step
-    if when == DURING:
+    last = earlier_steps[-1].step
+    if timing == DURING:
         return last.at_s + rng.uniform(0.3, 0.9) * last.for_s
-    if when == AT_END:
+    if timing == AT_END:
         return last.at_s + last.for_s + rng.uniform(-0.05, 0.05)
-    return max(each.step.at_s + each.step.for_s for each in before) + rng.uniform(*GAP_T) * failover_s
+    return max(placed_step.step.at_s + placed_step.step.for_s for placed_step in earlier_steps) + rng.uniform(*GAP_T) * failover_s

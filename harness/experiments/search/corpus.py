@@ -105,19 +105,19 @@ class Corpus:
         def yield_per_run(runs: Sequence[SearchRun]) -> float:
             return (1 + sum(self.seen[feature] == 1 for run in runs for feature in run.features)) / (1 + len(runs))
 
-        varied = yield_per_run([run for run in self.runs if run.parent][-YIELD_WINDOW:])
-        return varied / (varied + yield_per_run([run for run in self.runs if run.steps][-YIELD_WINDOW:]))
+        mutation_yield = yield_per_run([run for run in self.runs if run.parent][-YIELD_WINDOW:])
+        return mutation_yield / (mutation_yield + yield_per_run([run for run in self.runs if run.steps][-YIELD_WINDOW:]))
 
     @property
     def novelty_rate(self) -> float:
         """The estimated probability that a feature of the next run is new (the Good-Turing estimate)."""
-        once = sum(count == 1 for count in self.seen.values())
-        return once / max(1, sum(self.seen.values()))
+        singletons = sum(count == 1 for count in self.seen.values())
+        return singletons / max(1, sum(self.seen.values()))
 
     def group_by_anomaly(self) -> dict[str, list[SearchRun]]:
         """Return the runs that showed each type of violation."""
-        found: dict[str, list[SearchRun]] = {}
+        runs_by_type: dict[str, list[SearchRun]] = {}
         for run in self.runs:
             for kind in run.broken:
-                found.setdefault(kind, []).append(run)
-        return found
+                runs_by_type.setdefault(kind, []).append(run)
+        return runs_by_type

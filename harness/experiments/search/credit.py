@@ -46,19 +46,21 @@ def credit_steps(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], time
     injected steps share. A feature is credited to the steps that were active at its time, or had ended at most `echo_s` earlier. If there
     are none, it is credited to the last step that began before it.
     """
-    began = [(line["fault"], parse_schedule_time(line["at"])) for line in lines]
+    recorded_starts = [(line["fault"], parse_schedule_time(line["at"])) for line in lines]
     # A step was injected if the run recorded a fault of its kind at about its time.
-    done = [
+    credited = [
         msgspec.structs.replace(
-            step, shown=[], struck=any(of == step.fault and abs(at - step.at_s) < MATCH_TOLERANCE_S for of, at in began)
+            step,
+            shown=[],
+            struck=any(kind == step.fault and abs(start_s - step.at_s) < MATCH_TOLERANCE_S for kind, start_s in recorded_starts),
         )
         for step in steps
     ]
-    for place, time in enumerate(times):
-        before = [step for step in done if step.struck and (time is None or step.at_s <= time)]
-        for step in [step for step in before if time is None or time <= step.at_s + step.for_s + echo_s] or before[-1:]:
-            step.shown.append(place)
-    return done
+    for feature_index, time in enumerate(times):
+        started = [step for step in credited if step.struck and (time is None or step.at_s <= time)]
+        for step in [step for step in started if time is None or time <= step.at_s + step.for_s + echo_s] or started[-1:]:
+            step.shown.append(feature_index)
+    return credited
 
 
 class TraitScores:
@@ -71,16 +73,16 @@ class TraitScores:
         self.tries: Counter[str] = Counter()
         self.injected: Counter[str] = Counter()
         self.singletons: defaultdict[str, int] = defaultdict(int)
-        all_once = all_steps = 0
+        total_singletons = total_steps = 0
         for steps, features in runs:
             for step in steps:
-                once = sum(seen[features[place]] == 1 for place in step.shown)
-                all_once, all_steps = all_once + once, all_steps + 1
+                singletons = sum(seen[features[feature_index]] == 1 for feature_index in step.shown)
+                total_singletons, total_steps = total_singletons + singletons, total_steps + 1
                 for trait in step.traits:
                     self.tries[trait] += 1
                     self.injected[trait] += step.struck
-                    self.singletons[trait] += once
-        self.mean_singletons = (all_once + 1) / (all_steps + 1)
+                    self.singletons[trait] += singletons
+        self.mean_singletons = (total_singletons + 1) / (total_steps + 1)
 
     def score(self, trait: str) -> float:
         """Return the trait's weight: 1 if it yields as much as the average step or was never tried, and more if it yields more."""

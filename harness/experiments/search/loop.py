@@ -64,8 +64,8 @@ class SearchLoop:
     verdict.
     """
 
-    def __init__(self, search: SearchSettings, told: Callable[[SearchRun, list[str]], None], say: Callable[[str], None] = print) -> None:
-        self.search, self.on_run, self.say = search, told, say
+    def __init__(self, search: SearchSettings, on_run: Callable[[SearchRun, list[str]], None], say: Callable[[str], None] = print) -> None:
+        self.search, self.on_run, self.say = search, on_run, say
         self.corpus = Corpus(search.folder / "runs.jsonl")
         self.lock = threading.Lock()
         self.last_number = max((run.number for run in self.corpus.runs), default=0)
@@ -95,12 +95,12 @@ class SearchLoop:
                 seeds.add(results.seed)
                 # A run's seed is the plan's seed plus its number. Advance past it, so that no seed is used twice.
                 self.last_number = max(self.last_number + 1, results.seed - self.search.plan.seed)
-                ended = ChildResult(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
+                result = ChildResult(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
                 self._record_run(
-                    self.last_number, NextSchedule(GeneratedSchedule((), "left by an earlier search")), results.seed, ended, path.parent
+                    self.last_number, NextSchedule(GeneratedSchedule((), "left by an earlier search")), results.seed, result, path.parent
                 )
 
-    def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
+    def run(self, deadline: float, is_done: Callable[[], bool] = lambda: False) -> None:
         """Search until time.monotonic() reaches the deadline, or the callback returns True.
 
         Raise SetupError if runs cannot start, and KeyboardInterrupt once interrupted runs have healed.
@@ -108,21 +108,21 @@ class SearchLoop:
         self.since = time.monotonic()
         try:
             with ThreadPoolExecutor(self.search.jobs) as pool:
-                for ended in [pool.submit(self._work, until, enough) for _ in range(self.search.jobs)]:
-                    ended.result()
+                for future in [pool.submit(self._work, deadline, is_done) for _ in range(self.search.jobs)]:
+                    future.result()
         finally:
             self.before_s, self.since = self.spent_s, time.monotonic()
 
-    def _work(self, until: float, enough: Callable[[], bool]) -> None:
+    def _work(self, deadline: float, is_done: Callable[[], bool]) -> None:
         try:
-            while time.monotonic() < until and not self.aborted:
+            while time.monotonic() < deadline and not self.aborted:
                 with self.lock:
-                    if enough():
+                    if is_done():
                         return
                     self.last_number += 1
                     number = self.last_number
-                    faults = self._choose_schedule(number)
-                self._run_one(number, faults)
+                    next_schedule = self._choose_schedule(number)
+                self._run_one(number, next_schedule)
         except BaseException:
             self.aborted = True  # stops the other jobs, or the error would only surface at the deadline
             raise
@@ -132,12 +132,12 @@ class SearchLoop:
         plan, moves, rng = self.search.plan, self.moves, Random(f"{self.search.plan.seed} {number}")
         # 1. A share of the schedules is purely random, but only once every move (kind of fault and selector) has been
         # tried.
-        untried = moves is not None and any(move.name not in self.tried for move in moves.moves)
-        if self.search.random or (not untried and rng.random() < RANDOM_SHARE):
+        has_untried_moves = moves is not None and any(move.name not in self.tried for move in moves.moves)
+        if self.search.random or (not has_untried_moves and rng.random() < RANDOM_SHARE):
             return NextSchedule()
         # 2. Compose if there is nothing to mutate. Otherwise choose between the two strategies in proportion to their
         # recent yield, giving each a minimum share.
-        parent = self.corpus.choose_parent(rng) if len(self.corpus.runs) >= RUNS_BEFORE_MUTATION and not untried else None
+        parent = self.corpus.choose_parent(rng) if len(self.corpus.runs) >= RUNS_BEFORE_MUTATION and not has_untried_moves else None
         if (
             moves is not None
             and moves.moves
@@ -145,57 +145,62 @@ class SearchLoop:
                 parent is None or rng.random() > min(1 - MIN_STRATEGY_SHARE, max(MIN_STRATEGY_SHARE, self.corpus.estimate_mutation_share()))
             )
         ):
-            made, steps = compose_schedule(moves, self.corpus.score_traits(), self.tried, rng)
+            generated, steps = compose_schedule(moves, self.corpus.score_traits(), self.tried, rng)
             self.tried.update(step.traits[0] for step in steps)
-            return NextSchedule(made, steps=steps)
+            return NextSchedule(generated, steps=steps)
         if parent is None:
             return NextSchedule()
         # 3. Mutate the parent. Faults may be copied from any run that showed something new.
-        others = [run.lines for run in self.corpus.runs if run.new]
-        return NextSchedule(mutate_schedule(parent.lines, others, parent.roles(plan.nodes), plan.time_limit, rng), parent.number)
+        donor_schedules = [run.lines for run in self.corpus.runs if run.new]
+        return NextSchedule(mutate_schedule(parent.lines, donor_schedules, parent.roles(plan.nodes), plan.time_limit, rng), parent.number)
 
-    def _run_one(self, number: int, faults: NextSchedule) -> None:
+    def _run_one(self, number: int, next_schedule: NextSchedule) -> None:
         """Execute one run and record it."""
-        folder, made = self.search.folder, faults.made
+        folder, generated = self.search.folder, next_schedule.made
         seed = self.search.plan.seed + number
         has_anomalies = bool(self.corpus.group_by_anomaly())  # after the first anomaly, stopping early would hide other kinds
         plan = msgspec.structs.replace(self.search.plan, seed=seed, store=str(folder / "runs"), stop_on_anomaly=not has_anomalies)
         schedule = folder / f"schedule-{number}.toml"
-        if made is not None:
-            schedule.write_text(tomli_w.dumps({"drawn": True, "line": [dict(line) for line in made.lines]}))
+        if generated is not None:
+            schedule.write_text(tomli_w.dumps({"drawn": True, "line": [dict(line) for line in generated.lines]}))
             plan.schedule, plan.nemesis = str(schedule), []
         try:
-            ended = run_in_subprocess(plan, html=False)
+            result = run_in_subprocess(plan, html=False)
         finally:
             schedule.unlink(missing_ok=True)
-        if ended.exit_code == EXIT_INTERRUPTED:
+        if result.exit_code == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
-        if ended.folder is None:
+        if result.folder is None:
             self.failed += 1
-            message, _, way_out = ended.says.partition("\nWay out: ")
+            message, _, way_out = result.says.partition("\nWay out: ")
             if not self.corpus.runs or self.failed >= MAX_FAILED_RUNS:
                 raise SetupError(f"no run can begin: {message}", way_out=way_out)
             self.say(f"run {number} has no verdict: {message}")
             return  # the schedule was invalid or the run was lost; go on with another
         self.failed = 0
-        self._record_run(number, faults, seed, ended, ended.folder)
+        self._record_run(number, next_schedule, seed, result, result.folder)
 
-    def _record_run(self, number: int, faults: NextSchedule, seed: int, ended: ChildResult, folder: Path) -> None:
+    def _record_run(self, number: int, next_schedule: NextSchedule, seed: int, result: ChildResult, folder: Path) -> None:
         """Add a finished run to the corpus. Keep its folder only if it shows a new type of anomaly."""
         events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
-        found = extract_timed_features(folder, history, events)
+        feature_times = extract_timed_features(folder, history, events)
         lines: list[dict[str, Any]] = load_toml(folder / "schedule.toml").get("line", []) if (folder / "schedule.toml").is_file() else []
-        features, how = sorted(found), faults.made.how if faults.made else "drawn"
-        steps = credit_steps(faults.steps, lines, [found[feature] for feature in features], self.moves.failover_s) if self.moves else []
-        broken = list(ended.results["broken"])
+        features, how = sorted(feature_times), next_schedule.made.how if next_schedule.made else "drawn"
+        steps = (
+            credit_steps(next_schedule.steps, lines, [feature_times[feature] for feature in features], self.moves.failover_s)
+            if self.moves
+            else []
+        )
+        broken = list(result.results["broken"])
         with self.lock:
-            new = self.corpus.find_new(features)
-            keep = any(kind not in self.corpus.group_by_anomaly() for kind in broken)
+            new_features = self.corpus.find_new(features)
+            keep_folder = any(kind not in self.corpus.group_by_anomaly() for kind in broken)
             row = SearchRun(
-                number, faults.parent, how, lines, seed, features, len(new), round(self.spent_s, 1), ended.results["valid"], broken,
-                find_first_violation_s(ended), folder.name if keep else "", read_node_roles(events), self.search.plan.time_limit, steps,
+                number, next_schedule.parent, how, lines, seed, features, len(new_features), round(self.spent_s, 1),
+                result.results["valid"], broken, find_first_violation_s(result), folder.name if keep_folder else "",
+                read_node_roles(events), self.search.plan.time_limit, steps,
             )  # fmt: skip
             self.corpus.add(row)
-            self.on_run(row, new)
-        if not keep:
+            self.on_run(row, new_features)
+        if not keep_folder:
             shutil.rmtree(folder)  # the stored schedule and seed can reproduce it

@@ -33,23 +33,26 @@ def mutate_schedule(
 ) -> GeneratedSchedule:
     """Apply one to four mutations to a schedule. Faults may be copied from `others`. If roles are given, permuting nodes preserves them."""
     roles = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, "node")
-    lines, how = [dict(line) for line in parent], []
+    lines, descriptions = [dict(line) for line in parent], []
     operators: list[Callable[[list[dict[str, Any]]], str]] = [
-        lambda now: _shift_time(now, limit_s, rng),
-        lambda now: _scale_duration(now, limit_s, rng),
-        lambda now: _change_nodes(now, roles, rng),
-        lambda now: _change_node_count(now, list(roles), rng),
-        lambda now: _add_follow_up(now, others, roles, rng),
-        lambda now: _align_faults(now, rng),
-        lambda now: _copy_from_other(now, others, rng),
-        lambda now: _drop_fault(now, rng),
-        lambda now: _repeat_fault(now, limit_s, rng),
+        lambda current: _shift_time(current, limit_s, rng),
+        lambda current: _scale_duration(current, limit_s, rng),
+        lambda current: _change_nodes(current, roles, rng),
+        lambda current: _change_node_count(current, list(roles), rng),
+        lambda current: _add_follow_up(current, others, roles, rng),
+        lambda current: _align_faults(current, rng),
+        lambda current: _copy_from_other(current, others, rng),
+        lambda current: _drop_fault(current, rng),
+        lambda current: _repeat_fault(current, limit_s, rng),
     ]
     for _ in range(rng.choice((1, 2, 2, 3, 4))):
-        how.append(rng.choice(operators)(lines))
+        descriptions.append(rng.choice(operators)(lines))
     # Drop faults that were pushed past the time limit, and cap their number. If none is left, repeat the parent.
     kept = sorted((line for line in lines if parse_schedule_time(line["at"]) < limit_s), key=lambda line: parse_schedule_time(line["at"]))
-    return GeneratedSchedule(kept[: max(MAX_FAULTS, len(parent))] or parent, ", ".join(word for word in how if word) or "the same again")
+    return GeneratedSchedule(
+        kept[: max(MAX_FAULTS, len(parent))] or parent,
+        ", ".join(description for description in descriptions if description) or "the same again",
+    )
 
 
 def _format_ms(seconds: float) -> str:
@@ -91,17 +94,17 @@ def _change_nodes(lines: list[dict[str, Any]], roles: Roles, rng: Random) -> str
 
 def _permute_nodes(line: dict[str, Any], roles: Roles, rng: Random) -> None:
     """Permute the nodes of a fault randomly, within each role."""
-    other: dict[str, str] = {}
+    permutation: dict[str, str] = {}
     for role in dict.fromkeys(roles.values()):
         nodes = [node for node in roles if roles[node] == role]
-        other.update(zip(nodes, rng.sample(nodes, len(nodes)), strict=True))
-    other |= {f"clients of {a}": f"clients of {b}" for a, b in other.items()}
+        permutation.update(zip(nodes, rng.sample(nodes, len(nodes)), strict=True))
+    permutation |= {f"clients of {a}": f"clients of {b}" for a, b in permutation.items()}
     if "exact" in line:
-        line["exact"] = {other.get(node, node): acts for node, acts in line["exact"].items()}
+        line["exact"] = {permutation.get(node, node): acts for node, acts in line["exact"].items()}
     target = line.get("target", "")
-    line["target"] = other.get(target, target) if isinstance(target, str) else [other.get(node, node) for node in target]
+    line["target"] = permutation.get(target, target) if isinstance(target, str) else [permutation.get(node, node) for node in target]
     if "pairs" in line:
-        line["pairs"] = [[other.get(name, name) for name in pair] for pair in line["pairs"]]
+        line["pairs"] = [[permutation.get(name, name) for name in pair] for pair in line["pairs"]]
 
 
 def _change_node_count(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> str:
@@ -111,8 +114,8 @@ def _change_node_count(lines: list[dict[str, Any]], nodes: Sequence[str], rng: R
         return ""
     line = rng.choice(candidates)
     # A partition must leave a node on the other side.
-    most = max(1, len(nodes) - 1) if line["fault"] == "partition" else len(nodes)
-    line["target"] = sorted(rng.sample(list(nodes), rng.randint(1, most)))
+    max_count = max(1, len(nodes) - 1) if line["fault"] == "partition" else len(nodes)
+    line["target"] = sorted(rng.sample(list(nodes), rng.randint(1, max_count)))
     return f"{line['fault']} of {format_count(len(line['target']), 'node')}"
 
 
@@ -121,21 +124,21 @@ def _add_follow_up(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]]
     candidates = [line for other in (lines, *others) for line in other]
     if not lines:
         return ""
-    before, line = rng.choice(lines), dict(rng.choice(candidates))
-    line["at"] = _format_ms(max(0.0, parse_schedule_time(before["at"]) + parse_schedule_time(before.get("for", 0)) + rng.gauss(0, 0.2)))
+    previous, line = rng.choice(lines), dict(rng.choice(candidates))
+    line["at"] = _format_ms(max(0.0, parse_schedule_time(previous["at"]) + parse_schedule_time(previous.get("for", 0)) + rng.gauss(0, 0.2)))
     _permute_nodes(line, roles, rng)
     lines.append(line)
-    return f"{line['fault']} after {before['fault']}"
+    return f"{line['fault']} after {previous['fault']}"
 
 
 def _align_faults(lines: list[dict[str, Any]], rng: Random) -> str:
     """Move a fault so that it begins when another begins or ends. Many bugs need such a coincidence."""
     if len(lines) < 2:
         return ""
-    one, other = rng.sample(lines, 2)
-    moment = parse_schedule_time(other["at"]) + rng.choice((0.0, parse_schedule_time(other.get("for", 0))))
-    one["at"] = _format_ms(max(0.0, moment + rng.gauss(0, 0.2)))
-    return f"{one['fault']} meets {other['fault']}"
+    moved, anchor = rng.sample(lines, 2)
+    moment = parse_schedule_time(anchor["at"]) + rng.choice((0.0, parse_schedule_time(anchor.get("for", 0))))
+    moved["at"] = _format_ms(max(0.0, moment + rng.gauss(0, 0.2)))
+    return f"{moved['fault']} meets {anchor['fault']}"
 
 
 def _copy_from_other(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], rng: Random) -> str:

@@ -46,44 +46,44 @@ def get_case_paths(folder: Path, anomaly: str) -> tuple[Path, Path]:
     return folder / f"{anomaly}-plan.toml", folder / f"{anomaly}.toml"
 
 
-def find_pending_shrinks(book: Corpus, folder: Path) -> dict[str, SearchRun]:
+def find_pending_shrinks(corpus: Corpus, folder: Path) -> dict[str, SearchRun]:
     """Return the run to shrink for each anomaly that still needs it. If one did not reproduce, a later run that showed it is tried."""
-    known, found = read_shrink_progress(folder), {}
-    for kind, runs in book.group_by_anomaly().items():
-        row = known.get(kind)
+    progress, pending = read_shrink_progress(folder), {}
+    for kind, runs in corpus.group_by_anomaly().items():
+        row = progress.get(kind)
         if row is None:
             # No progress is recorded: start from the first run that showed it, unless a shrunk schedule already exists.
             if not get_case_paths(folder, kind)[1].exists():
-                found[kind] = runs[0]
+                pending[kind] = runs[0]
         # If it reproduced, resume when shrinking was cut short. If it did not, retry only when a newer run has shown it.
         elif (not row.finished) if row.shown else runs[-1].number != row.run:
-            found[kind] = runs[-1]
-    return found
+            pending[kind] = runs[-1]
+    return pending
 
 
-def shrink_all(book: Corpus, search: SearchSettings, until: float, say: Callable[[str], None]) -> None:
+def shrink_all(corpus: Corpus, search: SearchSettings, deadline: float, say: Callable[[str], None]) -> None:
     """Shrink all pending anomalies, each with an equal share of the remaining time."""
-    todo = find_pending_shrinks(book, search.folder)
-    for at, (kind, run) in enumerate(todo.items()):
-        if (left := until - time.monotonic()) <= 0:
+    pending = find_pending_shrinks(corpus, search.folder)
+    for i, (kind, run) in enumerate(pending.items()):
+        if (remaining_s := deadline - time.monotonic()) <= 0:
             return
         say(f"{kind}: what is needed for it?")
-        limit = time.monotonic() + left / (len(todo) - at)
-        shrinking = RunShrinker(kind, search.folder / "runs", search.jobs, limit, lambda line: say(f"  {line}"))
+        anomaly_deadline = time.monotonic() + remaining_s / (len(pending) - i)
+        shrinker = RunShrinker(kind, search.folder / "runs", search.jobs, anomaly_deadline, lambda line: say(f"  {line}"))
         case = _load_case(search, kind, run)
         try:
-            rate = shrinking.measure_baseline(case, BASELINE_RUNS).rate
+            rate = shrinker.measure_baseline(case, BASELINE_RUNS).rate
         except SetupError as error:
             say(f"  {error.seen}")
             add_row(search.folder / "shrunk.jsonl", ShrinkProgress(kind, run.number, 0, 0, True))
             continue
         if rate.shown:
-            case = shrinking.minimize(case, make_target(case.plan).min_nodes)
-            write_case(case if shrinking.is_out_of_time else shrinking.confirm(case)[0], *get_case_paths(search.folder, kind))
-            rate = shrinking.best_rate
+            case = shrinker.minimize(case, make_target(case.plan).min_nodes)
+            write_case(case if shrinker.is_out_of_time else shrinker.confirm(case)[0], *get_case_paths(search.folder, kind))
+            rate = shrinker.best_rate
         else:
             say("  it did not show again")
-        add_row(search.folder / "shrunk.jsonl", ShrinkProgress(kind, run.number, *rate, not shrinking.is_out_of_time))
+        add_row(search.folder / "shrunk.jsonl", ShrinkProgress(kind, run.number, *rate, not shrinker.is_out_of_time))
 
 
 def _load_case(search: SearchSettings, kind: str, run: SearchRun) -> ShrinkCase:
@@ -92,7 +92,7 @@ def _load_case(search: SearchSettings, kind: str, run: SearchRun) -> ShrinkCase:
     if plan.is_file() and schedule.is_file():
         # Take only the fields that shrinking changes. Passwords and code must come from the plan of the search.
         stored = read_plan(plan, locate=False)
-        smaller = {name: getattr(stored, name) for name in SHRUNK_FIELDS}
-        return ShrinkCase(msgspec.structs.replace(search.plan, **smaller), load_toml(schedule).get("line", []))
+        shrunk_fields = {name: getattr(stored, name) for name in SHRUNK_FIELDS}
+        return ShrinkCase(msgspec.structs.replace(search.plan, **shrunk_fields), load_toml(schedule).get("line", []))
     lines = [simplify_line(line, list(run.roles(search.plan.nodes))) for line in run.lines]
     return ShrinkCase(search.plan, lines).with_changes(seed=run.seed, time_limit=run.time_limit or search.plan.time_limit)

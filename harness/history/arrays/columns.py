@@ -116,25 +116,25 @@ class Columns(NamedTuple):
     plain: bool
     odd: Mapping[int, Op] = MappingProxyType({})
 
-    def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
+    def ops(self, row_numbers: NDArray[np.int64]) -> list[Op]:
         """Decode the ops in these rows."""
         import numpy as np
 
-        odd = np.fromiter(self.odd, np.int64)
+        nemesis_positions = np.fromiter(self.odd, np.int64)
         # Rows to positions: the j-th nemesis line has nemesis_positions[j] - j rows before it. Searching these counts gives the number of
         # nemesis lines that precede each row.
-        positions = numbers + np.searchsorted(odd - np.arange(len(odd)), numbers, side="right")
+        positions = row_numbers + np.searchsorted(nemesis_positions - np.arange(len(nemesis_positions)), row_numbers, side="right")
         lines = [self.data[begin:end] for begin, end in zip(self.line[positions].tolist(), self.line[positions + 1].tolist(), strict=True)]
         if self.plain and not self.edn:
             return list(map(_DECODER.decode, lines))
         return decode_client_ops(lines, positions.tolist(), edn=self.edn, clock=self.clock)
 
-    def rows(self, places: Any) -> NDArray[np.int64]:
+    def rows(self, positions: Any) -> NDArray[np.int64]:
         """Return the rows of the client ops at these positions."""
         import numpy as np
 
         # A row is its position minus the number of nemesis lines before it.
-        rows: NDArray[np.int64] = np.asarray(places, np.int64) - np.searchsorted(np.fromiter(self.odd, np.int64), places)
+        rows: NDArray[np.int64] = np.asarray(positions, np.int64) - np.searchsorted(np.fromiter(self.odd, np.int64), positions)
         return rows
 
     def error_texts(self) -> Counter[tuple[str, str]]:
@@ -170,14 +170,14 @@ class ColumnsWithNemesis:
         """The type of each op, as an index into TYPES."""
         import numpy as np
 
-        odd = self.columns.odd
-        return np.insert(self.columns.kind, self.columns.rows(list(odd)), [TYPES.index(op.type) for op in odd.values()])
+        nemesis_ops = self.columns.odd
+        return np.insert(self.columns.kind, self.columns.rows(list(nemesis_ops)), [TYPES.index(op.type) for op in nemesis_ops.values()])
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
         """Decode the ops at these positions."""
-        odd, positions = self.columns.odd, numbers.tolist()
-        of_clients = iter(self.columns.ops(self.columns.rows([at for at in positions if at not in odd])))
-        return [odd[at] if at in odd else next(of_clients) for at in positions]
+        nemesis_ops, positions = self.columns.odd, numbers.tolist()
+        client_ops = iter(self.columns.ops(self.columns.rows([position for position in positions if position not in nemesis_ops])))
+        return [nemesis_ops[position] if position in nemesis_ops else next(client_ops) for position in positions]
 
 
 class Decodable(Protocol):
@@ -204,12 +204,12 @@ class LazyOps(Sequence[Op]):
 
     def _read_all(self) -> Sequence[Op]:
         if self.all is None:
-            collecting = gc.isenabled()
+            gc_was_enabled = gc.isenabled()
             gc.disable()  # millions of new objects, none of them garbage: see read.py
             try:
                 self.all = self.read()
             finally:
-                if collecting:
+                if gc_was_enabled:
                     gc.freeze()
                     gc.enable()
         return self.all
@@ -253,22 +253,22 @@ def detect_clock(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64]
 
     from splitbrain.harness.history.arrays.field_kernels import FLOAT_TIME, FRACTION, INDEX, TIME, WHOLE_TIME, is_reversed
 
-    timed, whole = fields >> TIME & 1, fields >> WHOLE_TIME & 1
+    has_time, has_integer_time = fields >> TIME & 1, fields >> WHOLE_TIME & 1
     # `& 3` tests both FLOAT_TIME and the next bit, FRACTION.
-    if whole and fields >> FLOAT_TIME & 3:
+    if has_integer_time and fields >> FLOAT_TIME & 3:
         return None  # integer and decimal times are mixed
     # Without indexes, only the times can show that the lines are out of real-time order, so check that they agree with
     # it.
-    if timed and not fields >> INDEX & 1:
+    if has_time and not fields >> INDEX & 1:
         if len(time) < len(kind):
             return None  # the times were not kept: "index" in the first line was part of a value
-        max_process = int(process.max(initial=0)) + 1
+        process_count = int(process.max(initial=0)) + 1
         # `is_reversed` needs tables indexed by process, which sparse process numbers would make too large.
-        if max_process > 4 * len(kind) + 1024 or is_reversed(
-            kind, process, time, np.full(max_process, -1, np.int64), np.empty(max_process, np.int64)
+        if process_count > 4 * len(kind) + 1024 or is_reversed(
+            kind, process, time, np.full(process_count, -1, np.int64), np.empty(process_count, np.int64)
         ):
             return None
-    if whole and fields >> INDEX & 1:
+    if has_integer_time and fields >> INDEX & 1:
         return OURS
     return SECONDS if fields >> FRACTION & 1 else NANOSECONDS
 
@@ -285,25 +285,28 @@ def decode_nemesis_lines(
     from splitbrain.harness.history.arrays.field_kernels import FLOAT_TIME, FRACTION, INDEX, TIME, WHOLE_TIME
 
     positions = (process < 0).nonzero()[0].tolist()
-    raws = decode_nemesis_raws((data[line[at] : line[at + 1]] for at in positions), edn=edn, ours=ours)
+    raws = decode_nemesis_raws((data[line[position] : line[position + 1]] for position in positions), edn=edn, ours=ours)
     if raws is None:
         return None
     # The order check needs process numbers, so each nemesis process gets one above those of the clients.
-    numbered, numbers = process.copy() if raws and len(time) else process, dict[str, int]()
-    first = int(process.max()) + 1 if numbered is not process else 0
-    for at, raw in zip(positions, raws, strict=True):
+    order_process, nemesis_numbers = process.copy() if raws and len(time) else process, dict[str, int]()
+    first_nemesis_number = int(process.max()) + 1 if order_process is not process else 0
+    for position, raw in zip(positions, raws, strict=True):
         # The line must have an index and a time exactly if the clients' lines do.
-        if raw.index != (at if fields >> INDEX & 1 else None) or (raw.time is None) == bool(fields >> TIME & 1):
+        if raw.index != (position if fields >> INDEX & 1 else None) or (raw.time is None) == bool(fields >> TIME & 1):
             return None
-        kind[at] = TYPES.index(raw.type)
+        kind[position] = TYPES.index(raw.type)
         if isinstance(raw.time, int | float):
             if not abs(raw.time) < 1e18:
                 return None
             # Record the form of this time, as the kernel does for the clients' lines.
             fields |= 1 << (WHOLE_TIME if isinstance(raw.time, int) else FRACTION if raw.time % 1 else FLOAT_TIME)
             if len(time):  # their times must fit the order of the lines, too
-                time[at], numbered[at] = raw.time, numbers.setdefault(raw.process, first + len(numbers))
-    clock = detect_clock(fields, kind, numbered, time)
+                time[position], order_process[position] = (
+                    raw.time,
+                    nemesis_numbers.setdefault(raw.process, first_nemesis_number + len(nemesis_numbers)),
+                )
+    clock = detect_clock(fields, kind, order_process, time)
     ops = None if clock is None else convert_nemesis_ops(raws, positions, ours=ours, clock=clock)
     return None if clock is None or ops is None else (clock, ops)
 
@@ -340,54 +343,56 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
     bounds, edn = split_into_pieces(data, begin, end), data[begin : begin + 2] in (b"{:", b"#j")
     # Counting lines first tells each thread where its rows begin, so that all can write to the same arrays.
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
-    count = first_lines[-1]
-    kind, f, result = np.empty(count, np.int8), np.empty(count, np.int8), np.empty(count, np.int8)
-    process, key, value = np.empty(count, np.int64), np.empty(count, np.int64), np.empty(count, np.int64)
-    null, line, time = np.empty(count, np.bool_), np.empty(count + 1, np.int64), allocate_times(data, begin, count)
+    line_count = first_lines[-1]
+    kind, f, result = np.empty(line_count, np.int8), np.empty(line_count, np.int8), np.empty(line_count, np.int8)
+    process, key, value = np.empty(line_count, np.int64), np.empty(line_count, np.int64), np.empty(line_count, np.int64)
+    null, line, time = np.empty(line_count, np.bool_), np.empty(line_count + 1, np.int64), allocate_times(data, begin, line_count)
 
     line[first_lines] = bounds
 
     def parse_piece(number: int) -> _Piece | None:
-        here = slice(first_lines[number], first_lines[number + 1])
-        errors, names = np.empty((here.stop - here.start, 3), np.int64), np.zeros((MAX_OP_NAMES, 2), np.int64)
-        rows, counts = tuple(column[here] for column in (kind, f, process, key, value, null, result)), np.zeros(FIELDS + 1, np.int64)
+        line_range = slice(first_lines[number], first_lines[number + 1])
+        errors, name_spans = np.empty((line_range.stop - line_range.start, 3), np.int64), np.zeros((MAX_OP_NAMES, 2), np.int64)
+        rows, counts = tuple(column[line_range] for column in (kind, f, process, key, value, null, result)), np.zeros(FIELDS + 1, np.int64)
         # The text ends with the piece but begins with the file, so that byte positions mean the same in all pieces.
-        text, lines = np.frombuffer(data, np.uint8)[: bounds[number + 1]], line[here.start : here.stop + 1]
-        in_grammar, *texts = parse_object_lines(text, edn, here.start, rows, lines, errors, names, time[here], counts)
-        f_names = [data[a:b].decode() for a, b in names[: counts[FS]].tolist()]
+        text, line_start = np.frombuffer(data, np.uint8)[: bounds[number + 1]], line[line_range.start : line_range.stop + 1]
+        in_grammar, *key_spans = parse_object_lines(
+            text, edn, line_range.start, rows, line_start, errors, name_spans, time[line_range], counts
+        )
+        f_names = [data[a:b].decode() for a, b in name_spans[: counts[FS]].tolist()]
         return (
-            _Piece(here, (texts[0], texts[1]), errors[: counts[ERRORS]], f_names, *counts[[SHAPES, FIELDS]].tolist())
+            _Piece(line_range, (key_spans[0], key_spans[1]), errors[: counts[ERRORS]], f_names, *counts[[SHAPES, FIELDS]].tolist())
             if in_grammar
             else None
         )
 
     results = run_in_threads(parse_piece, len(bounds) - 1)
-    found = [one for one in results if one is not None and one.fields]  # without fields: only the nemesis's lines
-    shape, fields = reduce(or_, (one.shapes for one in found), 0), reduce(or_, (one.fields for one in found), 0)
+    pieces = [piece for piece in results if piece is not None and piece.fields]  # without fields: only the nemesis's lines
+    shape, fields = reduce(or_, (piece.shapes for piece in pieces), 0), reduce(or_, (piece.fields for piece in pieces), 0)
     # All values must have one shape, and the pieces must agree on the fields that are in all lines or none.
-    if None in results or shape not in (PLAIN, KEYED, PAIR) or any((one.fields ^ fields) & ALL_OR_NONE_FIELDS for one in found):
+    if None in results or shape not in (PLAIN, KEYED, PAIR) or any((piece.fields ^ fields) & ALL_OR_NONE_FIELDS for piece in pieces):
         return None
     if (decoded := decode_nemesis_lines(data, line, kind, process, time, fields, edn=edn, ours=ours)) is None:
         return None
-    clock, odd = decoded
-    keys, f_names = _renumber(data, found, key, f)
-    plain, errors = clock == OURS and not fields >> KEY & 1, np.concatenate([one.errors for one in found])
+    clock, nemesis_ops = decoded
+    key_count, f_names = _renumber(data, pieces, key, f)
+    plain, errors = clock == OURS and not fields >> KEY & 1, np.concatenate([piece.errors for piece in pieces])
     # So far everything is indexed by position. Drop the nemesis's lines to get rows.
-    errors[:, 0] -= np.searchsorted(np.fromiter(odd, np.int64), errors[:, 0])
-    rows = _remove_rows(list(odd), [kind, f, process, key, value, null, result])
-    return Columns(data, *rows, line, errors, keys, f_names, shape == PAIR, edn, clock, plain, odd)  # type: ignore[call-arg]
+    errors[:, 0] -= np.searchsorted(np.fromiter(nemesis_ops, np.int64), errors[:, 0])
+    rows = _remove_rows(list(nemesis_ops), [kind, f, process, key, value, null, result])
+    return Columns(data, *rows, line, errors, key_count, f_names, shape == PAIR, edn, clock, plain, nemesis_ops)  # type: ignore[call-arg]
 
 
 def _remove_rows(positions: Sequence[int], columns: list[Any]) -> list[Any]:
     """Remove the entries at these ascending positions from each column, in place, and return the shortened columns."""
     # Shift each run between two removed entries left by the number removed so far.
-    for removed, (at, end) in enumerate(pairwise([*positions, len(columns[0])]), 1):
-        for column in columns if end > at + 1 else ():
-            column[at + 1 - removed : end - removed] = column[at + 1 : end]
+    for removed_count, (position, end) in enumerate(pairwise([*positions, len(columns[0])]), 1):
+        for column in columns if end > position + 1 else ():
+            column[position + 1 - removed_count : end - removed_count] = column[position + 1 : end]
     return [column[: len(column) - len(positions)] for column in columns]
 
 
-def _renumber(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64], f: NDArray[np.int8]) -> tuple[int, tuple[str, ...]]:
+def _renumber(data: bytes, pieces: Sequence[_Piece], key: NDArray[np.int64], f: NDArray[np.int8]) -> tuple[int, tuple[str, ...]]:
     """Replace each piece's own numbers for keys and op names by global ones. Return (the number of keys, the op names)."""
     import numpy as np
 
@@ -395,11 +400,11 @@ def _renumber(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64], f: N
 
     # The first piece keeps its numbers. Each later piece appends its new names and keys, and its rows are then
     # translated.
-    f_names, texts = list(found[0].fs), found[0].keys
-    for one in found[1:]:
-        f_names += [name for name in one.fs if name not in f_names]
-        *joined, number = merge_interned_texts(np.frombuffer(data, np.uint8), *texts, *one.keys)
-        texts = (joined[0], joined[1])
-        key[one.lines] = number[key[one.lines]]
-        f[one.lines] = np.array([f_names.index(name) for name in one.fs], np.int8)[f[one.lines]]
-    return len(texts[0]), tuple(f_names)
+    f_names, key_spans = list(pieces[0].fs), pieces[0].keys
+    for piece in pieces[1:]:
+        f_names += [name for name in piece.fs if name not in f_names]
+        *joined, global_key_number = merge_interned_texts(np.frombuffer(data, np.uint8), *key_spans, *piece.keys)
+        key_spans = (joined[0], joined[1])
+        key[piece.lines] = global_key_number[key[piece.lines]]
+        f[piece.lines] = np.array([f_names.index(name) for name in piece.fs], np.int8)[f[piece.lines]]
+    return len(key_spans[0]), tuple(f_names)

@@ -27,19 +27,19 @@ def read_edn_lines(data: bytes) -> list[RawOp] | None:
         return None
     announce_compilation(rewrite_edn_as_json, "reading a large history in EDN")
     out, untranslated = reserve_array(2 * len(data) + 2, "u1"), np.empty((count_lines(data, 0), 3), np.int64)
-    size, others = rewrite_edn_as_json(np.frombuffer(data, np.uint8), out, untranslated)
+    json_size, untranslated_count = rewrite_edn_as_json(np.frombuffer(data, np.uint8), out, untranslated)
     raws: list[RawOp] = []
     try:
-        translated, taken = LOOSE_DECODER.decode_lines(out[:size].data), 0
+        translated, merged_count = LOOSE_DECODER.decode_lines(out[:json_size].data), 0
         # Merge the untranslated lines back in at their places.
-        for before, begin, end in untranslated[:others].tolist():
-            raws += translated[taken:before]
-            taken = before
+        for translated_before, begin, end in untranslated[:untranslated_count].tolist():
+            raws += translated[merged_count:translated_before]
+            merged_count = translated_before
             if line := data[begin:end].strip():
                 (fields,) = parse_edn_values(line if line.endswith(b"}") else b"")  # a trailing `#_` would discard the next line
                 raws.append(to_raw_op(fields))
         # The first line shows whether the field names have their standard spelling, which the JSON decoder requires.
-        (first,) = parse_edn_values(data[: data.find(b"\n") + 1 or None])
+        (first_op,) = parse_edn_values(data[: data.find(b"\n") + 1 or None])
     except (EdnError, ValueError, msgspec.MsgspecError, RecursionError):
         return None
-    return raws + translated[taken:] if has_standard_names(first) and quote_ambiguous_strings(data) is data else None
+    return raws + translated[merged_count:] if has_standard_names(first_op) and quote_ambiguous_strings(data) is data else None

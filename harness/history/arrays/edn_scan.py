@@ -38,89 +38,89 @@ _IS_DELIMITER = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
+def _word_end(buf, pos, is_allowed):  # type: ignore[no-untyped-def]
     """Return the position after a word of the bytes that the table `is_allowed` marks, or -1. A delimiter must follow it."""
-    begin = at
-    while at < len(d) and letters[d[at]]:
-        at += 1
-    return at if begin < at < len(d) and at - begin <= MAX_ATOM_BYTES and _IS_DELIMITER[d[at]] else -1
+    begin = pos
+    while pos < len(buf) and is_allowed[buf[pos]]:
+        pos += 1
+    return pos if begin < pos < len(buf) and pos - begin <= MAX_ATOM_BYTES and _IS_DELIMITER[buf[pos]] else -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _is_new_key(d, begin, end, keys, first, count):  # type: ignore[no-untyped-def]
+def _is_new_key(buf, begin, end, key_hashes, map_first_key, key_count):  # type: ignore[no-untyped-def]
     """Return whether buf[begin:end] is an allowed map key that the innermost open map does not have yet.
 
     That map's keys are key_hashes[map_first_key:key_count], and a new key is stored after them. A hash collision only rejects the line,
     which is safe.
     """
     # Strip the quotes or the colon, so that "a" and :a count as the same key.
-    if d[begin] == QUOTE and plain_string_end(d, begin) == end:
+    if buf[begin] == QUOTE and plain_string_end(buf, begin) == end:
         begin, end = begin + 1, end - 1
-    elif d[begin] == COLON:
+    elif buf[begin] == COLON:
         begin += 1
-    elif integer_at(d, begin)[0] != end:
+    elif integer_at(buf, begin)[0] != end:
         return False
     # A polynomial hash, cut to 55 bits so that multiplying by 131 cannot overflow.
     hashed = np.int64(0)
     for j in range(begin, end):
-        hashed = (hashed * 131 + np.int64(d[j])) & ((1 << 55) - 1)
-    for j in range(first, count):
-        if keys[j] == hashed:
+        hashed = (hashed * 131 + np.int64(buf[j])) & ((1 << 55) - 1)
+    for j in range(map_first_key, key_count):
+        if key_hashes[j] == hashed:
             return False
-    if count < len(keys):
-        keys[count] = hashed
-    return count < len(keys)
+    if key_count < len(key_hashes):
+        key_hashes[key_count] = hashed
+    return key_count < len(key_hashes)
 
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
-def edn_end(d, at):  # type: ignore[no-untyped-def]
+def edn_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after an EDN value on one line, or -1."""
-    if at < 0 or at >= len(d):
+    if pos < 0 or pos >= len(buf):
         return -1
-    if d[at] == QUOTE:
-        return json_string_end(d, at)
-    return _word_end(d, at, _IS_ATOM_BYTE) if _IS_ATOM_BYTE[d[at]] else _form_end(d, at)
+    if buf[pos] == QUOTE:
+        return json_string_end(buf, pos)
+    return _word_end(buf, pos, _IS_ATOM_BYTE) if _IS_ATOM_BYTE[buf[pos]] else _form_end(buf, pos)
 
 
 @njit(cache=True, nogil=True, _nrt=True)
-def _form_end(d, at):  # type: ignore[no-untyped-def]
+def _form_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after a collection or tagged value, or -1."""
     # `stack` has a row for each open collection: the byte that closes it, its number of items so far (-1 unless it is a map), and where its
     # keys begin in `key_hashes`. key_hashes[:key_count] holds the keys of all open maps.
-    forms, keys = np.empty((MAX_DEPTH, 3), np.int64), np.empty(MAX_KEYS, np.int64)
-    depth = count = 0
-    while 0 <= at < len(d):
-        begin, byte = at, d[at]
+    stack, key_hashes = np.empty((MAX_DEPTH, 3), np.int64), np.empty(MAX_KEYS, np.int64)
+    depth = key_count = 0
+    while 0 <= pos < len(buf):
+        begin, byte = pos, buf[pos]
         # Keys and values alternate, so a map with an even number of items expects a key.
-        is_key = depth > 0 and forms[depth - 1, ITEMS] >= 0 and forms[depth - 1, ITEMS] % 2 == 0
+        is_key = depth > 0 and stack[depth - 1, ITEMS] >= 0 and stack[depth - 1, ITEMS] % 2 == 0
         if byte in (BLANK, COMMA):
-            at += 1
+            pos += 1
             continue
-        if depth > 0 and byte == forms[depth - 1, CLOSER]:
+        if depth > 0 and byte == stack[depth - 1, CLOSER]:
             # A map may close only where a key is expected.
-            if forms[depth - 1, ITEMS] >= 0 and not is_key:
+            if stack[depth - 1, ITEMS] >= 0 and not is_key:
                 return -1
-            at, depth = at + 1, depth - 1
-            count = forms[depth, FIRST_KEY]  # forget the keys of the collection that just closed
-        elif byte == HASH and at + 1 < len(d) and 97 <= (d[at + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
-            at = _word_end(d, at + 1, _IS_TAG_BYTE)
+            pos, depth = pos + 1, depth - 1
+            key_count = stack[depth, FIRST_KEY]  # forget the keys of the collection that just closed
+        elif byte == HASH and pos + 1 < len(buf) and 97 <= (buf[pos + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
+            pos = _word_end(buf, pos + 1, _IS_TAG_BYTE)
             continue
-        elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(d, at + 1, BRACE) >= 0):
+        elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(buf, pos + 1, BRACE) >= 0):
             # A vector, list, map or set opens. It is not accepted as a map key.
             if is_key or depth == MAX_DEPTH:
                 return -1
-            forms[depth, CLOSER] = CLOSE if byte == OPEN else PAREN_END if byte == PAREN else BRACE_END
-            forms[depth, ITEMS], forms[depth, FIRST_KEY] = 0 if byte == BRACE else -1, count
-            at, depth = at + (2 if byte == HASH else 1), depth + 1
+            stack[depth, CLOSER] = CLOSE if byte == OPEN else PAREN_END if byte == PAREN else BRACE_END
+            stack[depth, ITEMS], stack[depth, FIRST_KEY] = 0 if byte == BRACE else -1, key_count
+            pos, depth = pos + (2 if byte == HASH else 1), depth + 1
             continue
         else:
-            at = json_string_end(d, at) if byte == QUOTE else _word_end(d, at, _IS_ATOM_BYTE)
-            if at < 0 or (is_key and not _is_new_key(d, begin, at, keys, forms[depth - 1, FIRST_KEY], count)):
+            pos = json_string_end(buf, pos) if byte == QUOTE else _word_end(buf, pos, _IS_ATOM_BYTE)
+            if pos < 0 or (is_key and not _is_new_key(buf, begin, pos, key_hashes, stack[depth - 1, FIRST_KEY], key_count)):
                 return -1
-            count += is_key
+            key_count += is_key
         # A value is complete: it is the whole result, or one more item of the enclosing form.
         if depth == 0:
-            return at
-        if forms[depth - 1, ITEMS] >= 0:
-            forms[depth - 1, ITEMS] += 1
+            return pos
+        if stack[depth - 1, ITEMS] >= 0:
+            stack[depth - 1, ITEMS] += 1
     return -1

@@ -43,12 +43,12 @@ MIN_LINES_TO_REWRITE = 50  # from this many EDN lines on, rewriting them as JSON
 _DECODE_ERRORS = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
 
 
-def decode_client_ops(lines: Sequence[bytes], places: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
+def decode_client_ops(lines: Sequence[bytes], positions: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
     """Decode lines that a kernel has accepted. `positions` are their places in the history."""
     raws = _decode_edn_lines(lines) if edn else map(LOOSE_DECODER.decode, lines)
     return [
-        Op(at, _to_nanoseconds(raw, clock), raw.process, raw.type, raw.f, get_keyed_value(raw), raw.error, raw.node, _make_ext(raw))
-        for raw, at in zip(raws, places, strict=True)
+        Op(position, _to_nanoseconds(raw, clock), raw.process, raw.type, raw.f, get_keyed_value(raw), raw.error, raw.node, _make_ext(raw))
+        for raw, position in zip(raws, positions, strict=True)
     ]
 
 
@@ -93,7 +93,7 @@ def _decode_line(line: bytes, edn: bool) -> RawOp:
     return msgspec.convert(fields, RawOp, strict=False)
 
 
-def convert_nemesis_ops(raws: Sequence[RawOp], places: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
+def convert_nemesis_ops(raws: Sequence[RawOp], positions: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
     """Return the nemesis's ops by position, or None if the general reader may reject them.
 
     `ours` means that Splitbrain wrote the file. A completion without a value then does not inherit that of its invocation.
@@ -102,11 +102,11 @@ def convert_nemesis_ops(raws: Sequence[RawOp], places: Sequence[int], *, ours: b
         ops = convert_raw_ops(Path(), raws, 0)
     except HistoryError:
         return None
-    for op, raw, at in zip(ops, raws, places, strict=True):
-        op.index, op.time = at, _to_nanoseconds(raw, clock)
+    for op, raw, position in zip(ops, raws, positions, strict=True):
+        op.index, op.time = position, _to_nanoseconds(raw, clock)
         if ours:
             op.value = raw.value
-    return dict(zip(places, ops, strict=True))
+    return dict(zip(positions, ops, strict=True))
 
 
 def count_error_texts(data: bytes, errors: NDArray[Any], types: Iterable[str], *, edn: bool) -> Counter[tuple[str, str]]:

@@ -42,17 +42,17 @@ class Outline(NamedTuple):
 
     def of_clients(self, type_: str) -> Mask:
         """Return the mask of the clients' ops of this type."""
-        found: Mask = (self.kind == KINDS[type_]) & (self.process >= 0)
-        return found
+        mask: Mask = (self.kind == KINDS[type_]) & (self.process >= 0)
+        return mask
 
     def named(self, f: str) -> Mask:
         """Return the mask of the ops with this f."""
-        found: Mask = self.f == (self.names.index(f) if f in self.names else -1)
-        return found
+        mask: Mask = self.f == (self.names.index(f) if f in self.names else -1)
+        return mask
 
-    def counted(self, numbers: NDArray[np.int32]) -> dict[str, int]:
+    def counted(self, name_numbers: NDArray[np.int32]) -> dict[str, int]:
         """Count how often each name occurs in a selection of `f` or `node`, sorted by name."""
-        return dict(sorted((self.names[number], count) for number, count in enumerate(np.bincount(numbers).tolist()) if count))
+        return dict(sorted((self.names[number], count) for number, count in enumerate(np.bincount(name_numbers).tolist()) if count))
 
     def calls(self) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
         """Return the positions of the clients' invocations, and of each one's completion (-1 if it is pending).
@@ -61,19 +61,19 @@ class Outline(NamedTuple):
         """
         # A stable sort by process puts each completion right after its invocation. For example, the processes [0, 1, 1, 0]
         # give the order [0, 3, 1, 2], and so the pairs (0, 3) and (1, 2).
-        small = self.process.astype(np.int16) if self.process.max(initial=0) < 1 << 15 else self.process  # numpy radix-sorts int16
-        order = np.argsort(small, kind="stable")[np.count_nonzero(small < 0) :]  # the nemesis sorts first and is dropped
-        process, invokes = small[order], self.kind[order] == KINDS[INVOKE]
-        follows = np.zeros(len(order), np.bool_)  # whether the previous entry is an invocation by the same process
-        follows[1:] = invokes[:-1] & (process[1:] == process[:-1])
+        sort_key = self.process.astype(np.int16) if self.process.max(initial=0) < 1 << 15 else self.process  # numpy radix-sorts int16
+        order = np.argsort(sort_key, kind="stable")[np.count_nonzero(sort_key < 0) :]  # the nemesis sorts first and is dropped
+        process, is_invoke = sort_key[order], self.kind[order] == KINDS[INVOKE]
+        follows_invoke = np.zeros(len(order), np.bool_)  # whether the previous entry is an invocation by the same process
+        follows_invoke[1:] = is_invoke[:-1] & (process[1:] == process[:-1])
         # A completion must follow such an invocation, and an invocation must not.
-        if (wrong := follows == invokes).any():
-            raise HistoryError(f"op {order[wrong].min()}: the invocations and completions of its process do not alternate")
+        if (is_misplaced := follows_invoke == is_invoke).any():
+            raise HistoryError(f"op {order[is_misplaced].min()}: the invocations and completions of its process do not alternate")
         # Each entry that follows an invocation is its completion. Store that by the invocation's position.
-        done = np.full(len(self.kind), -1, np.int64)
-        done[order[:-1][follows[1:]]] = order[follows]
-        call = np.flatnonzero(self.of_clients(INVOKE))
-        return call, done[call]
+        completion_of = np.full(len(self.kind), -1, np.int64)
+        completion_of[order[:-1][follows_invoke[1:]]] = order[follows_invoke]
+        invocations = np.flatnonzero(self.of_clients(INVOKE))
+        return invocations, completion_of[invocations]
 
 
 def build_outline(ops: Sequence[Op]) -> Outline:

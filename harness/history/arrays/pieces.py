@@ -30,15 +30,15 @@ def reserve_array(count: int, dtype: str) -> NDArray[Any]:
     """Return an array that uses physical memory only where it is written, so that it can be sized for the worst case."""
     import numpy as np
 
-    kind = np.dtype(dtype)
-    if count * kind.itemsize < BLOCK_BYTES:
-        return np.empty(count, kind)
+    element_type = np.dtype(dtype)
+    if count * element_type.itemsize < BLOCK_BYTES:
+        return np.empty(count, element_type)
     flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | getattr(mmap, "MAP_NORESERVE", 0x4000)  # Python has this name since 3.12
-    pages = mmap.mmap(-1, count * kind.itemsize, flags=flags)
+    pages = mmap.mmap(-1, count * element_type.itemsize, flags=flags)
     if len(pages) >= MIN_HUGE_PAGE_BYTES:
         with suppress(OSError, AttributeError):  # the system has no huge pages
             pages.madvise(mmap.MADV_HUGEPAGE)
-    return np.ndarray(count, kind, pages)
+    return np.ndarray(count, element_type, pages)
 
 
 def release_tail(array: NDArray[Any], count: int) -> None:
@@ -54,7 +54,10 @@ def count_lines(data: Any, begin: int, end: int | None = None) -> int:
 
     text = np.frombuffer(data, np.uint8)[:end]
     unterminated = begin < len(text) and int(text[-1]) != NEWLINE
-    return unterminated + sum(int(np.count_nonzero(text[at : at + BLOCK_BYTES] == NEWLINE)) for at in range(begin, len(text), BLOCK_BYTES))
+    return unterminated + sum(
+        int(np.count_nonzero(text[block_start : block_start + BLOCK_BYTES] == NEWLINE))
+        for block_start in range(begin, len(text), BLOCK_BYTES)
+    )
 
 
 def find_last_line(data: Any) -> tuple[int, int]:
@@ -71,7 +74,7 @@ def split_into_pieces(data: Any, begin: int, end: int | None = None) -> list[int
     count = max(1, min(count_cores(), (end - begin) // MIN_PIECE_BYTES))
     cut_points = [begin + (end - begin) * number // count for number in range(1, count)]
     # Move each cut to the next line start. The set merges cuts that fall into the same line.
-    return sorted({begin, *(data.find(b"\n", place, end) + 1 or begin for place in cut_points), end})
+    return sorted({begin, *(data.find(b"\n", cut, end) + 1 or begin for cut in cut_points), end})
 
 
 def count_lines_per_piece(data: Any, bounds: Sequence[int]) -> list[int]:

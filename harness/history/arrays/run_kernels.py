@@ -29,67 +29,67 @@ NULL_VALUE, NON_INTEGER = -(1 << 62), 1 - (1 << 62)  # codes in the column `valu
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _parse_type(d, at):  # type: ignore[no-untyped-def]
+def _parse_type(buf, pos):  # type: ignore[no-untyped-def]
     """Parse a type. Return (the position after it or -1, its code)."""
-    past, kind = literal_at(d, at, _INVOKE), 0
-    if past < 0:
-        past, kind = literal_at(d, at, _OK), 1
-    if past < 0:
-        past, kind = literal_at(d, at, _FAIL), 2
-    if past < 0:
-        past, kind = literal_at(d, at, _INFO), 3
-    return past, kind
+    next_pos, kind = literal_at(buf, pos, _INVOKE), 0
+    if next_pos < 0:
+        next_pos, kind = literal_at(buf, pos, _OK), 1
+    if next_pos < 0:
+        next_pos, kind = literal_at(buf, pos, _FAIL), 2
+    if next_pos < 0:
+        next_pos, kind = literal_at(buf, pos, _INFO), 3
+    return next_pos, kind
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _parse_value(d, at):  # type: ignore[no-untyped-def]
+def _parse_value(buf, pos):  # type: ignore[no-untyped-def]
     """Parse any value. Return (the position after it or -1, the integer or NULL_VALUE or NON_INTEGER)."""
-    past = literal_at(d, at, _NULL)
-    if past >= 0:
-        return past, NULL_VALUE
+    next_pos = literal_at(buf, pos, _NULL)
+    if next_pos >= 0:
+        return next_pos, NULL_VALUE
     # The value is an integer only if the integer spans all of it, unlike in 1.5.
-    past, number = integer_at(d, at)
-    end = json_value_end(d, at)
-    return end, (number if past == end else NON_INTEGER)
+    next_pos, number = integer_at(buf, pos)
+    end = json_value_end(buf, pos)
+    return end, (number if next_pos == end else NON_INTEGER)
 
 
 @njit(cache=True, nogil=True)
-def parse_run_lines(d, begin, first, kind, process, time, f, node, erred, value, line):  # type: ignore[no-untyped-def]
+def parse_run_lines(buf, line_begin, first_index, kind, process, time, f, node, has_error, value, line_start):  # type: ignore[no-untyped-def]
     """Fill the columns from the lines at `line_begin`, whose indices count from `first_index`. The text must end with a newline.
 
     The columns are those of `Outline`, plus `value` and `line_start`. `f` and `node` share one numbering of names. Return (starts, ends):
     where in `buf` each of these names is, as JSON text.
     """
-    table, starts, ends = np.full(4 * MAX_NAMES, -1, np.int64), np.empty(MAX_NAMES, np.int64), np.empty(MAX_NAMES, np.int64)
-    names = np.int64(0)
+    table, name_starts, name_ends = np.full(4 * MAX_NAMES, -1, np.int64), np.empty(MAX_NAMES, np.int64), np.empty(MAX_NAMES, np.int64)
+    name_count = np.int64(0)
     for i in range(len(kind)):
-        line[i] = begin
+        line_start[i] = line_begin
         # A mismatch gives -1, which every later step passes on, so one test at the end suffices.
-        at, index = integer_at(d, literal_at(d, begin, _INDEX))
-        at, time[i] = integer_at(d, literal_at(d, at, _TIME))
-        at, process[i] = integer_at(d, literal_at(d, at, _PROCESS))
-        at, kind[i] = _parse_type(d, literal_at(d, at, _TYPE))
-        f_at = literal_at(d, at, _F)
-        f_end = json_string_end(d, f_at)
-        at, value[i] = _parse_value(d, literal_at(d, f_end, _VALUE))
-        at, error = _parse_value(d, literal_at(d, at, _ERROR))
-        node_at = literal_at(d, at, _NODE)
+        pos, index = integer_at(buf, literal_at(buf, line_begin, _INDEX))
+        pos, time[i] = integer_at(buf, literal_at(buf, pos, _TIME))
+        pos, process[i] = integer_at(buf, literal_at(buf, pos, _PROCESS))
+        pos, kind[i] = _parse_type(buf, literal_at(buf, pos, _TYPE))
+        f_start = literal_at(buf, pos, _F)
+        f_end = json_string_end(buf, f_start)
+        pos, value[i] = _parse_value(buf, literal_at(buf, f_end, _VALUE))
+        pos, error = _parse_value(buf, literal_at(buf, pos, _ERROR))
+        node_start = literal_at(buf, pos, _NODE)
         # The node is a string or null. The alternative that does not match gives -1.
-        node_end = max(json_string_end(d, node_at), literal_at(d, node_at, _NULL))
-        at, _ = _parse_value(d, literal_at(d, node_end, _EXT))
-        at = literal_at(d, at, _END)
+        node_end = max(json_string_end(buf, node_start), literal_at(buf, node_start, _NULL))
+        pos, _ = _parse_value(buf, literal_at(buf, node_end, _EXT))
+        pos = literal_at(buf, pos, _END)
         # Leave the line to the caller if it does not match, or if the table may lack room for its two names.
-        if at < 0 or index != first + i or process[i] < 0 or names + 2 > MAX_NAMES:
+        if pos < 0 or index != first_index + i or process[i] < 0 or name_count + 2 > MAX_NAMES:
             kind[i], f[i], node[i] = UNPARSED, 0, 0
-            while d[begin] != NEWLINE:
-                begin += 1
-            begin += 1
+            while buf[line_begin] != NEWLINE:
+                line_begin += 1
+            line_begin += 1
             continue
-        erred[i] = error != NULL_VALUE
-        f[i] = intern_text(d, f_at, f_end, table, starts, ends, names)
+        has_error[i] = error != NULL_VALUE
+        f[i] = intern_text(buf, f_start, f_end, table, name_starts, name_ends, name_count)
         # A name was new if it got the next free number.
-        names += f[i] == names
-        node[i] = intern_text(d, node_at, node_end, table, starts, ends, names)
-        names += node[i] == names
-        begin = at
-    return starts[:names].copy(), ends[:names].copy()
+        name_count += f[i] == name_count
+        node[i] = intern_text(buf, node_start, node_end, table, name_starts, name_ends, name_count)
+        name_count += node[i] == name_count
+        line_begin = pos
+    return name_starts[:name_count].copy(), name_ends[:name_count].copy()

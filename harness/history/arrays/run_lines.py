@@ -35,19 +35,19 @@ class RunLines:
         self.kind, self.process = outline.kind, outline.process
         self._cache: dict[int, Op] = {}
 
-    def text(self, at: int) -> bytes:
+    def text(self, position: int) -> bytes:
         """Return the line at this position."""
-        return self.data[self.line[at] : self.line[at + 1]]
+        return self.data[self.line[position] : self.line[position + 1]]
 
-    def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
+    def ops(self, positions: NDArray[np.int64]) -> list[Op]:
         """Decode the ops at these positions."""
-        return [self._cache.get(at) or self._decode(at) for at in numbers.tolist()]
+        return [self._cache.get(position) or self._decode(position) for position in positions.tolist()]
 
-    def _decode(self, at: int) -> Op:
-        text = self.text(at)
+    def _decode(self, position: int) -> Op:
+        text = self.text(position)
         op: Op = STRICT_DECODER.decode(text)
         if len(text) > MIN_CACHED_LINE_BYTES:
-            self._cache[at] = op
+            self._cache[position] = op
         return op
 
 
@@ -63,27 +63,34 @@ def read_run_lines(data: bytes, begin: int) -> RunLines | None:
     announce_compilation(parse_run_lines, "reading a long run")
     bounds = split_into_pieces(data, begin)
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
-    parts = [slice(*pair) for pair in pairwise(first_lines)]
+    line_ranges = [slice(*pair) for pair in pairwise(first_lines)]
     columns: list[Any] = [np.empty(first_lines[-1], dtype) for dtype in ("i1", "i8", "i8", "i4", "i4", "?", "i8")]
     kind, process, time, f, node, erred, value = columns
     line, text = np.full(first_lines[-1] + 1, len(data), np.int64), np.frombuffer(data, np.uint8)
-    found = run_in_threads(
-        lambda n: parse_run_lines(text, bounds[n], first_lines[n], *(column[parts[n]] for column in (*columns, line))), len(parts)
+    name_spans = run_in_threads(
+        lambda n: parse_run_lines(text, bounds[n], first_lines[n], *(column[line_ranges[n]] for column in (*columns, line))),
+        len(line_ranges),
     )
     # Each piece has numbered its names independently. Translate them to one numbering.
     names: dict[str, int] = {}
-    for part, (starts, ends) in zip(parts, found, strict=True):
+    for line_range, (starts, ends) in zip(line_ranges, name_spans, strict=True):
         piece_names = [msgspec.json.decode(data[start:end]) or "" for start, end in zip(starts, ends, strict=True)] or [""]
-        numbers = np.array([names.setdefault(name, len(names)) for name in piece_names], np.int32)
-        f[part], node[part] = numbers[f[part]], numbers[node[part]]
+        global_number = np.array([names.setdefault(name, len(names)) for name in piece_names], np.int32)
+        f[line_range], node[line_range] = global_number[f[line_range]], global_number[node[line_range]]
     # Decode the lines that the kernel skipped. Each must be an op of the nemesis, with its position as its index.
-    for at in np.flatnonzero(kind == UNPARSED):
+    for position in np.flatnonzero(kind == UNPARSED):
         try:
-            op = STRICT_DECODER.decode(data[line[at] : line[at + 1]])
-            kind[at], process[at], time[at], erred[at], value[at] = KINDS[op.type], -1, op.time, op.error is not None, NON_INTEGER
+            op = STRICT_DECODER.decode(data[line[position] : line[position + 1]])
+            kind[position], process[position], time[position], erred[position], value[position] = (
+                KINDS[op.type],
+                -1,
+                op.time,
+                op.error is not None,
+                NON_INTEGER,
+            )
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, KeyError, OverflowError):
             return None
-        if not is_nemesis(op.process) or op.index != at:
+        if not is_nemesis(op.process) or op.index != position:
             return None
-        f[at], node[at] = (names.setdefault(name, len(names)) for name in (op.f, op.node or ""))
+        f[position], node[position] = (names.setdefault(name, len(names)) for name in (op.f, op.node or ""))
     return RunLines(data, Outline(kind, process, time, f, node, erred, list(names)), value, line)

@@ -34,133 +34,133 @@ def as_bytes(text: str) -> Any:
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def literal_at(d, at, literal):  # type: ignore[no-untyped-def]
+def literal_at(buf, pos, literal):  # type: ignore[no-untyped-def]
     """Return the position after the bytes `literal`, or -1 if they are not at `pos`."""
-    if at < 0 or at + len(literal) > len(d):
+    if pos < 0 or pos + len(literal) > len(buf):
         return -1
     for j in range(len(literal)):
-        if d[np.uint64(at + j)] != literal[j]:
+        if buf[np.uint64(pos + j)] != literal[j]:
             return -1
-    return at + len(literal)
+    return pos + len(literal)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def integer_at(d, at):  # type: ignore[no-untyped-def]
+def integer_at(buf, pos):  # type: ignore[no-untyped-def]
     """Parse an integer of at most 18 digits, which fits an int64. Return (the position after it, its value), or (-1, 0)."""
-    if at < 0 or at >= len(d):
+    if pos < 0 or pos >= len(buf):
         return -1, 0
-    negative = d[at] == MINUS
+    negative = buf[pos] == MINUS
     if negative:
-        at += 1
-    start = at
+        pos += 1
+    start = pos
     number = np.int64(0)
-    while at < len(d) and ZERO <= d[np.uint64(at)] <= NINE:  # an unsigned index avoids numba's test for negative ones
-        if at - start == 18:
+    while pos < len(buf) and ZERO <= buf[np.uint64(pos)] <= NINE:  # an unsigned index avoids numba's test for negative ones
+        if pos - start == 18:
             return -1, 0
-        number = number * 10 + (np.int64(d[np.uint64(at)]) - ZERO)
-        at += 1
+        number = number * 10 + (np.int64(buf[np.uint64(pos)]) - ZERO)
+        pos += 1
     # Rejecting leading zeros and -0 gives each integer one spelling, so equal texts mean equal values.
-    if at == start or (d[start] == ZERO and (at - start > 1 or negative)):
+    if pos == start or (buf[start] == ZERO and (pos - start > 1 or negative)):
         return -1, 0
-    return at, (-number if negative else number)
+    return pos, (-number if negative else number)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def plain_string_end(d, at):  # type: ignore[no-untyped-def]
+def plain_string_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after a quoted string of printable ASCII without escapes, or -1."""
-    if at < 0 or at >= len(d) or d[at] != QUOTE:
+    if pos < 0 or pos >= len(buf) or buf[pos] != QUOTE:
         return -1
-    at += 1
-    while at < len(d) and 32 <= d[at] < 127 and d[at] != BACKSLASH:
-        if d[at] == QUOTE:
-            return at + 1
-        at += 1
+    pos += 1
+    while pos < len(buf) and 32 <= buf[pos] < 127 and buf[pos] != BACKSLASH:
+        if buf[pos] == QUOTE:
+            return pos + 1
+        pos += 1
     return -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def skip_spaces(d, at):  # type: ignore[no-untyped-def]
+def skip_spaces(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position of the next byte that is not a space. -1 stays -1."""
-    while 0 <= at < len(d) and d[at] == BLANK:
-        at += 1
-    return at
+    while 0 <= pos < len(buf) and buf[pos] == BLANK:
+        pos += 1
+    return pos
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def byte_at(d, at, byte):  # type: ignore[no-untyped-def]
+def byte_at(buf, pos, byte):  # type: ignore[no-untyped-def]
     """Return the position after `byte`, or -1 if it is not at `pos`."""
-    return at + 1 if 0 <= at < len(d) and d[at] == byte else -1
+    return pos + 1 if 0 <= pos < len(buf) and buf[pos] == byte else -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def line_end(d, at):  # type: ignore[no-untyped-def]
+def line_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after the end of the line or text, or -1 if anything but spaces comes before it."""
-    at = skip_spaces(d, at)
-    if 0 <= at < len(d) and d[at] == RETURN:
-        at += 1
-    return at if at == len(d) else byte_at(d, at, NEWLINE)
+    pos = skip_spaces(buf, pos)
+    if 0 <= pos < len(buf) and buf[pos] == RETURN:
+        pos += 1
+    return pos if pos == len(buf) else byte_at(buf, pos, NEWLINE)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _utf8_character_end(d, at):  # type: ignore[no-untyped-def]
+def _utf8_character_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after a multi-byte UTF-8 character, or -1 if it is invalid."""
-    first = d[at]
+    first = buf[pos]
     # The first byte tells how many bytes follow; 0 means that it cannot begin a character.
-    more = 1 if 0xC2 <= first < 0xE0 else 2 if 0xE0 <= first < 0xF0 else 3 if 0xF0 <= first < 0xF5 else 0
-    if more == 0 or at + more >= len(d):
+    continuation_bytes = 1 if 0xC2 <= first < 0xE0 else 2 if 0xE0 <= first < 0xF0 else 3 if 0xF0 <= first < 0xF5 else 0
+    if continuation_bytes == 0 or pos + continuation_bytes >= len(buf):
         return -1
     # The second byte rules out overlong encodings, surrogates, and code points above U+10FFFF.
-    second = d[at + 1]
+    second = buf[pos + 1]
     if (first == 0xE0 and second < 0xA0) or (first == 0xED and second > 0x9F) or (first == 0xF0 and second < 0x90):
         return -1
     if first == 0xF4 and second > 0x8F:
         return -1
-    for j in range(at + 1, at + 1 + more):
-        if not 0x80 <= d[j] < 0xC0:
+    for j in range(pos + 1, pos + 1 + continuation_bytes):
+        if not 0x80 <= buf[j] < 0xC0:
             return -1
-    return at + 1 + more
+    return pos + 1 + continuation_bytes
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _escape_end(d, at):  # type: ignore[no-untyped-def]
+def _escape_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after the escape whose backslash is just before `pos`, or -1 if it is invalid or may be a surrogate."""
-    if at >= len(d):
+    if pos >= len(buf):
         return -1
-    if d[at] == LETTER_U:
-        if at + 4 >= len(d) or (d[at + 1] | 32) == 100:  # the first hex digit is d, as in all surrogates
+    if buf[pos] == LETTER_U:
+        if pos + 4 >= len(buf) or (buf[pos + 1] | 32) == 100:  # the first hex digit is d, as in all surrogates
             return -1
         # Four hex digits must follow: 0-9, or a-f (97 to 102) in either case.
-        for j in range(at + 1, at + 5):
-            if not (ZERO <= d[j] <= NINE or 97 <= (d[j] | 32) <= 102):
+        for j in range(pos + 1, pos + 5):
+            if not (ZERO <= buf[j] <= NINE or 97 <= (buf[j] | 32) <= 102):
                 return -1
-        return at + 5
+        return pos + 5
     for letter in ESCAPES:
-        if d[at] == letter:
-            return at + 1
+        if buf[pos] == letter:
+            return pos + 1
     return -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def json_string_end(d, at):  # type: ignore[no-untyped-def]
+def json_string_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after any JSON string, or -1."""
-    if at < 0 or at >= len(d) or d[at] != QUOTE:
+    if pos < 0 or pos >= len(buf) or buf[pos] != QUOTE:
         return -1
-    at += 1
+    pos += 1
     # The loop ends without a match at a control character (below BLANK), or after an invalid escape or character (-1).
-    while 0 <= at < len(d) and d[at] >= BLANK:
-        if d[at] == QUOTE:
-            return at + 1
-        if d[at] == BACKSLASH:
-            at = _escape_end(d, at + 1)
-        elif d[at] >= 128:
-            at = _utf8_character_end(d, at)
+    while 0 <= pos < len(buf) and buf[pos] >= BLANK:
+        if buf[pos] == QUOTE:
+            return pos + 1
+        if buf[pos] == BACKSLASH:
+            pos = _escape_end(buf, pos + 1)
+        elif buf[pos] >= 128:
+            pos = _utf8_character_end(buf, pos)
         else:
-            at += 1
+            pos += 1
     return -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def intern_text(d, begin, end, table, starts, ends, count):  # type: ignore[no-untyped-def]
+def intern_text(buf, begin, end, table, starts, ends, count):  # type: ignore[no-untyped-def]
     """Return the number of the text buf[begin:end]. A new text is stored under the number `count`, which the caller then increments.
 
     Text i is buf[starts[i]:ends[i]]. `table` is a hash table of these numbers with linear probing, in which -1 marks a free slot. Its size
@@ -168,21 +168,21 @@ def intern_text(d, begin, end, table, starts, ends, count):  # type: ignore[no-u
     """
     hashed = np.uint64(14695981039346656037)  # 64-bit FNV-1a
     for j in range(begin, end):
-        hashed = (hashed ^ np.uint64(d[np.uint64(j)])) * np.uint64(1099511628211)
+        hashed = (hashed ^ np.uint64(buf[np.uint64(j)])) * np.uint64(1099511628211)
     # The mask keeps only the low bits of the hash, so the high half is folded into them first.
     mask = len(table) - 1
     slot = np.int64((hashed ^ (hashed >> np.uint64(32))) & np.uint64(mask))
     # Probe the occupied slots for the same bytes. Nothing is ever deleted, so a free slot means that the text is new.
     while table[slot] >= 0:
-        known = table[slot]
-        if ends[known] - starts[known] == end - begin:
+        candidate = table[slot]
+        if ends[candidate] - starts[candidate] == end - begin:
             same = True
             for j in range(end - begin):
-                if d[np.uint64(begin + j)] != d[np.uint64(starts[known] + j)]:
+                if buf[np.uint64(begin + j)] != buf[np.uint64(starts[candidate] + j)]:
                     same = False
                     break
             if same:
-                return known
+                return candidate
         slot = (slot + 1) & mask
     table[slot] = count
     starts[count], ends[count] = begin, end
@@ -190,24 +190,28 @@ def intern_text(d, begin, end, table, starts, ends, count):  # type: ignore[no-u
 
 
 @njit(cache=True, nogil=True)
-def merge_interned_texts(d, starts, ends, more_starts, more_ends):  # type: ignore[no-untyped-def]
+def merge_interned_texts(buf, starts, ends, other_starts, other_ends):  # type: ignore[no-untyped-def]
     """Append to the distinct texts (starts, ends) those of a second list that are new.
 
     Return the merged (starts, ends), and for each text of the second list its number in the merged one. For example, merging [a, b] with
     [c, a] gives [a, b, c] and the numbers [2, 0].
     """
-    count, total = len(starts), len(starts) + len(more_starts)
+    count, total = len(starts), len(starts) + len(other_starts)
     # Size the table so that it stays at most half full, even if all texts are distinct.
     size = 16
     while size < 2 * total:
         size *= 2
     table = np.full(size, -1, np.int64)
-    begins, stops, number = np.empty(total + 1, np.int64), np.empty(total + 1, np.int64), np.empty(len(more_starts), np.int64)
+    merged_starts, merged_ends, merged_number = (
+        np.empty(total + 1, np.int64),
+        np.empty(total + 1, np.int64),
+        np.empty(len(other_starts), np.int64),
+    )
     # The first list has no duplicates, so its texts keep their numbers.
-    for at in range(count):
-        intern_text(d, starts[at], ends[at], table, begins, stops, at)
+    for i in range(count):
+        intern_text(buf, starts[i], ends[i], table, merged_starts, merged_ends, i)
     # A text of the second list gets the number of its equal in the first, or else the next free number.
-    for at in range(len(more_starts)):
-        number[at] = intern_text(d, more_starts[at], more_ends[at], table, begins, stops, count)
-        count += number[at] == count
-    return begins[:count].copy(), stops[:count].copy(), number
+    for i in range(len(other_starts)):
+        merged_number[i] = intern_text(buf, other_starts[i], other_ends[i], table, merged_starts, merged_ends, count)
+        count += merged_number[i] == count
+    return merged_starts[:count].copy(), merged_ends[:count].copy(), merged_number

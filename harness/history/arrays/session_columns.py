@@ -62,32 +62,32 @@ class SessionColumns(NamedTuple):
         kinds[1::2] = np.where(self.ok, TYPES.index(OK), TYPES.index(FAIL))
         return kinds
 
-    def ops(self, numbers: Ints) -> list[Op]:
+    def ops(self, positions: Ints) -> list[Op]:
         """Build the ops at these positions."""
-        return [self.op(number) for number in numbers.tolist()]
+        return [self.op(number) for number in positions.tolist()]
 
-    def op(self, number: int) -> Op:
+    def op(self, position: int) -> Op:
         """Build the op at this position."""
-        txn, completes = divmod(number, 2)
+        txn, is_completion = divmod(position, 2)
         ok = bool(self.ok[txn])
-        mops: list[list[Any]] = [[f, key, value if f == "w" or (completes and ok) else None] for f, key, value in self.mops(txn)]
-        type_ = (OK if ok else FAIL) if completes else INVOKE
-        return Op(number, 0, int(self.session[txn]), type_, "txn", mops, ABORTED_ERROR if completes and not ok else None)
+        mops: list[list[Any]] = [[f, key, value if f == "w" or (is_completion and ok) else None] for f, key, value in self.mops(txn)]
+        type_ = (OK if ok else FAIL) if is_completion else INVOKE
+        return Op(position, 0, int(self.session[txn]), type_, "txn", mops, ABORTED_ERROR if is_completion and not ok else None)
 
     def find_writers(self, pairs: Iterable[tuple[Any, ...]]) -> list[Op]:
         """Return the invocations of all transactions that write one of these (key, value) pairs, and perhaps some more."""
         import numpy as np
 
-        numbers = [pair for pair in pairs if None not in pair]
+        non_null_pairs = [pair for pair in pairs if None not in pair]
         # Convert to the int64 bit patterns of the columns. Keys and values are matched separately, which can give extra
         # transactions.
-        keys, values = (np.array([pair[at] % (1 << 64) for pair in numbers], np.uint64).view(np.int64) for at in (0, 1))
-        found = np.flatnonzero(np.isin(self.key, keys))
-        found = found[self.write[found] & np.isin(self.value[found], values)]
+        keys, values = (np.array([pair[field] % (1 << 64) for pair in non_null_pairs], np.uint64).view(np.int64) for field in (0, 1))
+        mop_indexes = np.flatnonzero(np.isin(self.key, keys))
+        mop_indexes = mop_indexes[self.write[mop_indexes] & np.isin(self.value[mop_indexes], values)]
         # A micro-op belongs to the last non-empty transaction that starts at or before it.
         by_start = np.flatnonzero(self.size)
         by_start = by_start[np.argsort(self.start[by_start], kind="stable")]
-        return self.ops(2 * np.unique(by_start[np.searchsorted(self.start[by_start], found, side="right") - 1]))
+        return self.ops(2 * np.unique(by_start[np.searchsorted(self.start[by_start], mop_indexes, side="right") - 1]))
 
     def match_value(self, value: Any) -> Flags:
         """Return the mask of the micro-ops that read or write this value. None stands for the initial state."""
@@ -96,22 +96,22 @@ class SessionColumns(NamedTuple):
         minimum = 0 if self.unsigned else -(1 << 63)
         if type(value) is not int or not minimum <= value < minimum + (1 << 64):
             return self.null & False
-        held: Flags = ~self.null & ((self.value.view("uint64") if self.unsigned else self.value) == value)
-        return held
+        matches: Flags = ~self.null & ((self.value.view("uint64") if self.unsigned else self.value) == value)
+        return matches
 
     def with_initial_value(self, initial: Any) -> SessionColumns | None:
         """Return a copy in which reads of `initial` are reads of the initial state, or None if that value is written."""
-        starts = self.match_value(initial)
-        return None if (starts & self.write).any() else self._replace(null=self.null | starts)
+        is_initial = self.match_value(initial)
+        return None if (is_initial & self.write).any() else self._replace(null=self.null | is_initial)
 
     def mops(self, txn: int) -> list[tuple[str, int, int | None]]:
         """Return a transaction's micro-ops as ("w" or "r", key, value). A read of the initial state has the value None."""
         begin = int(self.start[txn])
-        here = slice(begin, begin + int(self.size[txn]))
-        keys, values = self.key[here], self.value[here]
+        mop_range = slice(begin, begin + int(self.size[txn]))
+        keys, values = self.key[mop_range], self.value[mop_range]
         if self.unsigned:
             keys, values = keys.view("uint64"), values.view("uint64")
-        columns = (self.write[here].tolist(), keys.tolist(), values.tolist(), self.null[here].tolist())
+        columns = (self.write[mop_range].tolist(), keys.tolist(), values.tolist(), self.null[mop_range].tolist())
         return [("w" if write else "r", key, None if null else value) for write, key, value, null in zip(*columns, strict=True)]
 
 
@@ -121,20 +121,20 @@ def get_session_columns(history: History) -> SessionColumns | None:
     return columns if isinstance(columns, SessionColumns) else None
 
 
-def read_plume(data: bytes, read: Callable[[], History]) -> History | None:
+def read_plume(data: bytes, read_general: Callable[[], History]) -> History | None:
     """Return the history, or None if a line is unusual. This takes about 6 ns per byte.
 
     `read_general` runs the general reader. It is called only if all ops are later needed as objects.
     """
-    return _read_text("plume", data, read)
+    return _read_text("plume", data, read_general)
 
 
-def read_awdit(data: bytes, read: Callable[[], History]) -> History | None:
+def read_awdit(data: bytes, read_general: Callable[[], History]) -> History | None:
     """Return the history, or None if a line is unusual. `read_general` is as in `read_plume`."""
-    return _read_text("awdit", data, read)
+    return _read_text("awdit", data, read_general)
 
 
-def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> History | None:
+def read_cobra(logs: list[tuple[int, bytes]], read_general: Callable[[], History]) -> History | None:
     """Return the history of these (session, log) pairs, or None if a record is unusual. `read_general` is as in `read_plume`."""
     import numpy as np
 
@@ -146,24 +146,26 @@ def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> Hi
     announce_compilation(kernels.parse_cobra, "reading large logs of sessions")
     capacity = sum(len(data) for _, data in logs) // kernels.MIN_RECORD_BYTES + 1
     write, null = np.empty(capacity, np.bool_), np.empty(capacity, np.bool_)
-    key, value, claim = (np.empty(capacity, np.int64) for _ in range(3))
+    key, value, writer_txn = (np.empty(capacity, np.int64) for _ in range(3))
     start, size = np.empty(capacity, np.int64), np.empty(capacity, np.int64)
     sessions: list[int] = []
     counts = np.zeros(2, np.int64)  # micro-ops, transactions
     for session, data in logs:
-        before = int(counts[1])
-        if not kernels.parse_cobra(np.frombuffer(data, np.uint8), counts, write, null, key, value, claim, start, size):
+        txns_before = int(counts[1])
+        if not kernels.parse_cobra(np.frombuffer(data, np.uint8), counts, write, null, key, value, writer_txn, start, size):
             return None
-        sessions += [session] * (int(counts[1]) - before)
-    mops, txns = counts.tolist()
-    if not txns or not _reads_name_their_writers(write[:mops], null[:mops], value[:mops], claim[:mops]):
+        sessions += [session] * (int(counts[1]) - txns_before)
+    mop_count, txn_count = counts.tolist()
+    if not txn_count or not _reads_name_their_writers(write[:mop_count], null[:mop_count], value[:mop_count], writer_txn[:mop_count]):
         return None
-    columns = (write[:mops], key[:mops], value[:mops], null[:mops])
-    session_arrays = SessionColumns(np.array(sessions), np.ones(txns, np.bool_), start[:txns], size[:txns], *columns, unsigned=True)
-    return History(LazyOps(session_arrays, lambda: read().ops), make_session_header(False))
+    columns = (write[:mop_count], key[:mop_count], value[:mop_count], null[:mop_count])
+    session_arrays = SessionColumns(
+        np.array(sessions), np.ones(txn_count, np.bool_), start[:txn_count], size[:txn_count], *columns, unsigned=True
+    )
+    return History(LazyOps(session_arrays, lambda: read_general().ops), make_session_header(False))
 
 
-def _reads_name_their_writers(write: Flags, null: Flags, value: Ints, claim: Ints) -> bool:
+def _reads_name_their_writers(write: Flags, null: Flags, value: Ints, writer_txn: Ints) -> bool:
     """Return whether write ids are unique, and each read of a known write names the transaction that made it.
 
     `value` is the write id. For a read, `writer_txn` is the transaction that the log names as the writer. For a write, it is the write's
@@ -171,19 +173,19 @@ def _reads_name_their_writers(write: Flags, null: Flags, value: Ints, claim: Int
     """
     import numpy as np
 
-    ids, first = np.unique(value[write], return_index=True)
-    if len(ids) < int(write.sum()):
+    write_ids, write_index = np.unique(value[write], return_index=True)
+    if len(write_ids) < int(write.sum()):
         return False
-    read = np.flatnonzero(~write & ~null)
-    if not len(read):
+    read_indexes = np.flatnonzero(~write & ~null)
+    if not len(read_indexes):
         return True
     # Look up each read's write id among the sorted ids. A read of an unknown id is left to the checker.
-    at = np.minimum(np.searchsorted(ids, value[read]), max(len(ids) - 1, 0))
-    known = ids[at] == value[read] if len(ids) else np.zeros(len(read), np.bool_)
-    return bool((claim[write][first][at[known]] == claim[read[known]]).all())
+    id_index = np.minimum(np.searchsorted(write_ids, value[read_indexes]), max(len(write_ids) - 1, 0))
+    is_known = write_ids[id_index] == value[read_indexes] if len(write_ids) else np.zeros(len(read_indexes), np.bool_)
+    return bool((writer_txn[write][write_index][id_index[is_known]] == writer_txn[read_indexes[is_known]]).all())
 
 
-def _read_text(format: str, data: bytes, read: Callable[[], History]) -> History | None:
+def _read_text(format: str, data: bytes, read_general: Callable[[], History]) -> History | None:
     import numpy as np
 
     try:
@@ -200,14 +202,16 @@ def _read_text(format: str, data: bytes, read: Callable[[], History]) -> History
     key, value, session, txn = (np.empty(first_lines[-1] + 1, np.int64) for _ in range(4))
     parse, text = kernels.parse_plume if format == "plume" else kernels.parse_awdit, np.frombuffer(data, np.uint8)
     columns = (write, key, value, session, txn)
-    counts = run_in_threads(lambda n: parse(text[bounds[n] : bounds[n + 1]], *(one[first_lines[n] :] for one in columns)), len(bounds) - 1)
+    counts = run_in_threads(
+        lambda n: parse(text[bounds[n] : bounds[n + 1]], *(column[first_lines[n] :] for column in columns)), len(bounds) - 1
+    )
     if min(counts, default=0) <= 0:
         return None
     count = sum(counts)
     session_arrays = _group_transactions(write[:count], key[:count], value[:count], session[:count], txn[:count], zero=format == "plume")
     # Plume's files may begin with a transaction 0 of session 0 that writes the initial values.
-    first = format == "plume" and bool(session[0] == 0 and txn[0] == 0) and _is_initial_txn(session_arrays)
-    return History(LazyOps(session_arrays, lambda: read().ops), make_session_header(first))
+    has_initial_txn = format == "plume" and bool(session[0] == 0 and txn[0] == 0) and _is_initial_txn(session_arrays)
+    return History(LazyOps(session_arrays, lambda: read_general().ops), make_session_header(has_initial_txn))
 
 
 def _group_transactions(write: Flags, key: Ints, value: Ints, session: Ints, txn: Ints, zero: bool) -> SessionColumns:
@@ -223,8 +227,8 @@ def _group_transactions(write: Flags, key: Ints, value: Ints, session: Ints, txn
         return SessionColumns(session[start], txn[start] >= 0, start, size, write, key, value, _find_initial_reads(write, key, value, zero))
     # Otherwise number the transactions by hashing, and sort the micro-ops if a transaction's lines are scattered.
     txn_of_mop, sessions, ids = (np.empty(len(key), np.int64) for _ in range(3))
-    count, together = number_transactions(session, txn, txn_of_mop, sessions, ids)
-    if not together:
+    count, contiguous = number_transactions(session, txn, txn_of_mop, sessions, ids)
+    if not contiguous:
         by_txn = np.argsort(txn_of_mop, kind="stable")
         txn_of_mop, write, key, value = txn_of_mop[by_txn], write[by_txn], key[by_txn], value[by_txn]
     start, size = np.empty(count, np.int64), np.empty(count, np.int64)
@@ -248,12 +252,12 @@ def _is_in_order(session: Ints, txn: Ints) -> bool:
     return bool((session[1:] >= session[:-1]).all() and ((sessions[1:] != sessions[:-1]) | (ids[1:] > ids[:-1])).all())
 
 
-def _find_initial_reads(write: Flags, key: Ints, value: Ints, zero: bool) -> Flags:
+def _find_initial_reads(write: Flags, key: Ints, value: Ints, zero_is_initial: bool) -> Flags:
     """Return the mask of reads of the initial state. This is `mark_initial_reads` of sessions.py, for columns."""
     import numpy as np
 
     null = np.zeros(len(key), np.bool_)
-    if zero:
+    if zero_is_initial:
         # A 0 is the initial state unless some micro-op writes 0 to the same key.
         zeros = np.flatnonzero(value == 0)
         null[zeros] = ~np.isin(key[zeros], key[zeros[write[zeros]]])
@@ -268,16 +272,16 @@ def _is_initial_txn(columns: SessionColumns) -> bool:
     if len(columns.ok) < 2 or not columns.ok[0] or columns.session[0] != 0 or columns.session[1] == 0:
         return False
     # It must only write, and no key twice.
-    here = slice(columns.start[0], columns.start[0] + columns.size[0])
-    keys = np.sort(columns.key[here])
-    if not columns.write[here].all() or (keys[1:] == keys[:-1]).any():
+    mop_range = slice(columns.start[0], columns.start[0] + columns.size[0])
+    keys = np.sort(columns.key[mop_range])
+    if not columns.write[mop_range].all() or (keys[1:] == keys[:-1]).any():
         return False
     # It must write every key of the file. Test that in the cheapest way: by range, by bitmap, or by counting distinct
     # keys.
     if keys[-1] - keys[0] + 1 == len(keys):
         return bool(keys[0] == columns.key.min() and keys[-1] == columns.key.max())
     if keys[-1] - keys[0] < 4 * len(columns.key):  # most keys are small numbers
-        known = np.zeros(keys[-1] - keys[0] + 1, np.bool_)
-        known[keys - keys[0]] = True
-        return bool(((columns.key >= keys[0]) & (columns.key <= keys[-1])).all() and known[columns.key - keys[0]].all())
+        is_written = np.zeros(keys[-1] - keys[0] + 1, np.bool_)
+        is_written[keys - keys[0]] = True
+        return bool(((columns.key >= keys[0]) & (columns.key <= keys[-1])).all() and is_written[columns.key - keys[0]].all())
     return len(np.unique(columns.key)) == len(keys)

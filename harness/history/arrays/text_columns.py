@@ -32,19 +32,19 @@ TRUE, FALSE = 3, 4  # results of the form [value, true] and [value, false]
 class TextColumns(Columns):
     """Columns whose ops are built from the arrays instead of the text. `line` holds their times."""
 
-    def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
+    def ops(self, positions: NDArray[np.int64]) -> list[Op]:
         """Build the ops at these positions."""
-        return [self._build_op(number) for number in numbers.tolist()]
+        return [self._build_op(number) for number in positions.tolist()]
 
-    def _build_op(self, number: int) -> Op:
-        value: Any = None if self.null[number] else int(self.value[number])
-        if self.result[number]:
-            value = [value, bool(self.result[number] == TRUE)]
-        type_ = OK if self.kind[number] else INVOKE
-        return Op(number, int(self.line[number]), int(self.process[number]), type_, self.fs[self.f[number]], value)
+    def _build_op(self, position: int) -> Op:
+        value: Any = None if self.null[position] else int(self.value[position])
+        if self.result[position]:
+            value = [value, bool(self.result[position] == TRUE)]
+        type_ = OK if self.kind[position] else INVOKE
+        return Op(position, int(self.line[position]), int(self.process[position]), type_, self.fs[self.f[position]], value)
 
 
-def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], gives: frozenset[str], known: bool) -> Columns | None:
+def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], adding_fs: frozenset[str], is_set: bool) -> Columns | None:
     """Parse the lines from `begin` on into columns; return None if any is unusual.
 
     methods    method name -> f
@@ -65,30 +65,30 @@ def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], gives
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     count = first_lines[-1]
     method, value, start, end = np.empty(count, np.int8), *(np.empty(count, np.int64) for _ in range(3))
-    names, parts = np.frombuffer("".join(methods).encode(), np.uint8), np.cumsum([0, *map(len, methods)])
+    names, name_bounds = np.frombuffer("".join(methods).encode(), np.uint8), np.cumsum([0, *map(len, methods)])
 
     def parse_piece(n: int) -> bool:
-        own = (column[first_lines[n] : first_lines[n + 1]] for column in (method, value, start, end))
-        return bool(parse_text_lines(text[: bounds[n + 1]], bounds[n], names, parts, *own))
+        piece_columns = (column[first_lines[n] : first_lines[n + 1]] for column in (method, value, start, end))
+        return bool(parse_text_lines(text[: bounds[n + 1]], bounds[n], names, name_bounds, *piece_columns))
 
     if not all(run_in_threads(parse_piece, len(bounds) - 1)):
         return None
     # Build tables by method number. For a set, contains_true and contains_false are one f with different results.
-    fs = list(dict.fromkeys(f.partition("_")[0] if known else f for f in methods.values()))
-    f_of_method = np.array([fs.index(f.partition("_")[0] if known else f) for f in methods.values()], np.int8)
-    adds = np.array([f in gives for f in methods.values()])
-    if adds[method[value == -1]].any():  # -1 means an empty object, so it must not be added
+    fs = list(dict.fromkeys(f.partition("_")[0] if is_set else f for f in methods.values()))
+    f_of_method = np.array([fs.index(f.partition("_")[0] if is_set else f) for f in methods.values()], np.int8)
+    method_adds = np.array([f in adding_fs for f in methods.values()])
+    if method_adds[method[value == -1]].any():  # -1 means an empty object, so it must not be added
         return None
-    answers = np.array([(FALSE if f.endswith("_false") else TRUE) * known for f in methods.values()], np.int8)
+    method_result = np.array([(FALSE if f.endswith("_false") else TRUE) * is_set for f in methods.values()], np.int8)
     outputs: list[Any] = [np.empty(2 * count, dtype) for dtype in ("i1", "i1", "i8", "?", "i1", "i8")]
-    rank, no_errors = np.empty(2 * count, np.int64), np.empty((0, 3), np.int64)
+    sort_key, no_errors = np.empty(2 * count, np.int64), np.empty((0, 3), np.int64)
     # Sort the starts and ends of all lines together. The sorted events become the rows.
-    compute_sort_keys(start, end, rank)
-    order = np.argsort(rank, kind="stable")
+    compute_sort_keys(start, end, sort_key)
+    order = np.argsort(sort_key, kind="stable")
     # The rows are independent of each other, so the same number of threads fills them.
-    cuts = [slice(2 * first, 2 * last) for first, last in pairwise(first_lines)]
-    inputs = (rank, method, value, f_of_method, adds, answers)
-    run_in_threads(lambda n: fill_rows(order[cuts[n]], *inputs, *(column[cuts[n]] for column in outputs)), len(cuts))
+    row_ranges = [slice(2 * first, 2 * last) for first, last in pairwise(first_lines)]
+    inputs = (sort_key, method, value, f_of_method, method_adds, method_result)
+    run_in_threads(lambda n: fill_rows(order[row_ranges[n]], *inputs, *(column[row_ranges[n]] for column in outputs)), len(row_ranges))
     kind, f, row_value, null, result, times = outputs
     # `order` now holds each row's line number, which serves as its process. All rows have key 0.
     columns = (kind, f, order, np.zeros(2 * count, np.int64), row_value, null, result, times)

@@ -14,59 +14,59 @@ from splitbrain.harness.history.arrays.scan import BLANK, byte_at, integer_at, l
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _method_at(d, at, names, parts):  # type: ignore[no-untyped-def]
+def _method_at(buf, pos, names, name_bounds):  # type: ignore[no-untyped-def]
     """Parse a method name that a space follows. Return (the position of the space, the method's number), or (-1, 0)."""
-    for number in range(len(parts) - 1):
-        size = parts[number + 1] - parts[number]
-        if at + size >= len(d) or d[at + size] != BLANK:
+    for number in range(len(name_bounds) - 1):
+        size = name_bounds[number + 1] - name_bounds[number]
+        if pos + size >= len(buf) or buf[pos + size] != BLANK:
             continue
         same = True
         for j in range(size):
-            same = same and d[at + j] == names[parts[number] + j]
+            same = same and buf[pos + j] == names[name_bounds[number] + j]
         if same:
-            return at + size, number
+            return pos + size, number
     return -1, 0
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _number_at(d, at):  # type: ignore[no-untyped-def]
+def _number_at(buf, pos):  # type: ignore[no-untyped-def]
     """Parse an integer after one or more spaces. Return (the position after it, its value), or (-1, 0)."""
-    return integer_at(d, skip_spaces(d, byte_at(d, at, BLANK)))
+    return integer_at(buf, skip_spaces(buf, byte_at(buf, pos, BLANK)))
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def parse_text_lines(d, at, names, parts, method, value, start, end):  # type: ignore[no-untyped-def]
+def parse_text_lines(buf, pos, names, name_bounds, method, value, start, end):  # type: ignore[no-untyped-def]
     """Fill `method`, `value`, `start` and `end` for each line. Return False if a line is unusual.
 
     The name of method i is names[name_bounds[i]:name_bounds[i + 1]].
     """
     for i in range(len(method)):
-        at, method[i] = _method_at(d, at, names, parts)
-        if at >= 0:
-            at, value[i] = _number_at(d, at)
-        if at >= 0:
-            at, start[i] = _number_at(d, at)
-        if at >= 0:
-            at, end[i] = _number_at(d, at)
-        at = line_end(d, at)
-        if at < 0 or start[i] > end[i]:
+        pos, method[i] = _method_at(buf, pos, names, name_bounds)
+        if pos >= 0:
+            pos, value[i] = _number_at(buf, pos)
+        if pos >= 0:
+            pos, start[i] = _number_at(buf, pos)
+        if pos >= 0:
+            pos, end[i] = _number_at(buf, pos)
+        pos = line_end(buf, pos)
+        if pos < 0 or start[i] > end[i]:
             return False
-    return at == len(d)
+    return pos == len(buf)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def compute_sort_keys(start, end, rank):  # type: ignore[no-untyped-def]
+def compute_sort_keys(start, end, sort_key):  # type: ignore[no-untyped-def]
     """Fill in the sort key of each event.
 
     At equal times the order is: ends (tie-breaker 0), the starts (1) and ends (2) of ops that take no time, and then other starts (3).
     """
     for i in range(len(start)):
-        rank[i] = 4 * start[i] + (1 if start[i] == end[i] else 3)
-        rank[len(start) + i] = 4 * end[i] + (2 if start[i] == end[i] else 0)
+        sort_key[i] = 4 * start[i] + (1 if start[i] == end[i] else 3)
+        sort_key[len(start) + i] = 4 * end[i] + (2 if start[i] == end[i] else 0)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def fill_rows(order, rank, method, value, of_method, adds, answers, kind, f, held, null, result, time):  # type: ignore[no-untyped-def]
+def fill_rows(order, sort_key, method, value, f_of_method, method_adds, method_result, kind, f, row_value, null, result, time):  # type: ignore[no-untyped-def]
     """Write one row for each event in `order`, and replace the event there by the number of its line.
 
     sort_key            per event
@@ -76,13 +76,13 @@ def fill_rows(order, rank, method, value, of_method, adds, answers, kind, f, hel
     method_result       per method: the `result` of its completion, or 0
     kind, f, ..., time  the output columns (see `Columns`); `row_value` is the column `value`
     """
-    for at in range(len(order)):
+    for row in range(len(order)):
         # With n lines, the events from n on are ends. Multiplying by a boolean selects a term without a branch.
-        is_end = order[at] >= len(method)
-        i = order[at] - len(method) * is_end
-        m = method[i]
-        kind[at], f[at], time[at], result[at] = is_end, of_method[m], rank[order[at]] >> 2, answers[m] * is_end
+        is_end = order[row] >= len(method)
+        line = order[row] - len(method) * is_end
+        m = method[line]
+        kind[row], f[row], time[row], result[row] = is_end, f_of_method[m], sort_key[order[row]] >> 2, method_result[m] * is_end
         # A method that takes or peeks has no value when it is invoked, nor when it finds the object empty (-1). Set methods
         # always have one.
-        null[at] = (not adds[m]) & ((not is_end) | (value[i] == -1)) & (answers[m] == 0)
-        held[at], order[at] = value[i] * (not null[at]), i
+        null[row] = (not method_adds[m]) & ((not is_end) | (value[line] == -1)) & (method_result[m] == 0)
+        row_value[row], order[row] = value[line] * (not null[row]), line

@@ -82,18 +82,22 @@ class TxnColumns(NamedTuple):
     string_texts: tuple[Ints, Ints]
     clock: str = OURS
 
-    def ops(self, numbers: Ints) -> list[Op]:
+    def ops(self, positions: Ints) -> list[Op]:
         """Decode the ops at these positions. This takes about 3 us per op in JSON, and 15 us in EDN."""
-        begins, ends = self.line[numbers].tolist(), self.line[numbers + 1].tolist()
-        lines = {at: self.data[begin:end] for at, begin, end in zip(numbers.tolist(), begins, ends, strict=True) if at not in self.odd}
-        plain = self.clock == OURS and not self.edn
+        begins, ends = self.line[positions].tolist(), self.line[positions + 1].tolist()
+        lines = {
+            position: self.data[begin:end]
+            for position, begin, end in zip(positions.tolist(), begins, ends, strict=True)
+            if position not in self.odd
+        }
+        is_own_json = self.clock == OURS and not self.edn
         ops = (
             map(STRICT_DECODER.decode, lines.values())
-            if plain
+            if is_own_json
             else decode_client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
         )
         decoded_ops = dict(zip(lines, ops, strict=True))
-        return [decoded_ops[at] if at in decoded_ops else self.odd[at] for at in numbers.tolist()]
+        return [decoded_ops[position] if position in decoded_ops else self.odd[position] for position in positions.tolist()]
 
     def key_name(self, number: int) -> int | str:
         """Return the key with this number."""
@@ -134,58 +138,59 @@ def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bo
     parsed = parse_txn_pieces(data, begin, end, edn)
     if parsed is None:
         return None
-    kind, process, first, count = parsed[:4]
+    kind, process, line_first_mop, line_mop_count = parsed[:4]
     # In another tool's file, the general reader fills in the missing value of an info (kind 3) from its invocation. That is not done here,
     # so such a file is left to it.
-    if not ours and ((kind == 3) & (count < 0) & (process >= 0)).any():
+    if not ours and ((kind == 3) & (line_mop_count < 0) & (process >= 0)).any():
         return None
     if (decoded := decode_nemesis_lines(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
         return None
-    clock, odd_ops = decoded
-    paired = _pair_lines(kind, process, count)
+    clock, nemesis_ops = decoded
+    paired = _pair_lines(kind, process, line_mop_count)
     if paired is None:
         return None
-    call, ret, done, outcome, source = paired
+    invoke_line, ret, completion_line, outcome, source_line = paired
     f, key, value, start, length = parsed.mops
-    if not completions_match(call, done, outcome, first, count, f, key, value):
+    if not completions_match(invoke_line, completion_line, outcome, line_first_mop, line_mop_count, f, key, value):
         return None
     # A transaction without a usable completion keeps its invocation's micro-ops, whose reads observed nothing.
-    _clear_reads(np.flatnonzero(source == call), first[call], count[call], f, value, length)
+    _clear_reads(np.flatnonzero(source_line == invoke_line), line_first_mop[invoke_line], line_mop_count[invoke_line], f, value, length)
     return TxnColumns(
-        data, edn, kind, process, parsed.line, parsed.errors, odd_ops, call, ret, done, outcome, first[source], count[source],
-        f, key, value, start, length, parsed.elements, parsed.key_texts, parsed.string_texts, clock,
+        data, edn, kind, process, parsed.line, parsed.errors, nemesis_ops, invoke_line, ret, completion_line, outcome,
+        line_first_mop[source_line], line_mop_count[source_line], f, key, value, start, length, parsed.elements, parsed.key_texts,
+        parsed.string_texts, clock,
     )  # fmt: skip
 
 
-def _clear_reads(txns: Ints, first: Ints, size: Ints, f: NDArray[np.int8], value: Ints, length: NDArray[np.int32]) -> None:
+def _clear_reads(txns: Ints, txn_first_mop: Ints, txn_size: Ints, f: NDArray[np.int8], value: Ints, length: NDArray[np.int32]) -> None:
     """Set the reads of these transactions to null, since values in the reads of an invocation were never observed."""
     import numpy as np
 
-    begin, sizes = first[txns], size[txns]
+    begin, sizes = txn_first_mop[txns], txn_size[txns]
     # Concatenate the ranges: begin [10, 20] and sizes [2, 1] give [10, 11, 20].
     mops = np.repeat(begin - (np.cumsum(sizes) - sizes), sizes) + np.arange(sizes.sum())
     reads = mops[f[mops] == 0]
     value[reads], length[reads] = NULL, -1
 
 
-def _pair_lines(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...] | None:
+def _pair_lines(kind: NDArray[np.int8], process: Ints, line_mop_count: Ints) -> tuple[Any, ...] | None:
     """Return the columns (call, ret, done, outcome, source) from the kernel `pair_txn_lines`, or None if the lines do not pair up."""
     import numpy as np
 
     from splitbrain.harness.history.arrays.txn_kernels import pair_txn_lines
 
-    invocations = int(((kind == 0) & (process >= 0)).sum())
-    if not invocations:
+    invocation_count = int(((kind == 0) & (process >= 0)).sum())
+    if not invocation_count:
         return None
-    numbered = process
+    dense_process = process
     # The kernel needs a table indexed by process, so sparse process numbers are made dense first.
     if process.max() >= 4 * len(kind) + 1024:
-        numbered = np.full(len(process), -1, np.int64)
-        _, numbered[process >= 0] = np.unique(process[process >= 0], return_inverse=True)
-    columns = [np.empty(invocations, np.int64) for _ in range(5)]
-    columns[3] = np.empty(invocations, np.int8)
-    paired = pair_txn_lines(kind, numbered, count, np.full(numbered.max() + 1, -1, np.int64), *columns, NEVER)
-    return tuple(columns) if paired == invocations else None
+        dense_process = np.full(len(process), -1, np.int64)
+        _, dense_process[process >= 0] = np.unique(process[process >= 0], return_inverse=True)
+    columns = [np.empty(invocation_count, np.int64) for _ in range(5)]
+    columns[3] = np.empty(invocation_count, np.int8)
+    txn_count = pair_txn_lines(kind, dense_process, line_mop_count, np.full(dense_process.max() + 1, -1, np.int64), *columns, NEVER)
+    return tuple(columns) if txn_count == invocation_count else None
 
 
 def compile_kernels() -> TxnColumns:

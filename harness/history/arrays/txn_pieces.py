@@ -78,9 +78,9 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
 
     bounds = split_into_pieces(data, begin, end)
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
-    lines, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
-    kind, time = np.empty(lines, np.int8), allocate_times(data, begin, lines)
-    process, first, count, line = (np.empty(lines + extra, np.int64) for extra in (0, 0, 0, 1))
+    line_count, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
+    kind, time = np.empty(line_count, np.int8), allocate_times(data, begin, line_count)
+    process, line_first_mop, line_mop_count, line = (np.empty(line_count + extra, np.int64) for extra in (0, 0, 0, 1))
     mops, elements = (
         tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")),
         reserve_array((end - begin) // 2, "i8"),
@@ -88,28 +88,43 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
     line[first_lines] = bounds
 
     def parse_piece(number: int) -> _Piece | None:
-        here, at, past = slice(first_lines[number], first_lines[number + 1]), bounds[number] - begin, bounds[number + 1] - begin
-        errors, counts = np.empty((here.stop - here.start, 3), np.int64), np.zeros(FIELDS + 1, np.int64)
-        rows = (kind[here], process[here], first[here], count[here], line[here.start : here.stop + 1], time[here])
-        # This piece's worst-case shares of the arrays. They cannot overlap those of other pieces.
-        own = tuple(column[at // 8 : past // 8] for column in mops), elements[at // 2 : past // 2]
-        in_grammar, *texts = parse_txn_lines(
-            np.frombuffer(data, np.uint8)[: begin + past], edn, here.start, at // 2, rows, errors, counts, *own, 1024
+        line_range, piece_begin, piece_end = (
+            slice(first_lines[number], first_lines[number + 1]),
+            bounds[number] - begin,
+            bounds[number + 1] - begin,
         )
-        taken = slice(at // 8, at // 8 + counts[MOPS]), slice(at // 2, at // 2 + counts[ELEMENTS])
-        keys, strings = (texts[0][: counts[KEYS]], texts[1][: counts[KEYS]]), (texts[2][: counts[STRINGS]], texts[3][: counts[STRINGS]])
-        return _Piece(here, *taken, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if in_grammar else None
+        errors, counts = np.empty((line_range.stop - line_range.start, 3), np.int64), np.zeros(FIELDS + 1, np.int64)
+        rows = (
+            kind[line_range],
+            process[line_range],
+            line_first_mop[line_range],
+            line_mop_count[line_range],
+            line[line_range.start : line_range.stop + 1],
+            time[line_range],
+        )
+        # This piece's worst-case shares of the arrays. They cannot overlap those of other pieces.
+        piece_arrays = tuple(column[piece_begin // 8 : piece_end // 8] for column in mops), elements[piece_begin // 2 : piece_end // 2]
+        in_grammar, *spans = parse_txn_lines(
+            np.frombuffer(data, np.uint8)[: begin + piece_end], edn, line_range.start, piece_begin // 2, rows, errors, counts,
+            *piece_arrays, 1024,
+        )  # fmt: skip
+        used_ranges = slice(piece_begin // 8, piece_begin // 8 + counts[MOPS]), slice(piece_begin // 2, piece_begin // 2 + counts[ELEMENTS])
+        keys, strings = (spans[0][: counts[KEYS]], spans[1][: counts[KEYS]]), (spans[2][: counts[STRINGS]], spans[3][: counts[STRINGS]])
+        return _Piece(line_range, *used_ranges, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if in_grammar else None
 
-    found = [piece for piece in run_in_threads(parse_piece, len(bounds) - 1) if piece is not None]
+    pieces = [piece for piece in run_in_threads(parse_piece, len(bounds) - 1) if piece is not None]
     # A piece without fields has only lines of the nemesis, and so cannot disagree.
-    if len(found) < len(bounds) - 1 or len({piece.fields & ALL_OR_NONE_FIELDS for piece in found if piece.fields}) != 1:
+    if len(pieces) < len(bounds) - 1 or len({piece.fields & ALL_OR_NONE_FIELDS for piece in pieces if piece.fields}) != 1:
         return None
-    errors, fields = np.concatenate([piece.errors for piece in found]), reduce(or_, (piece.fields for piece in found))
-    return ParsedTxns(kind, process, first, count, line, errors, *_merge_pieces(data, found, first, mops, elements), fields, time)
+    errors, fields = np.concatenate([piece.errors for piece in pieces]), reduce(or_, (piece.fields for piece in pieces))
+    return ParsedTxns(
+        kind, process, line_first_mop, line_mop_count, line, errors, *_merge_pieces(data, pieces, line_first_mop, mops, elements), fields,
+        time,
+    )  # fmt: skip
 
 
 def _merge_pieces(
-    data: bytes, found: list[_Piece], first: Ints, mops: tuple[Any, ...], elements: Ints
+    data: bytes, pieces: list[_Piece], line_first_mop: Ints, mops: tuple[Any, ...], elements: Ints
 ) -> tuple[tuple[Any, ...], Ints, tuple[Ints, Ints], tuple[Ints, Ints]]:
     """Renumber keys and strings globally and close the gaps between micro-ops. Return (mops, elements, key texts, string texts)."""
     import numpy as np
@@ -117,22 +132,22 @@ def _merge_pieces(
     from splitbrain.harness.history.arrays.scan import merge_interned_texts
 
     text = np.frombuffer(data, np.uint8)
-    keys, strings, mop_count = found[0].keys, found[0].strings, found[0].mops.stop
-    for piece in found[1:]:
-        *joined, key_numbers = merge_interned_texts(text, *keys, *piece.keys)
+    keys, strings, mop_count = pieces[0].keys, pieces[0].strings, pieces[0].mops.stop
+    for piece in pieces[1:]:
+        *joined_keys, key_numbers = merge_interned_texts(text, *keys, *piece.keys)
         *joined_strings, string_numbers = merge_interned_texts(text, *strings, *piece.strings)
-        keys, strings = (joined[0], joined[1]), (joined_strings[0], joined_strings[1])
+        keys, strings = (joined_keys[0], joined_keys[1]), (joined_strings[0], joined_strings[1])
         _, key, value, _, _ = (column[piece.mops] for column in mops)
         key[:] = key_numbers.astype(np.int32)[key]
-        first[piece.lines] += mop_count  # these were relative to the piece
+        line_first_mop[piece.lines] += mop_count  # these were relative to the piece
         # Strings are stored as STRING + the piece's own number, both in values and in list elements.
         for values in (value, elements[piece.elements]) if len(string_numbers) else ():
-            at = np.flatnonzero(values >= STRING)
-            values[at] = string_numbers[values[at] - STRING] + STRING
+            string_indexes = np.flatnonzero(values >= STRING)
+            values[string_indexes] = string_numbers[values[string_indexes] - STRING] + STRING
         # Move the piece's micro-ops down to follow the previous piece's. After the last piece, free the rest.
         for column in mops:
             column[mop_count : mop_count + len(key)] = column[piece.mops]
-            if piece is found[-1]:
+            if piece is pieces[-1]:
                 release_tail(column, int(mop_count + len(key)))
         mop_count += len(key)
-    return tuple(column[:mop_count] for column in mops), elements[: found[-1].elements.stop], keys, strings
+    return tuple(column[:mop_count] for column in mops), elements[: pieces[-1].elements.stop], keys, strings

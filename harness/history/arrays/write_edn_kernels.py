@@ -50,253 +50,253 @@ _KEYWORD_PUNCTUATION = as_bytes("*+!?<>=_.-")
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _put(out, to, text):  # type: ignore[no-untyped-def]
+def _put(out, out_pos, text):  # type: ignore[no-untyped-def]
     """Write the constant `text` to `out`, and return the new output position."""
     for j in range(len(text)):
-        out[to + j] = text[j]
-    return to + len(text)
+        out[out_pos + j] = text[j]
+    return out_pos + len(text)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _copy(d, begin, end, out, to):  # type: ignore[no-untyped-def]
+def _copy(buf, begin, end, out, out_pos):  # type: ignore[no-untyped-def]
     """Copy buf[begin:end] to `out`, and return the new output position."""
     for j in range(begin, end):
-        out[to + j - begin] = d[j]
-    return to + end - begin
+        out[out_pos + j - begin] = buf[j]
+    return out_pos + end - begin
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _string_end(d, at):  # type: ignore[no-untyped-def]
+def _string_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after a string whose escapes are also valid in EDN, or -1."""
-    at += 1
-    while at < len(d) and d[at] >= BLANK:
-        if d[at] == QUOTE:
-            return at + 1
-        if d[at] == BACKSLASH:
-            at += 1
-            if not (d[at] == QUOTE or d[at] == BACKSLASH or d[at] == 110 or d[at] == 114 or d[at] == 116):  # n, r, t
+    pos += 1
+    while pos < len(buf) and buf[pos] >= BLANK:
+        if buf[pos] == QUOTE:
+            return pos + 1
+        if buf[pos] == BACKSLASH:
+            pos += 1
+            if not (buf[pos] == QUOTE or buf[pos] == BACKSLASH or buf[pos] == 110 or buf[pos] == 114 or buf[pos] == 116):  # n, r, t
                 return -1
-        at += 1
+        pos += 1
     return -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _is_keyword(d, begin, end, dots):  # type: ignore[no-untyped-def]
+def _is_keyword(buf, begin, end, is_op_name):  # type: ignore[no-untyped-def]
     """Return whether buf[begin:end] can be written as a keyword.
 
     The name of an op may contain dots and must begin with a letter. A map key may begin with punctuation, but has no dots.
     """
     for j in range(begin, end):
-        if 97 <= (d[j] | 32) <= 122 or (j > begin and ZERO <= d[j] <= NINE):  # a letter (| 32 lower-cases it), or a digit
+        if 97 <= (buf[j] | 32) <= 122 or (j > begin and ZERO <= buf[j] <= NINE):  # a letter (| 32 lower-cases it), or a digit
             continue
-        sign = False
-        for known in _KEYWORD_PUNCTUATION:
-            sign = sign or d[j] == known
-        if not sign or (dots and j == begin) or (not dots and d[j] == 46):  # 46 is a dot
+        is_punctuation = False
+        for punctuation in _KEYWORD_PUNCTUATION:
+            is_punctuation = is_punctuation or buf[j] == punctuation
+        if not is_punctuation or (is_op_name and j == begin) or (not is_op_name and buf[j] == 46):  # 46 is a dot
             return False
     return end > begin
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _micro_op_name_end(d, at):  # type: ignore[no-untyped-def]
+def _micro_op_name_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after the closing quote if the name of a micro-op is at `pos`, or -1."""
     begin = 0
     for j in range(len(_MICRO_OP_NAMES)):
         if _MICRO_OP_NAMES[j] == QUOTE:
-            if literal_at(d, at, _MICRO_OP_NAMES[begin : j + 1]) >= 0:
-                return at + j + 1 - begin
+            if literal_at(buf, pos, _MICRO_OP_NAMES[begin : j + 1]) >= 0:
+                return pos + j + 1 - begin
             begin = j + 1
     return -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_key(d, at, out, to):  # type: ignore[no-untyped-def]
+def _write_key(buf, pos, out, out_pos):  # type: ignore[no-untyped-def]
     """Write a map key as an integer, a keyword or a string, and consume its colon."""
-    end = _string_end(d, at)
-    if end < 0 or end >= len(d) or d[end] != COLON:
-        return -1, to
+    end = _string_end(buf, pos)
+    if end < 0 or end >= len(buf) or buf[end] != COLON:
+        return -1, out_pos
     # JSON keys are always strings. One that is entirely an integer is written as a number again.
-    past, _ = integer_at(d, at + 1)
-    if past == end - 1:
-        to = _copy(d, at + 1, past, out, to)
-    elif _is_keyword(d, at + 1, end - 1, False):
-        out[to] = COLON
-        to = _copy(d, at + 1, end - 1, out, to + 1)
+    next_pos, _ = integer_at(buf, pos + 1)
+    if next_pos == end - 1:
+        out_pos = _copy(buf, pos + 1, next_pos, out, out_pos)
+    elif _is_keyword(buf, pos + 1, end - 1, False):
+        out[out_pos] = COLON
+        out_pos = _copy(buf, pos + 1, end - 1, out, out_pos + 1)
     else:
-        to = _copy(d, at, end, out, to)
-    out[to] = BLANK
-    return end + 1, to + 1
+        out_pos = _copy(buf, pos, end, out, out_pos)
+    out[out_pos] = BLANK
+    return end + 1, out_pos + 1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_scalar(d, at, out, to):  # type: ignore[no-untyped-def]
+def _write_scalar(buf, pos, out, out_pos):  # type: ignore[no-untyped-def]
     """Write a string, number, null, true or false."""
-    if d[at] == QUOTE:
-        end = _string_end(d, at)
-        return end, (_copy(d, at, end, out, to) if end >= 0 else to)
-    if d[at] == 110:  # n
-        return at + 4, _put(out, to, _NIL)
-    end = at
-    while d[end] != COMMA and d[end] != CLOSE and d[end] != BRACE_END:
+    if buf[pos] == QUOTE:
+        end = _string_end(buf, pos)
+        return end, (_copy(buf, pos, end, out, out_pos) if end >= 0 else out_pos)
+    if buf[pos] == 110:  # n
+        return pos + 4, _put(out, out_pos, _NIL)
+    end = pos
+    while buf[end] != COMMA and buf[end] != CLOSE and buf[end] != BRACE_END:
         end += 1
-    return end, _copy(d, at, end, out, to)
+    return end, _copy(buf, pos, end, out, out_pos)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_opening(d, at, out, to, micro):  # type: ignore[no-untyped-def]
+def _write_opening(buf, pos, out, out_pos, is_micro_op):  # type: ignore[no-untyped-def]
     """Write the opening of a non-empty container, and its first key if it is a map or its name if it is a micro-op."""
-    out[to] = d[at]
-    at, to = at + 1, to + 1
-    if d[at - 1] == BRACE:
-        return _write_key(d, at, out, to)
-    if not micro:
-        return at, to
-    end = _micro_op_name_end(d, at + 1) if d[at] == QUOTE else -1
-    if end < 0 or d[end] != COMMA:
-        return -1, to
-    out[to] = COLON
-    to = _copy(d, at + 1, end - 1, out, to + 1)
-    out[to] = BLANK
-    return end + 1, to + 1
+    out[out_pos] = buf[pos]
+    pos, out_pos = pos + 1, out_pos + 1
+    if buf[pos - 1] == BRACE:
+        return _write_key(buf, pos, out, out_pos)
+    if not is_micro_op:
+        return pos, out_pos
+    end = _micro_op_name_end(buf, pos + 1) if buf[pos] == QUOTE else -1
+    if end < 0 or buf[end] != COMMA:
+        return -1, out_pos
+    out[out_pos] = COLON
+    out_pos = _copy(buf, pos + 1, end - 1, out, out_pos + 1)
+    out[out_pos] = BLANK
+    return end + 1, out_pos + 1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_value(d, at, out, to, micro):  # type: ignore[no-untyped-def]
+def _write_value(buf, pos, out, out_pos, has_micro_ops):  # type: ignore[no-untyped-def]
     """Write any value. With `has_micro_ops` it is a list of micro-ops, whose names become keywords."""
-    depth, maps = 0, 0  # a stack with one bit per open container: whether it is a map
+    depth, is_map_bits = 0, 0  # a stack with one bit per open container: whether it is a map
     while True:
         # In a list of micro-ops, every item (depth 1) must be a non-empty list.
-        if depth > MAX_DEPTH or (micro and depth == 1 and (d[at] != OPEN or d[at + 1] == CLOSE)):
-            return -1, to
+        if depth > MAX_DEPTH or (has_micro_ops and depth == 1 and (buf[pos] != OPEN or buf[pos + 1] == CLOSE)):
+            return -1, out_pos
         # A non-empty container is pushed, and the loop continues at its first value.
-        if (d[at] == OPEN and d[at + 1] != CLOSE) or (d[at] == BRACE and d[at + 1] != BRACE_END):
-            maps = (maps << 1) | (d[at] == BRACE)
-            at, to = _write_opening(d, at, out, to, micro and depth == 1)
-            if at < 0:
-                return -1, to
+        if (buf[pos] == OPEN and buf[pos + 1] != CLOSE) or (buf[pos] == BRACE and buf[pos + 1] != BRACE_END):
+            is_map_bits = (is_map_bits << 1) | (buf[pos] == BRACE)
+            pos, out_pos = _write_opening(buf, pos, out, out_pos, has_micro_ops and depth == 1)
+            if pos < 0:
+                return -1, out_pos
             depth += 1
             continue
-        if d[at] == OPEN or d[at] == BRACE:  # empty
-            at, to = at + 2, _copy(d, at, at + 2, out, to)
+        if buf[pos] == OPEN or buf[pos] == BRACE:  # empty
+            pos, out_pos = pos + 2, _copy(buf, pos, pos + 2, out, out_pos)
         else:
-            at, to = _write_scalar(d, at, out, to)
-            if at < 0:
-                return -1, to
+            pos, out_pos = _write_scalar(buf, pos, out, out_pos)
+            if pos < 0:
+                return -1, out_pos
         # A value is complete. Close the containers that end here, then continue with the next item.
-        while depth > 0 and (d[at] == CLOSE or d[at] == BRACE_END):
-            out[to] = d[at]
-            at, to, depth, maps = at + 1, to + 1, depth - 1, maps >> 1
+        while depth > 0 and (buf[pos] == CLOSE or buf[pos] == BRACE_END):
+            out[out_pos] = buf[pos]
+            pos, out_pos, depth, is_map_bits = pos + 1, out_pos + 1, depth - 1, is_map_bits >> 1
         if depth == 0:
-            return at, to
-        at += 1  # a comma
-        if maps & 1:
-            out[to] = COMMA
-            out[to + 1] = BLANK
-            at, to = _write_key(d, at, out, to + 2)
-            if at < 0:
-                return -1, to
+            return pos, out_pos
+        pos += 1  # a comma
+        if is_map_bits & 1:
+            out[out_pos] = COMMA
+            out[out_pos + 1] = BLANK
+            pos, out_pos = _write_key(buf, pos, out, out_pos + 2)
+            if pos < 0:
+                return -1, out_pos
         else:
-            out[to] = BLANK
-            to += 1
+            out[out_pos] = BLANK
+            out_pos += 1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_optional_field(d, at, name, out, to, to_name):  # type: ignore[no-untyped-def]
+def _write_optional_field(buf, pos, json_name, out, out_pos, edn_name):  # type: ignore[no-untyped-def]
     """Write the field `json_name` as `edn_name`, unless its value is null."""
-    at = literal_at(d, at, name)
-    if at < 0:
-        return -1, to
-    past = literal_at(d, at, _NULL)
-    if past >= 0:
-        return past, to
-    return _write_value(d, at, out, _put(out, to, to_name), False)
+    pos = literal_at(buf, pos, json_name)
+    if pos < 0:
+        return -1, out_pos
+    next_pos = literal_at(buf, pos, _NULL)
+    if next_pos >= 0:
+        return next_pos, out_pos
+    return _write_value(buf, pos, out, _put(out, out_pos, edn_name), False)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_keyed_value(d, at, out, to):  # type: ignore[no-untyped-def]
+def _write_keyed_value(buf, pos, out, out_pos):  # type: ignore[no-untyped-def]
     """Write {"key":K,"value":V} as [K V]."""
-    at = literal_at(d, at, _KEY_PREFIX)
-    if at < 0:
-        return -1, to
-    out[to] = OPEN
-    at, to = _write_value(d, at, out, to + 1, False)
-    at = literal_at(d, at, _VALUE_PREFIX)
-    if at < 0:
-        return -1, to
-    out[to] = BLANK
-    at, to = _write_value(d, at, out, to + 1, False)
-    if at < 0 or d[at] != BRACE_END:
-        return -1, to
-    out[to] = CLOSE
-    return at + 1, to + 1
+    pos = literal_at(buf, pos, _KEY_PREFIX)
+    if pos < 0:
+        return -1, out_pos
+    out[out_pos] = OPEN
+    pos, out_pos = _write_value(buf, pos, out, out_pos + 1, False)
+    pos = literal_at(buf, pos, _VALUE_PREFIX)
+    if pos < 0:
+        return -1, out_pos
+    out[out_pos] = BLANK
+    pos, out_pos = _write_value(buf, pos, out, out_pos + 1, False)
+    if pos < 0 or buf[pos] != BRACE_END:
+        return -1, out_pos
+    out[out_pos] = CLOSE
+    return pos + 1, out_pos + 1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _write_line(d, at, tuples, out, to):  # type: ignore[no-untyped-def]
+def _write_line(buf, pos, tuples, out, out_pos):  # type: ignore[no-untyped-def]
     """Write one operation. With `tuples`, keyed values become Jepsen's [key value] tuples."""
     # Locate the fields before the value first, because EDN has them in another order.
-    index = literal_at(d, at, _INDEX)
-    index_end = integer_at(d, index)[0]
-    time = literal_at(d, index_end, _TIME)
-    time_end = integer_at(d, time)[0]
-    process = literal_at(d, time_end, _PROCESS)
-    process_end = integer_at(d, process)[0]
-    type_ = type_end = literal_at(d, process_end, _TYPE)
-    if type_ < 0:
-        return -1, to
-    while d[type_end] != QUOTE:
+    index_start = literal_at(buf, pos, _INDEX)
+    index_end = integer_at(buf, index_start)[0]
+    time_start = literal_at(buf, index_end, _TIME)
+    time_end = integer_at(buf, time_start)[0]
+    process_start = literal_at(buf, time_end, _PROCESS)
+    process_end = integer_at(buf, process_start)[0]
+    type_start = type_end = literal_at(buf, process_end, _TYPE)
+    if type_start < 0:
+        return -1, out_pos
+    while buf[type_end] != QUOTE:
         type_end += 1
-    f = f_end = literal_at(d, type_end, _F)
-    if f < 0:
-        return -1, to
-    while d[f_end] != QUOTE and d[f_end] != BACKSLASH:
+    f_start = f_end = literal_at(buf, type_end, _F)
+    if f_start < 0:
+        return -1, out_pos
+    while buf[f_end] != QUOTE and buf[f_end] != BACKSLASH:
         f_end += 1
-    at = literal_at(d, f_end, _VALUE)
-    if at < 0 or (f_end > f and not _is_keyword(d, f, f_end, True)):
-        return -1, to
-    to = _copy(d, index, index_end, out, _put(out, to, _TO_INDEX))
-    to = _copy(d, time, time_end, out, _put(out, to, _TO_TIME))
-    to = _copy(d, type_, type_end, out, _put(out, to, _TO_TYPE))
-    to = _copy(d, process, process_end, out, _put(out, to, _TO_PROCESS))
-    if f_end > f:
-        to = _copy(d, f, f_end, out, _put(out, to, _TO_F))
-    to = _put(out, to, _TO_VALUE)
+    pos = literal_at(buf, f_end, _VALUE)
+    if pos < 0 or (f_end > f_start and not _is_keyword(buf, f_start, f_end, True)):
+        return -1, out_pos
+    out_pos = _copy(buf, index_start, index_end, out, _put(out, out_pos, _TO_INDEX))
+    out_pos = _copy(buf, time_start, time_end, out, _put(out, out_pos, _TO_TIME))
+    out_pos = _copy(buf, type_start, type_end, out, _put(out, out_pos, _TO_TYPE))
+    out_pos = _copy(buf, process_start, process_end, out, _put(out, out_pos, _TO_PROCESS))
+    if f_end > f_start:
+        out_pos = _copy(buf, f_start, f_end, out, _put(out, out_pos, _TO_F))
+    out_pos = _put(out, out_pos, _TO_VALUE)
     if tuples:
-        at, to = _write_keyed_value(d, at, out, to)
+        pos, out_pos = _write_keyed_value(buf, pos, out, out_pos)
     else:
         # The value counts as a list of micro-ops if it begins with [[" and the name of one.
-        micro = d[at] == OPEN and d[at + 1] == OPEN and d[at + 2] == QUOTE and _micro_op_name_end(d, at + 3) >= 0
-        at, to = _write_value(d, at, out, to, micro)
-    if at >= 0:
-        at, to = _write_optional_field(d, at, _ERROR, out, to, _TO_ERROR)
-    if at >= 0:
-        at, to = _write_optional_field(d, at, _NODE, out, to, _TO_NODE)
-    if at >= 0:
-        at, to = _write_optional_field(d, at, _EXT, out, to, _TO_EXT)
-    if at < 0 or d[at] != BRACE_END or d[at + 1] != NEWLINE:
-        return -1, to
-    out[to] = BRACE_END
-    out[to + 1] = NEWLINE
-    return at + 2, to + 2
+        has_micro_ops = buf[pos] == OPEN and buf[pos + 1] == OPEN and buf[pos + 2] == QUOTE and _micro_op_name_end(buf, pos + 3) >= 0
+        pos, out_pos = _write_value(buf, pos, out, out_pos, has_micro_ops)
+    if pos >= 0:
+        pos, out_pos = _write_optional_field(buf, pos, _ERROR, out, out_pos, _TO_ERROR)
+    if pos >= 0:
+        pos, out_pos = _write_optional_field(buf, pos, _NODE, out, out_pos, _TO_NODE)
+    if pos >= 0:
+        pos, out_pos = _write_optional_field(buf, pos, _EXT, out, out_pos, _TO_EXT)
+    if pos < 0 or buf[pos] != BRACE_END or buf[pos + 1] != NEWLINE:
+        return -1, out_pos
+    out[out_pos] = BRACE_END
+    out[out_pos + 1] = NEWLINE
+    return pos + 2, out_pos + 2
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def rewrite_json_as_edn(d, tuples, out, ends):  # type: ignore[no-untyped-def]
+def rewrite_json_as_edn(buf, tuples, out, line_ends):  # type: ignore[no-untyped-def]
     """Translate all lines into `out` and return their number.
 
     `line_ends[i]` is the output position after line i. A line that is left to write_edn.py has no output, so it ends where the previous one
     did.
     """
-    at = to = i = 0
-    while at < len(d):
-        past, end = _write_line(d, at, tuples, out, to)
-        if past < 0:
+    pos = out_pos = i = 0
+    while pos < len(buf):
+        next_pos, out_end = _write_line(buf, pos, tuples, out, out_pos)
+        if next_pos < 0:
             # Discard the partial output and skip the line.
-            past, end = at, to
-            while d[past] != NEWLINE:
-                past += 1
-            past += 1
-        ends[i] = to = end
-        at = past
+            next_pos, out_end = pos, out_pos
+            while buf[next_pos] != NEWLINE:
+                next_pos += 1
+            next_pos += 1
+        line_ends[i] = out_pos = out_end
+        pos = next_pos
         i += 1
     return i

@@ -50,8 +50,8 @@ class Format(Protocol):
 
 def list_format_names() -> list[str]:
     """Return the names that `--format` accepts besides `auto` and files: the built-in ones, then those of other packages."""
-    own = [*FILE_FORMATS, *FOLDER_FORMATS]
-    return [*own, *(name for name in list_registered("formats") if name not in own)]
+    built_in = [*FILE_FORMATS, *FOLDER_FORMATS]
+    return [*built_in, *(name for name in list_registered("formats") if name not in built_in)]
 
 
 def load_format(name: str) -> Format:
@@ -61,8 +61,8 @@ def load_format(name: str) -> Format:
     if ".py" not in name and name not in list_registered("formats"):
         available = ", ".join(["auto", *list_format_names()])
         raise HistoryError(f"there is no format {name!r}", way_out=f"choose one of: {available}; or give a file, ./my.py")
-    found = find("formats", name)
-    return cast(Format, found() if isinstance(found, type) else found)
+    loaded = find("formats", name)
+    return cast(Format, loaded() if isinstance(loaded, type) else loaded)
 
 
 def detect_format(head: bytes, folder: bool = False) -> str:

@@ -42,22 +42,22 @@ def read_lines(path: Path, data: bytes) -> History:
     """Return the history, parsed line by line. Sessions are numbered in order."""
     check_fits_as_objects(path, data, SESSION_FACTOR)
     txns: list[SessionTxn] = []
-    session, ended = 0, True
-    for number, line in enumerate(data.split(b"\n"), 1):
+    session, txn_ended = 0, True
+    for line_number, line in enumerate(data.split(b"\n"), 1):
         line = line.strip()
         if not line:
             continue
         match = _LINE.fullmatch(line)
         if match is not None:
-            if ended:
+            if txn_ended:
                 txns.append(SessionTxn(session, OK, []))
-                ended = False
+                txn_ended = False
             txns[-1].mops.append([match[1].decode(), int(match[2]), int(match[3])])
         elif _SEPARATOR.fullmatch(line):
-            ended = True
+            txn_ended = True
             if line.startswith(b"=") and txns and txns[-1].session == session:
                 session += 1
         else:
-            message = f"{path}, line {number}: not a micro-op: {line[:60].decode(errors='replace')!r}"
+            message = f"{path}, line {line_number}: not a micro-op: {line[:60].decode(errors='replace')!r}"
             raise HistoryError(message, way_out="lines look like `w key value` or `r key value`; ----- ends a transaction, ===== a session")
     return build_session_history(txns)

@@ -39,8 +39,8 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, as columns if the logs are large. Sessions are numbered by their file names."""
-    names = {int(match[1]): entry for entry in path.iterdir() if (match := _NAME.fullmatch(entry.name)) is not None}
-    logs = [(session, names[session], _read_file(names[session])) for session in sorted(names)]
+    log_by_session = {int(match[1]): entry for entry in path.iterdir() if (match := _NAME.fullmatch(entry.name)) is not None}
+    logs = [(session, log_by_session[session], _read_file(log_by_session[session])) for session in sorted(log_by_session)]
     history = None
     if sum(len(log) for _, _, log in logs) >= MIN_COLUMN_BYTES:
         from splitbrain.harness.history.arrays.session_columns import read_cobra
@@ -60,64 +60,64 @@ def read_logs(path: Path, logs: Sequence[tuple[int, Path, bytes]]) -> History:
     """Return the history of these (session, file, content) triples, parsed record by record."""
     txns: list[SessionTxn] = []
     writers: dict[int, int] = {}  # write id -> transaction
-    claims: list[tuple[int, int, list[object]]] = []  # for each read: the transaction and write id that it names, and the micro-op
+    named_writes: list[tuple[int, int, list[object]]] = []  # for each read: the transaction and write id that it names, and the micro-op
     for session, log, content in logs:
-        txns += _parse_session(log, content, session, writers, claims)
+        txns += _parse_session(log, content, session, writers, named_writes)
     if not txns:
         raise HistoryError(f"{path} has no transaction in its logs", way_out=_HINT)
     # A read may name a write in another log, so reads are compared with their writers only after all logs are parsed.
-    for writer, write_id, mop in claims:
+    for writer, write_id, mop in named_writes:
         if writers.get(write_id, writer) != writer:
             mop[2] = [writer, write_id]  # a value that was never written: that transaction has no such write
     return build_session_history(txns)
 
 
 def _parse_session(
-    log: Path, data: bytes, session: int, writers: dict[int, int], claims: list[tuple[int, int, list[object]]]
+    log: Path, data: bytes, session: int, writers: dict[int, int], named_writes: list[tuple[int, int, list[object]]]
 ) -> list[SessionTxn]:
     """Return the transactions in one log, and add its writes to `writers` and its reads to `named_writes` (see `read_logs`)."""
     txns: list[SessionTxn] = []
-    at, open_ = 0, -1  # the id of the open transaction; -1 between transactions
-    while at < len(data):
-        fields = _FIELDS.get(data[at])
+    offset, open_txn = 0, -1  # the id of the open transaction; -1 between transactions
+    while offset < len(data):
+        fields = _FIELDS.get(data[offset])
         if fields is None:
-            _fail(log, at, f"a record must begin with S, W, R or C, not with byte {data[at]:#04x}")
-        if at + 1 + fields.size > len(data):
-            _fail(log, at, f"a record {chr(data[at])} needs {1 + fields.size} bytes, only {len(data) - at} are left")
-        kind, values = chr(data[at]), fields.unpack_from(data, at + 1)
-        if (kind == "S") != (open_ < 0):
-            _fail(log, at, f"record {kind} {'inside' if kind == 'S' else 'outside'} a transaction")
+            _fail(log, offset, f"a record must begin with S, W, R or C, not with byte {data[offset]:#04x}")
+        if offset + 1 + fields.size > len(data):
+            _fail(log, offset, f"a record {chr(data[offset])} needs {1 + fields.size} bytes, only {len(data) - offset} are left")
+        kind, values = chr(data[offset]), fields.unpack_from(data, offset + 1)
+        if (kind == "S") != (open_txn < 0):
+            _fail(log, offset, f"record {kind} {'inside' if kind == 'S' else 'outside'} a transaction")
         if kind == "S":
-            open_ = values[0]
+            open_txn = values[0]
             txns.append(SessionTxn(session, OK, []))
         elif kind == "C":
-            if values[0] != open_:
-                _fail(log, at, f"transaction {open_:#x} began, but {values[0]:#x} commits")
-            open_ = -1
+            if values[0] != open_txn:
+                _fail(log, offset, f"transaction {open_txn:#x} began, but {values[0]:#x} commits")
+            open_txn = -1
         elif kind == "W":
-            writers[values[0]] = open_
+            writers[values[0]] = open_txn
             txns[-1].mops.append(["w", values[1], values[0]])
         else:
-            txns[-1].mops.append(_parse_read(log, at, values, claims))
-        at += 1 + fields.size
-    if open_ >= 0:
-        _fail(log, at, f"the log ends within transaction {open_:#x}: a record C was expected")
+            txns[-1].mops.append(_parse_read(log, offset, values, named_writes))
+        offset += 1 + fields.size
+    if open_txn >= 0:
+        _fail(log, offset, f"the log ends within transaction {open_txn:#x}: a record C was expected")
     return txns
 
 
-def _parse_read(log: Path, at: int, values: tuple[int, ...], claims: list[tuple[int, int, list[object]]]) -> list[object]:
+def _parse_read(log: Path, offset: int, values: tuple[int, ...], named_writes: list[tuple[int, int, list[object]]]) -> list[object]:
     writer, write_id, key, _ = values
     if (writer in INITIAL_MARKERS) != (write_id in INITIAL_MARKERS):
         _fail(
             log,
-            at,
+            offset,
             f"a read names transaction {writer:#x} and write {write_id:#x}: either both or neither must be the mark of the initial state",
         )
     mop: list[object] = ["r", key, None if writer in INITIAL_MARKERS else write_id]
     if writer not in INITIAL_MARKERS:
-        claims.append((writer, write_id, mop))
+        named_writes.append((writer, write_id, mop))
     return mop
 
 
-def _fail(log: Path, at: int, what: str) -> NoReturn:
-    raise HistoryError(f"{log}, byte {at}: {what}", way_out=_HINT)
+def _fail(log: Path, offset: int, problem: str) -> NoReturn:
+    raise HistoryError(f"{log}, byte {offset}: {problem}", way_out=_HINT)

@@ -61,10 +61,10 @@ def _normalize_name(cell: str) -> str:
 def read(path: Path, data: bytes) -> History:
     """Return the history, with one operation per row. An incomplete last row is dropped with a note."""
     text = data.decode()
-    found = _find_header(text[: 1 << 16].split("\n"))
-    if found is None:
+    header = _find_header(text[: 1 << 16].split("\n"))
+    if header is None:
         raise HistoryError(f"{path} has no row with the names of its columns", way_out="name them: index,time,process,type,f,value")
-    above, delimiter = found
+    header_index, delimiter = header
     # Semicolons between cells suggest a decimal comma, unless some cell clearly has a decimal point.
     integer_pattern = _FORMATTED_INTEGER["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
     import csv  # imported here and below, since this module is loaded for every EDN file
@@ -73,26 +73,26 @@ def read(path: Path, data: bytes) -> History:
     csv.field_size_limit(1 << 30)
     rows = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
     names: list[str] = []
-    known: list[tuple[int, str]] = []  # columns that we read
+    known_columns: list[tuple[int, str]] = []  # columns that we read
     raws: list[RawOp] = []
     notes: list[str] = []
-    last, begin = text.count("\n") + 1, 1
+    last_line, row_first_line = text.count("\n") + 1, 1
     try:
         for row in rows:
-            if rows.line_num > above and any(map(str.strip, row)):
+            if rows.line_num > header_index and any(map(str.strip, row)):
                 if not names:
                     names = list(map(_normalize_name, row))
-                    known = [(i, name) for i, name in enumerate(names) if name in FIELD_NAMES]
-                elif len(row) < len(names) and begin == last:
+                    known_columns = [(i, name) for i, name in enumerate(names) if name in FIELD_NAMES]
+                elif len(row) < len(names) and row_first_line == last_line:
                     raise csv.Error("it ends too early")
                 else:
-                    raws.append(_parse_row({name: row[i].strip() for i, name in known if i < len(row)}, integer_pattern))
-            begin = rows.line_num + 1
+                    raws.append(_parse_row({name: row[i].strip() for i, name in known_columns if i < len(row)}, integer_pattern))
+            row_first_line = rows.line_num + 1
     except (csv.Error, ValueError, msgspec.ValidationError) as error:
         # Only a last line without a newline can be truncated. Any other invalid row is an error.
-        if begin != last or not raws:
-            raise HistoryError(f"{path}, line {begin}: not an operation: {error}", way_out="fix or remove that row") from error
-        notes.append(f"the last line ({last}) is incomplete and was dropped")
+        if row_first_line != last_line or not raws:
+            raise HistoryError(f"{path}, line {row_first_line}: not an operation: {error}", way_out="fix or remove that row") from error
+        notes.append(f"the last line ({last_line}) is incomplete and was dropped")
     drop_truncated_number(raws, text, notes)
     _normalize_times(path, raws, delimiter)
     return History(convert_raw_ops(path, raws, 0), {}, notes)
@@ -101,20 +101,20 @@ def read(path: Path, data: bytes) -> History:
 def _normalize_times(path: Path, raws: Sequence[RawOp], delimiter: str) -> None:
     """Normalize numeric times, using the decimal separator that fits all of them. Raise HistoryError if that is ambiguous."""
     timed = [(raw, _THOUSANDS_SEPARATOR.sub("", raw.time)) for raw in raws if isinstance(raw.time, str)]
-    comma, point = (all(pattern.fullmatch(time) for _, time in timed) for pattern in (_COMMA_DECIMAL, _POINT_DECIMAL))
-    if comma and point:  # no separator, or always three digits after it
-        unclear = next((time for _, time in timed if "," in time), "")
-        if unclear and delimiter != ";":  # spreadsheets write semicolons because the comma is their decimal separator
-            message = f"{path}: the comma in the time {unclear!r} may be a decimal comma, or separate thousands"
+    fits_comma, fits_point = (all(pattern.fullmatch(time) for _, time in timed) for pattern in (_COMMA_DECIMAL, _POINT_DECIMAL))
+    if fits_comma and fits_point:  # no separator, or always three digits after it
+        ambiguous_time = next((time for _, time in timed if "," in time), "")
+        if ambiguous_time and delimiter != ";":  # spreadsheets write semicolons because the comma is their decimal separator
+            message = f"{path}: the comma in the time {ambiguous_time!r} may be a decimal comma, or separate thousands"
             raise HistoryError(message, way_out="write times with a decimal point, and without separators of thousands")
-        comma = bool(unclear)
-    elif not comma and not point:
+        fits_comma = bool(ambiguous_time)
+    elif not fits_comma and not fits_point:
         return  # dates, or other notations
-    texts = [time.replace(".", "").replace(",", ".") if comma else time.replace(",", "") for _, time in timed]
-    seconds = any("." in text.rstrip("0").rstrip(".") for text in texts)  # a spreadsheet writes 5.00 as 5
+    texts = [time.replace(".", "").replace(",", ".") if fits_comma else time.replace(",", "") for _, time in timed]
+    has_fraction = any("." in text.rstrip("0").rstrip(".") for text in texts)  # a spreadsheet writes 5.00 as 5
     # If any time has a fraction, give all a decimal point: that is how raw_ops.py recognises seconds.
     for (raw, _), text in zip(timed, texts, strict=True):
-        raw.time = f"{text}.0" if seconds and "." not in text else text
+        raw.time = f"{text}.0" if has_fraction and "." not in text else text
 
 
 def _parse_row(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> RawOp:

@@ -31,8 +31,12 @@ def recognises(head: bytes) -> bool:
     """Return whether a date follows the five numbers and the first string."""
     if len(head) < PARAMS_BYTES + 16:
         return False
-    date = PARAMS_BYTES + 8 + _U64.unpack_from(head, PARAMS_BYTES)[0]
-    return date + 18 <= len(head) and 10 <= _U64.unpack_from(head, date)[0] <= 64 and _DATE.match(head, date + 8) is not None
+    date_offset = PARAMS_BYTES + 8 + _U64.unpack_from(head, PARAMS_BYTES)[0]
+    return (
+        date_offset + 18 <= len(head)
+        and 10 <= _U64.unpack_from(head, date_offset)[0] <= 64
+        and _DATE.match(head, date_offset + 8) is not None
+    )
 
 
 def read(path: Path, data: bytes) -> History:
@@ -51,8 +55,8 @@ class _Cursor:
 
     def read_transactions(self) -> list[SessionTxn]:
         self.skip(PARAMS_BYTES, "five numbers")
-        for what in ("info", "start", "end"):
-            self.skip(self.read_u64(f"the length of {what}"), what)
+        for description in ("info", "start", "end"):
+            self.skip(self.read_u64(f"the length of {description}"), description)
         txns: list[SessionTxn] = []
         for session in range(self.read_u64("the number of sessions")):
             for _ in range(self.read_u64(f"the number of transactions of session {session}")):
@@ -65,40 +69,40 @@ class _Cursor:
         count = self.read_u64("the number of events of a transaction")
         if count * _EVENT.size > len(self.data) - self.at:
             self.fail(f"{count} events of {_EVENT.size} bytes were expected, {len(self.data) - self.at} bytes are left")
-        done, refused = SessionTxn(session, OK, []), SessionTxn(session, FAIL, [], "writes without success")
+        successful, failed_writes = SessionTxn(session, OK, []), SessionTxn(session, FAIL, [], "writes without success")
         for _ in range(count):
             self.check_flag(self.at, "whether an event is a write")
             self.check_flag(self.at + _EVENT.size - 1, "whether an event succeeded")
             write, key, value, success = _EVENT.unpack_from(self.data, self.at)
             self.at += _EVENT.size
             if success:
-                done.mops.append(["w" if write else "r", key, value])
+                successful.mops.append(["w" if write else "r", key, value])
             elif write:
-                refused.mops.append(["w", key, value])
+                failed_writes.mops.append(["w", key, value])
         self.check_flag(self.at, "whether a transaction succeeded")
         self.at += 1
         if not self.data[self.at - 1]:
-            mops = [mop for mop in done.mops if mop[0] == "w"] + refused.mops
+            mops = [mop for mop in successful.mops if mop[0] == "w"] + failed_writes.mops
             return [SessionTxn(session, FAIL, mops, "without success")]
-        return [done, refused] if refused.mops else [done]
+        return [successful, failed_writes] if failed_writes.mops else [successful]
 
-    def check_flag(self, at: int, what: str) -> None:
+    def check_flag(self, at: int, description: str) -> None:
         if at >= len(self.data):
-            self.fail(f"a byte was expected ({what}), and the file ends")
+            self.fail(f"a byte was expected ({description}), and the file ends")
         if self.data[at] > 1:
             self.at = at
-            self.fail(f"0 or 1 was expected ({what}), not {self.data[at]}")
+            self.fail(f"0 or 1 was expected ({description}), not {self.data[at]}")
 
-    def read_u64(self, what: str) -> int:
+    def read_u64(self, description: str) -> int:
         if self.at + 8 > len(self.data):
-            self.fail(f"8 bytes were expected ({what}), {len(self.data) - self.at} are left")
+            self.fail(f"8 bytes were expected ({description}), {len(self.data) - self.at} are left")
         self.at += 8
         return int(_U64.unpack_from(self.data, self.at - 8)[0])
 
-    def skip(self, length: int, what: str) -> None:
+    def skip(self, length: int, description: str) -> None:
         if self.at + length > len(self.data):
-            self.fail(f"{length} bytes were expected ({what}), {len(self.data) - self.at} are left")
+            self.fail(f"{length} bytes were expected ({description}), {len(self.data) - self.at} are left")
         self.at += length
 
-    def fail(self, what: str) -> NoReturn:
-        raise HistoryError(f"{self.path}, byte {self.at}: {what}", way_out=_HINT)
+    def fail(self, problem: str) -> NoReturn:
+        raise HistoryError(f"{self.path}, byte {self.at}: {problem}", way_out=_HINT)

@@ -46,9 +46,9 @@ def read(path: Path, data: bytes, arrays: bool = True) -> History:
     """Return the history. If it is large and an array reader accepts all its lines, it has columns and its ops are decoded on demand."""
     header: dict[str, Any] = {}
     if data.startswith(HEADER):  # our own comment that names the model, if the operations do not show it
-        first, _, data = data.partition(NEWLINE)
+        first_line, _, data = data.partition(NEWLINE)
         with suppress(msgspec.DecodeError):  # another comment
-            header = msgspec.json.decode(first[len(HEADER) :], type=dict[str, Any])
+            header = msgspec.json.decode(first_line[len(HEADER) :], type=dict[str, Any])
     history = (read_large(path, data) if arrays else None) or _read_general(path, data)
     history.header |= header
     return history
@@ -91,8 +91,8 @@ def read_large(path: Path, data: bytes) -> History | None:
     def read_all_ops() -> Sequence[Op]:
         return _read_general(path, normalize_text(path, data[:])).ops
 
-    complete = _find_complete_end(data)
-    end = min(complete, find_last_line(data)[1])
+    complete_end = _find_complete_end(data)
+    end = min(complete_end, find_last_line(data)[1])
     if (columns := read_columns(data, 0, end) if len(data) >= LARGE_COLUMNS else None) is not None:
         history = History(LazyOps(ColumnsWithNemesis(columns), read_all_ops), columns=columns)
     elif (txns := read_txn_columns(data, 0, end, edn=True, ours=False)) is not None:
@@ -100,7 +100,7 @@ def read_large(path: Path, data: bytes) -> History | None:
         history.txns = txns
     else:
         return None
-    if complete < len(data):
+    if complete_end < len(data):
         history.notes.append(_TRUNCATED_NOTE.format(len(history) + 1))
     return history
 
@@ -127,9 +127,9 @@ def _parse_ops(path: Path, data: bytes) -> History:
     items = _parse_items(path, data, notes)
     # Some strings equal keywords. Parse again with those quoted, and take only the keys and values from that.
     if (quoted := quote_ambiguous_strings(data)) is not data:
-        for item, other in zip(items, _parse_items(path, quoted, []), strict=True):
+        for item, quoted_item in zip(items, _parse_items(path, quoted, []), strict=True):
             if isinstance(item, dict):
-                item.update({name: other[name] for name in ("key", "value") if name in other})
+                item.update({name: quoted_item[name] for name in ("key", "value") if name in quoted_item})
     raws = []
     for i, item in enumerate(items):
         if not isinstance(item, dict):
@@ -148,29 +148,31 @@ def _parse_items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     try:
         items = parse_edn_values(data)
     except EdnError as error:
-        items, torn = _parse_before_truncation(data, error.torn)
+        items, truncated_at = _parse_before_truncation(data, error.torn)
         if not items:
             line = data.count(NEWLINE, 0, error.offset) + 1
             hint = "a history is EDN maps, JSON objects, a table or a log of Jepsen; select the format with --format"
             raise HistoryError(f"{path}, line {line}: {error}", way_out=hint) from error
-        notes.append(f"the last operation (line {data.count(NEWLINE, 0, torn) + 1} on) is incomplete and was dropped")
+        notes.append(f"the last operation (line {data.count(NEWLINE, 0, truncated_at) + 1} on) is incomplete and was dropped")
     return items[0] if len(items) == 1 and isinstance(items[0], list) else items
 
 
-def _parse_before_truncation(data: bytes, torn: int) -> tuple[list[Any], int]:
+def _parse_before_truncation(data: bytes, truncated_at: int) -> tuple[list[Any], int]:
     """Return (the values before the truncated operation, its start), or ([], 0) if the error is not a truncation.
 
     `truncated_at` is `EdnError.torn`: the start of the unfinished top-level form, or -1.
     """
-    if torn < 0:
+    if truncated_at < 0:
         return [], 0
     # If all operations are in one vector, the unfinished form is that vector: cut it before its last operation and close
     # it.
-    in_vector = data[torn : torn + 1] == b"["
-    last = max((match.end() - 1 for match in OP_START.finditer(data, torn)), default=torn)
-    if (last != torn and not in_vector) or data.find(NEWLINE, last) == len(data) - 1:  # a complete line is invalid, not cut off
+    in_vector = data[truncated_at : truncated_at + 1] == b"["
+    last_op_start = max((match.end() - 1 for match in OP_START.finditer(data, truncated_at)), default=truncated_at)
+    if (last_op_start != truncated_at and not in_vector) or data.find(NEWLINE, last_op_start) == len(
+        data
+    ) - 1:  # a complete line is invalid, not cut off
         return [], 0
     try:
-        return parse_edn_values(data[:last] + (b"]" if in_vector else b"")), last
+        return parse_edn_values(data[:last_op_start] + (b"]" if in_vector else b"")), last_op_start
     except EdnError:
         return [], 0

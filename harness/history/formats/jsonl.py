@@ -84,12 +84,17 @@ def read_large(path: Path, data: bytes) -> History | None:
         history = History(LazyOps(lines, read_all_ops), header)
         history.lines = lines
         return history
-    last, end = find_last_line(data)
+    last_line_start, end = find_last_line(data)
     # The last line is truncated if it has no newline, begins an object, and is not complete JSON.
-    truncated = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
+    truncated = (
+        data.find(b"\n", end) < 0
+        and last_line_start > begin
+        and data[last_line_start : last_line_start + 1] == b"{"
+        and not _is_json(data[last_line_start:end].rstrip(b","))
+    )
     # `ours` means that Splitbrain wrote the file, so no missing values are filled in. But `_read_lines` fills them in for any truncated
     # file, and both readers must agree.
-    end, ours = last if truncated else end, bool(header) and not truncated
+    end, ours = last_line_start if truncated else end, bool(header) and not truncated
     if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= MIN_COLUMN_BYTES else None) is not None:
         if "run" in header and columns.odd:  # the checkers of a run's faults need every op as an object
             history = _read_lines(path, normalize_text(path, data[:]))
@@ -120,16 +125,16 @@ def _read_lines(path: Path, data: bytes) -> History:
     header: dict[str, Any] = {}
     notes: list[str] = []
     # Skip leading blank lines, but count them for error messages. `_BLANK` always matches, so the result is never None.
-    offset = data.count(b"\n", 0, begin) if (begin := len(_BLANK.match(data)[0])) else 0  # type: ignore[index]
+    lines_before = data.count(b"\n", 0, begin) if (begin := len(_BLANK.match(data)[0])) else 0  # type: ignore[index]
     data = data[begin:] if begin else data
     line_end = data.find(b"\n")
-    first = data[: line_end if line_end >= 0 else len(data)]
-    if b'"splitbrain"' in first[:40]:
+    first_line = data[: line_end if line_end >= 0 else len(data)]
+    if b'"splitbrain"' in first_line[:40]:
         try:
-            header = msgspec.json.decode(first, type=dict[str, Any])
+            header = msgspec.json.decode(first_line, type=dict[str, Any])
         except msgspec.DecodeError as error:
             raise HistoryError(f"{path}, line 1: not a header: {error}", way_out="give a history file") from error
-    body_start = len(first) + 1 if header else 0
+    body_start = len(first_line) + 1 if header else 0
     try:
         # Fast path for our own files, and others with the same fields. Slicing a memoryview copies nothing.
         ops: list[Op] = STRICT_DECODER.decode_lines(memoryview(data)[body_start:])
@@ -137,22 +142,26 @@ def _read_lines(path: Path, data: bytes) -> History:
             return History(ops, header, notes)
     except (msgspec.DecodeError, UnicodeDecodeError):
         pass
-    raws = _decode_lines(path, data[body_start:], offset + bool(header), bool(header), notes)
-    return History(convert_raw_ops(path, raws, offset), header, notes)
+    raws = _decode_lines(path, data[body_start:], lines_before + bool(header), bool(header), notes)
+    return History(convert_raw_ops(path, raws, lines_before), header, notes)
 
 
-def _decode_lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -> list[RawOp]:
+def _decode_lines(path: Path, data: bytes, lines_before: int, ours: bool, notes: list[str]) -> list[RawOp]:
     """Decode line by line, in order to report which line is invalid. Only the last line may be incomplete.
 
     `lines_before` is the number of lines of the file before `data`. `ours` means that the file has Splitbrain's header.
     """
     lines = data.split(b"\n")
     raws = []
-    last = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
-    first = next((line for line in lines if line.strip()), b"")
+    last_index = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
+    first_line = next((line for line in lines if line.strip()), b"")
     # The first line selects the decoder: Python dicts, JSON with standard field names, or JSON with other spellings.
     decode = (
-        _decode_python if first.lstrip().startswith(b"{'") else LOOSE_DECODER.decode if _has_standard_names(first) else _decode_any_spelling
+        _decode_python
+        if first_line.lstrip().startswith(b"{'")
+        else LOOSE_DECODER.decode
+        if _has_standard_names(first_line)
+        else _decode_any_spelling
     )
     for i, line in enumerate(lines):
         line = line.rstrip(b" \t\r,")  # trailing commas of lines taken from an array
@@ -161,12 +170,12 @@ def _decode_lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[
         try:
             raws.append(decode(line))
         except (msgspec.MsgspecError, ValueError, SyntaxError, RecursionError) as error:
-            if i == last and (raws or ours) and not data.endswith(b"\n") and not _is_json(line):
-                notes.append(f"the last line ({i + 1 + offset}) is incomplete and was dropped")
+            if i == last_index and (raws or ours) and not data.endswith(b"\n") and not _is_json(line):
+                notes.append(f"the last line ({i + 1 + lines_before}) is incomplete and was dropped")
                 break
             if not raws and not ours and (multiline := _decode_multiline(path, data, notes)):
                 return multiline
-            message = f"{path}, line {i + 1 + offset}: not an operation: {error}"
+            message = f"{path}, line {i + 1 + lines_before}: not an operation: {error}"
             hint = 'each line is a JSON object with "type", "f", "value", "process"; or name the format: --format edn'
             raise HistoryError(message, way_out=hint) from error
     return raws
@@ -196,27 +205,27 @@ def _unwrap_operations(item: Any) -> list[Any]:
 def _decode_multiline(path: Path, data: bytes, notes: list[str]) -> list[RawOp]:
     """Decode objects that span several lines, as jq and editors write them. Return [] if the first is not an operation."""
     try:
-        text, at, found = data.decode(), 0, list[RawOp]()
+        text, position, raws = data.decode(), 0, list[RawOp]()
     except UnicodeDecodeError:
         return []
-    in_lines = "\n" in text.strip()
-    while (between := _SEPARATOR.match(text, at)) is not None and (at := between.end()) < len(text):
-        if found and in_lines and "\n" not in between[0]:
+    has_newlines = "\n" in text.strip()
+    while (gap := _SEPARATOR.match(text, position)) is not None and (position := gap.end()) < len(text):
+        if raws and has_newlines and "\n" not in gap[0]:
             return []  # two operations on one line: a newline is missing, so the file is probably damaged
         try:
-            item, end = _OBJECT.raw_decode(text, at)
-            found += map(to_raw_op, _unwrap_operations(item))
+            item, end = _OBJECT.raw_decode(text, position)
+            raws += map(to_raw_op, _unwrap_operations(item))
         except (ValueError, msgspec.MsgspecError, RecursionError) as error:
-            if not found:
+            if not raws:
                 return []
-            line = text.count("\n", 0, at) + 1
-            if isinstance(error, json.JSONDecodeError) and is_truncated_json(text[at:].encode()):
+            line = text.count("\n", 0, position) + 1
+            if isinstance(error, json.JSONDecodeError) and is_truncated_json(text[position:].encode()):
                 notes.append(f"the last operation (line {line} on) is incomplete and was dropped")
-                return found
+                return raws
             hint = "fix that object, or remove it if it is not part of the history"
             raise HistoryError(f"{path}, line {line}: not an operation: {error}", way_out=hint) from error
-        at = end
-    return found
+        position = end
+    return raws
 
 
 def _is_json(line: bytes) -> bool:

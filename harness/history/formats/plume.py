@@ -50,24 +50,24 @@ def read_lines(path: Path, data: bytes) -> History:
     """Return the history, parsed line by line: sessions by number, and their transactions in the order of their first lines."""
     check_fits_as_objects(path, data, SESSION_FACTOR)
     sessions: dict[int, dict[int, SessionTxn]] = {}
-    aborts: dict[int, int] = {}  # session -> id of the aborted transaction that its next line may continue
-    for number, line in enumerate(data.split(b"\n"), 1):
+    open_aborted_txn: dict[int, int] = {}  # session -> id of the aborted transaction that its next line may continue
+    for line_number, line in enumerate(data.split(b"\n"), 1):
         if not line.strip():
             continue
         match = _LINE.fullmatch(line.strip())
         if match is None:
-            message = f"{path}, line {number}: not a micro-op: {line.strip()[:60].decode(errors='replace')!r}"
+            message = f"{path}, line {line_number}: not a micro-op: {line.strip()[:60].decode(errors='replace')!r}"
             raise HistoryError(message, way_out="lines look like w(key,value,session,txn) or r(key,value,session,txn), with integers only")
         f, key, value, session, txn = match[1].decode(), *map(int, match.groups()[1:])
-        members = sessions.setdefault(session, {})
+        session_txns = sessions.setdefault(session, {})
         if txn == ABORTED:
-            txn = aborts.setdefault(session, -2 - len(members))  # a new negative id
+            txn = open_aborted_txn.setdefault(session, -2 - len(session_txns))  # a new negative id
         else:
-            aborts.pop(session, None)
-        if txn not in members:
-            members[txn] = SessionTxn(session, FAIL if txn < 0 else OK, [], ABORTED_ERROR if txn < 0 else None)
+            open_aborted_txn.pop(session, None)
+        if txn not in session_txns:
+            session_txns[txn] = SessionTxn(session, FAIL if txn < 0 else OK, [], ABORTED_ERROR if txn < 0 else None)
         mop: SessionMicroOp = [f, key, value]
-        members[txn].mops.append(mop)
+        session_txns[txn].mops.append(mop)
     return _build_history(sessions, data.lstrip())
 
 
@@ -75,6 +75,6 @@ def _build_history(sessions: dict[int, dict[int, SessionTxn]], data: bytes) -> H
     txns = [txn for session in sorted(sessions) for txn in sessions[session].values()]
     mark_initial_reads(txns)
     head = _LINE.match(data)
-    begins = head is not None and (head[4], head[5]) == (b"0", b"0")
-    first = begins and list(sessions[0]) == [0] and is_initial_txn(txns[0], txns)
-    return build_session_history(txns, first)
+    begins_with_txn_0 = head is not None and (head[4], head[5]) == (b"0", b"0")
+    has_initial_txn = begins_with_txn_0 and list(sessions[0]) == [0] and is_initial_txn(txns[0], txns)
+    return build_session_history(txns, has_initial_txn)

@@ -60,13 +60,13 @@ def read(path: Path, data: bytes) -> History:
     check_fits_as_objects(path, data)
     raws: list[RawOp] = []
     notes: list[str] = []
-    last = data.count(b"\n") + 1
+    last_line = data.count(b"\n") + 1
     for line in _iter_candidate_lines(quote_ambiguous_strings(data)):
         try:
             raw = _parse_operation(line)
         except ValueError as error:  # includes EdnError
-            if raws and line.number == last:
-                notes.append(f"the last line ({last}) is incomplete and was dropped")
+            if raws and line.number == last_line:
+                notes.append(f"the last line ({last_line}) is incomplete and was dropped")
                 break
             if not raws or line.must or raws[-1].error is None:  # the text of an error may have several lines
                 message_text = f"{path}, line {line.number}: not an operation: {line.text.strip()[:80]!r}: {error}"
@@ -82,16 +82,16 @@ def read(path: Path, data: bytes) -> History:
 
 def _iter_candidate_lines(data: bytes) -> Iterator[_Line]:
     """Yield the lines that may contain an operation."""
-    printed, structured = _PRINTED.match(data) is not None, _JSON.match(data) is not None
+    is_history_txt, is_json_log = _PRINTED.match(data) is not None, _JSON.match(data) is not None
     for number, text in enumerate(data.decode().split("\n"), 1):
-        if structured:
+        if is_json_log:
             try:
                 event = msgspec.json.decode(text or "{}", type=dict[str, Any])
             except msgspec.DecodeError:
                 event = {}
             if "message" in event and _MESSAGE.match(f"{event.get('logger_name')} "):
                 yield _Line(number, str(event["message"]), event.get("@timestamp"), False)
-        elif printed:
+        elif is_history_txt:
             if text.strip():
                 yield _Line(number, text, None, False)
         elif (message := _MESSAGE.search(text)) is not None:
@@ -121,15 +121,15 @@ def _split_fields(text: str) -> tuple[Any, Any, str | None]:
     f, _, rest = text.partition("\t")
     value, _, error = rest.partition("\t")
     try:
-        found = parse_edn_values(f"{f} {value}".encode())
-        if len(found) == 2:
-            return found[0], found[1], error or None
+        forms = parse_edn_values(f"{f} {value}".encode())
+        if len(forms) == 2:
+            return forms[0], forms[1], error or None
     except EdnError:
         pass  # a tab inside the value, or blanks instead of tabs
     data = text.encode()
-    found = []
+    forms = []
     for _, end, form in iter_forms(data):
-        found.append(form)
-        if len(found) == 2:
-            return found[0], form, data[end:].decode().strip() or None
+        forms.append(form)
+        if len(forms) == 2:
+            return forms[0], form, data[end:].decode().strip() or None
     raise ValueError("it has no value")

@@ -73,33 +73,33 @@ def read_large(path: Path, data: bytes) -> History | None:
     from splitbrain.harness.history.arrays.text_columns import read_text_columns
 
     match = _HEADER.match(data)
-    object_ = OBJECTS.get(match[1].decode().lower()) if match is not None else None
-    if match is None or object_ is None or object_ == "semaphore":
+    model = OBJECTS.get(match[1].decode().lower()) if match is not None else None
+    if match is None or model is None or model == "semaphore":
         return None
-    columns = read_text_columns(data, match.end(), METHODS[object_], ADDING_METHODS, object_ == "set-object")
+    columns = read_text_columns(data, match.end(), METHODS[model], ADDING_METHODS, model == "set-object")
     if columns is None:
         return None
-    return History(LazyOps(columns, lambda: read_lines(path, normalize_text(path, data[:])).ops), {"model": object_}, (), columns)
+    return History(LazyOps(columns, lambda: read_lines(path, normalize_text(path, data[:])).ops), {"model": model}, (), columns)
 
 
 def read_lines(path: Path, data: bytes) -> History:
     """Return the history, parsed line by line."""
     check_fits_as_objects(path, data, SESSION_FACTOR)
     match = _HEADER.match(data)
-    object_ = OBJECTS.get(match[1].decode().lower()) if match is not None else None
-    if match is None or object_ is None:
+    model = OBJECTS.get(match[1].decode().lower()) if match is not None else None
+    if match is None or model is None:
         raise HistoryError(f"{path}: the first line names no known type", way_out=f"it must be `# type`, with one of {', '.join(OBJECTS)}")
     lines: list[_Line] = []
     for number, text in enumerate(data[match.end() :].decode().splitlines(), 2):
         text = text.strip()
         if text and not text.startswith("#"):
-            lines.append(_parse_line(path, number, text, object_, len(lines)))
-    header = {"model": object_}
+            lines.append(_parse_line(path, number, text, model, len(lines)))
+    header = {"model": model}
     ops = starmap(Op, ((index, *event) for index, event in enumerate(_iter_events(path, lines))))
     return History(list(ops), header)
 
 
-def _parse_line(path: Path, number: int, text: str, object_: str, process: int) -> _Line:
+def _parse_line(path: Path, number: int, text: str, model: str, process: int) -> _Line:
     """Parse one operation. Without a pid, each operation is its own process."""
     match = _BY_METHOD.fullmatch(text)
     result = None
@@ -111,23 +111,23 @@ def _parse_line(path: Path, number: int, text: str, object_: str, process: int) 
     else:
         hint = "lines are `method value start end` or `pid start end METHOD value [result]`, all whole numbers"
         raise HistoryError(f"{path}, line {number}: not an operation: {text[:60]!r}", way_out=hint)
-    f = METHODS[object_].get(method.lower())
+    f = METHODS[model].get(method.lower())
     if f is None:
-        raise HistoryError(f"{path}, line {number}: a {object_} has no method {method}", way_out=f"it has {', '.join(METHODS[object_])}")
+        raise HistoryError(f"{path}, line {number}: a {model} has no method {method}", way_out=f"it has {', '.join(METHODS[model])}")
     if f in ADDING_METHODS and value == -1:
-        raise HistoryError(f"{path}, line {number}: {method} of -1, which is the answer of an empty {object_}", way_out="use other values")
+        raise HistoryError(f"{path}, line {number}: {method} of -1, which is the answer of an empty {model}", way_out="use other values")
     if start > end:
         raise HistoryError(f"{path}, line {number}: it ends at {end}, before it starts at {start}", way_out="fix that line")
-    return _Line(process, start, end, *_split_values(object_, f, value, result))
+    return _Line(process, start, end, *_split_values(model, f, value, result))
 
 
-def _split_values(object_: str, f: str, value: int, result: int | None) -> tuple[str, Any, Any]:
+def _split_values(model: str, f: str, value: int, result: int | None) -> tuple[str, Any, Any]:
     """Return (f, the invocation's value, the completion's value)."""
-    if object_ == "set-object":
+    if model == "set-object":
         base_name, _, suffix = f.partition("_")
         outcome = suffix == "true" if suffix else (result != 0 if result is not None else True)
         return base_name, value, [value, outcome]
-    if object_ == "semaphore":
+    if model == "semaphore":
         return f, None, value
     if f in ADDING_METHODS:
         return f, value, value
@@ -142,16 +142,16 @@ def _iter_events(path: Path, lines: list[_Line]) -> Iterator[tuple[int, int, str
         events.append((line.start, 1 if instant else 3, number))
         events.append((line.end, 2 if instant else 0, number))
     events.sort()
-    open_: set[int] = set()
-    for time, rank, number in events:
+    pending_processes: set[int] = set()
+    for time, tie_breaker, number in events:
         line = lines[number]
         # The odd tie-breakers are those of starts.
-        if rank in (1, 3):
-            if line.process in open_:
+        if tie_breaker in (1, 3):
+            if line.process in pending_processes:
                 message = f"{path}: process {line.process} starts {line.f} at {time} while its previous operation is pending"
                 raise HistoryError(message, way_out="a process can have only one operation at a time: use separate pids")
-            open_.add(line.process)
+            pending_processes.add(line.process)
             yield time, line.process, INVOKE, line.f, line.asked
         else:
-            open_.discard(line.process)
+            pending_processes.discard(line.process)
             yield time, line.process, OK, line.f, line.answered

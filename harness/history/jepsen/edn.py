@@ -42,8 +42,8 @@ MAX_DIGITS = 400
 class EdnError(ValueError):
     """Invalid EDN at byte `offset`. If the text is truncated, `torn` is the start of the unfinished top-level form; otherwise -1."""
 
-    def __init__(self, says: str, offset: int, torn: int = -1) -> None:
-        super().__init__(says)
+    def __init__(self, message: str, offset: int, torn: int = -1) -> None:
+        super().__init__(message)
         self.offset, self.torn = offset, torn
 
 
@@ -64,7 +64,7 @@ def parse_forms(data: bytes) -> list[tuple[int, Any]]:
 def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
     """Yield (begin, end, value) for each top-level form. Raise EdnError at the first position that is not EDN."""
     stack: list[_OpenForm] = []
-    position, discard, space = 0, list[int](), ""
+    position, discard_depths, namespace = 0, list[int](), ""
     while (match := TOKEN.match(data, position)) is not None:
         start, position, kind = position, match.end(), match.lastgroup
         # Whitespace and comments match no group. Tags are ignored, so a tagged value reads as the value itself.
@@ -73,16 +73,16 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
         text = match.group(kind)
         # The prefix of a namespaced map (`#:account`) applies to the form that opens next.
         if kind == "space":
-            space = text.decode(errors="replace").lstrip("#:")
+            namespace = text.decode(errors="replace").lstrip("#:")
             continue
         if kind == "open":
             if text in (b"#_", b"^"):  # a discarded form, or metadata: drop the next value at this depth
-                discard.append(len(stack))
+                discard_depths.append(len(stack))
                 continue
             if len(stack) >= MAX_DEPTH:
                 raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
-            stack.append(_OpenForm(text, start, [], space))
-            space = ""
+            stack.append(_OpenForm(text, start, [], namespace))
+            namespace = ""
             continue
         if kind == "close":
             if not stack or _CLOSES[stack[-1].opener] != text:
@@ -94,8 +94,8 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
             if stack and stack[-1].space and text[:1] == b":" and len(stack[-1].items) % 2 == 0:
                 value = _qualify_key(value, stack[-1].space)
         # A value is complete. It is dropped, added to the enclosing form, or yielded if it is at the top level.
-        if discard and discard[-1] == len(stack):
-            discard.pop()
+        if discard_depths and discard_depths[-1] == len(stack):
+            discard_depths.pop()
         elif stack:
             stack[-1].items.append(value)
         else:
@@ -107,9 +107,9 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
         raise EdnError(f"a {stack[-1].opener.decode()} that is never closed", stack[-1].start, stack[0].start)
 
 
-def _qualify_key(name: str, space: str) -> str:
+def _qualify_key(name: str, namespace: str) -> str:
     """Return a key of a namespaced map with its namespace. `:_/name` means a key without one."""
-    return name.removeprefix("_/") if "/" in name else f"{space}/{name}"
+    return name.removeprefix("_/") if "/" in name else f"{namespace}/{name}"
 
 
 def make_set(items: list[Any]) -> list[Any]:
@@ -167,10 +167,10 @@ def parse_atom(kind: str, text: bytes, start: int) -> Any:
     """Return the value of a string, character or atom token. Raise EdnError if it is invalid."""
     try:
         if kind == "string":
-            plain = text[1:-1].decode()
-            if "\\" in plain:  # a character beyond 16 bits is written as two escapes
-                plain = _ESCAPED.sub(_unescape, plain).encode("utf-16", "surrogatepass").decode("utf-16")
-            return plain
+            decoded = text[1:-1].decode()
+            if "\\" in decoded:  # a character beyond 16 bits is written as two escapes
+                decoded = _ESCAPED.sub(_unescape, decoded).encode("utf-16", "surrogatepass").decode("utf-16")
+            return decoded
         if kind == "char":
             return _parse_character(text[1:].decode())
         if text.startswith(b":"):
@@ -243,8 +243,10 @@ def rewrite_as_json(data: bytes) -> bytes | None:
     if any(mark in data for mark in (b"#", b";", b"\\", b"(", b"'", b"\t")):
         return None
     sample = data[:SAMPLE_BYTES] + data[len(data) // 2 : len(data) // 2 + SAMPLE_BYTES] + data[-SAMPLE_BYTES:]
-    found = set(_FRAGMENT.findall(sample))
-    fragments = found | {_TYPE.sub(type_, fragment) for fragment in found for type_ in _TYPES}  # a sample may lack the rare ones
+    sampled_fragments = set(_FRAGMENT.findall(sample))
+    fragments = sampled_fragments | {
+        _TYPE.sub(type_, fragment) for fragment in sampled_fragments for type_ in _TYPES
+    }  # a sample may lack the rare ones
     if len(fragments) > MAX_FRAGMENTS:
         return None
     if words and find_ambiguous_strings({word[1:-1] for word in words}, b"\n".join(fragments)):

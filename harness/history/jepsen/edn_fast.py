@@ -36,36 +36,36 @@ def _parse_fast(data: bytes) -> list[Any] | None:
     while begin < len(data):
         # Tokenize one block of whole lines at a time, to bound the size of the token list.
         end = len(data) if begin + _BLOCK_BYTES >= len(data) else data.find(b"\n", begin + _BLOCK_BYTES) + 1 or len(data)
-        for text in _TOKEN.findall(data, begin, end):
-            if text in atom_cache:
-                items.append(atom_cache[text])
-            elif text in _OPENS:
-                stack.append((text, items))
+        for token in _TOKEN.findall(data, begin, end):
+            if token in atom_cache:
+                items.append(atom_cache[token])
+            elif token in _OPENS:
+                stack.append((token, items))
                 items = []
-            elif text in _CLOSES:
-                if not stack or _OPENS[stack[-1][0]] != text or len(stack) > MAX_DEPTH:
+            elif token in _CLOSES:
+                if not stack or _OPENS[stack[-1][0]] != token or len(stack) > MAX_DEPTH:
                     return None
-                (opener, before), inside = stack.pop(), items
-                items = before
+                (opener, outer_items), inner_items = stack.pop(), items
+                items = outer_items
                 try:
-                    items.append(make_map(inside, 0) if opener == b"{" else make_set(inside) if opener == b"#{" else inside)
+                    items.append(make_map(inner_items, 0) if opener == b"{" else make_set(inner_items) if opener == b"#{" else inner_items)
                 except EdnError:
                     return None
-            elif text.isdigit() and len(text) < 19:
-                items.append(int(text))
-            elif text[:1] not in b"#^":
-                if text in _UNSUPPORTED:
+            elif token.isdigit() and len(token) < 19:
+                items.append(int(token))
+            elif token[:1] not in b"#^":
+                if token in _UNSUPPORTED:
                     return None
                 try:
-                    value = parse_atom("string" if text[:1] == b'"' else "atom", text, 0)
+                    value = parse_atom("string" if token[:1] == b'"' else "atom", token, 0)
                 except EdnError:
                     return None
                 if len(atom_cache) == _MAX_CACHED_ATOMS:
                     atom_cache.clear()
-                atom_cache[text] = value
+                atom_cache[token] = value
                 items.append(value)
             # The token begins with # or ^. A tag is ignored; anything else needs the full parser.
-            elif _TAG.fullmatch(text) is None:
+            elif _TAG.fullmatch(token) is None:
                 return None
         begin = end
     return None if stack else items

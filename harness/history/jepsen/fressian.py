@@ -57,8 +57,8 @@ class FressianReader:
         if code < 0x40:  # a small integer is its own code
             return code
         if code < 0x80:  # a packed integer: the code holds its signed high bits, and the next bytes the rest
-            zero, size = next((zero, size) for past, zero, size in _PACKED_INTS if code < past)
-            return (code - zero) << 8 * size | int.from_bytes(self.take(size))
+            zero_code, size = next((zero_code, size) for range_end, zero_code, size in _PACKED_INTS if code < range_end)
+            return (code - zero_code) << 8 * size | int.from_bytes(self.take(size))
         if code < 0xA0:  # one of the first 32 cached objects
             return self.get_cached(code - 0x80)
         if code < 0xB0:  # an object with one of the first 16 cached tags
@@ -97,8 +97,8 @@ class FressianReader:
             self.cached[number] = self.read()
             return self.cached[number]
         if code in (0xF8, 0xF9, 0xFA):
-            kind = {0xF8: _INT, 0xF9: _FLOAT, 0xFA: _DOUBLE}[code]
-            return kind.unpack(self.take(kind.size))[0]
+            number_format = {0xF8: _INT, 0xF9: _FLOAT, 0xFA: _DOUBLE}[code]
+            return number_format.unpack(self.take(number_format.size))[0]
         if code in (0xFE, 0xCF):  # both reset the caches
             self.cached, self.tags = [], []
             if code == 0xCF:  # a footer: three more magic bytes, a length, a checksum
@@ -124,18 +124,18 @@ class FressianReader:
         """Read `count` objects."""
         return [self.read() for _ in range(count)]
 
-    def read_chunked(self, code: int, first: int) -> bytes:
+    def read_chunked(self, code: int, first_code: int) -> bytes:
         """Read a byte array or the bytes of a string, whose ten codes begin at `first_code`.
 
         The first eight codes give a length of 0 to 7. The ninth starts a chunk that others follow. The tenth is followed by the length.
         """
         parts = []
-        while code == first + 8:
+        while code == first_code + 8:
             parts.append(self.take(self.read_count()))
             code = self.take(1)[0]
-        if not first <= code <= first + 9:
+        if not first_code <= code <= first_code + 9:
             raise FressianError(f"byte {self.at}: the rest of a long text was expected")
-        parts.append(self.take(code - first if code < first + 8 else self.read_count()))
+        parts.append(self.take(code - first_code if code < first_code + 8 else self.read_count()))
         return b"".join(parts)
 
     def get_cached(self, number: int) -> Any:
@@ -158,15 +158,15 @@ class FressianReader:
         if isinstance(tag, str) and tag.endswith("[]"):
             return self.read_objects(self.read_count())
         values = self.read_objects(parts)
-        make = _CONSTRUCTORS.get(tag) if isinstance(tag, str) else None
+        constructor = _CONSTRUCTORS.get(tag) if isinstance(tag, str) else None
         try:
-            return make(*values) if make is not None else values
+            return constructor(*values) if constructor is not None else values
         except (TypeError, ValueError, OverflowError, OSError, ZeroDivisionError) as error:
             raise FressianError(f"byte {self.at}: not a valid {tag}: {error}") from error
 
 
-def _qualify(space: str | None, name: str) -> str:
-    return name if space is None else f"{space}/{name}"
+def _qualify(namespace: str | None, name: str) -> str:
+    return name if namespace is None else f"{namespace}/{name}"
 
 
 def _parse_bigint(data: bytes) -> int:

@@ -41,11 +41,11 @@ def read(path: Path, data: bytes) -> History:
     notes: list[str] = []
     try:
         if data.startswith(MAGIC):
-            found = list(_RunFile(data).iter_operations(notes))
+            items = list(_RunFile(data).iter_operations(notes))
         else:
-            whole = FressianReader(data, 0, len(data)).read()
-            found = whole.get("history") or [] if isinstance(whole, dict) else []
-        raws = [_to_raw_op(item) for item in found]
+            test = FressianReader(data, 0, len(data)).read()
+            items = test.get("history") or [] if isinstance(test, dict) else []
+        raws = [_to_raw_op(item) for item in items]
     except (FressianError, ValueError) as error:
         raise HistoryError(f"{path}, {error}", way_out=_HINT) from error
     if not raws:
@@ -74,16 +74,16 @@ class _RunFile:
 
     def iter_operations(self, notes: list[str]) -> Iterator[Any]:
         """Yield the objects of the history: those in the index, then those written after it."""
-        after = _FILE.size
+        unindexed_offset = _FILE.size
         if self.index_at:
             index = self.read_block(self.index_at)
             # The index holds the number of the root block (the test's map), and then a (number, offset) pair for each block.
             (root,) = Struct(">I").unpack_from(self.data, index.begin)
             self.block_offsets = dict(_INDEX.iter_unpack(self.data[index.begin + 4 : index.end]))
-            after = index.end
+            unindexed_offset = index.end
             if root:
                 yield from self.iter_history(self.get_block(root))
-        yield from self.iter_unindexed(after, notes)
+        yield from self.iter_unindexed(unindexed_offset, notes)
 
     def iter_history(self, root: _Block) -> Iterator[Any]:
         """Yield the objects of the history that the test's map refers to."""
@@ -104,20 +104,20 @@ class _RunFile:
         while block.kind == STREAM and reader.at < reader.end:
             yield reader.read()
 
-    def iter_unindexed(self, at: int, notes: list[str]) -> Iterator[Any]:
+    def iter_unindexed(self, offset: int, notes: list[str]) -> Iterator[Any]:
         """Yield the operations after the last index, which only a crashed run has."""
-        count, known = 0, set(self.block_offsets.values())
-        while at + _HEADER.size < len(self.data):
-            length, _, kind = _HEADER.unpack_from(self.data, at)
+        count, indexed_offsets = 0, set(self.block_offsets.values())
+        while offset + _HEADER.size < len(self.data):
+            length, _, kind = _HEADER.unpack_from(self.data, offset)
             if length:
-                block = self.read_block(at)
-                for item in self.iter_elements(block) if kind == STREAM and at not in known else ():
+                block = self.read_block(offset)
+                for item in self.iter_elements(block) if kind == STREAM and offset not in indexed_offsets else ():
                     count += 1
                     yield item
-                at = block.end
+                offset = block.end
                 continue
             # A length of 0: the run crashed before it wrote this block's header.
-            reader = FressianReader(self.data, at + _HEADER.size, len(self.data))
+            reader = FressianReader(self.data, offset + _HEADER.size, len(self.data))
             while isinstance(item := _try_read(reader), dict) and "type" in item:
                 count += 1
                 yield item
@@ -131,14 +131,14 @@ class _RunFile:
             raise FressianError(f"byte {self.index_at}: the index has no block {number}")
         return self.read_block(self.block_offsets[number])
 
-    def read_block(self, at: int) -> _Block:
+    def read_block(self, offset: int) -> _Block:
         """Return the block at this position, after checking its checksum, which covers its content and then its header."""
-        length, checksum, kind = _HEADER.unpack_from(self.data, at) if at + _HEADER.size <= len(self.data) else (0, 0, 0)
-        if length < _HEADER.size or at + length > len(self.data):
-            raise FressianError(f"byte {at}: the block is incomplete; the file may have been cut off")
-        begin, end = at + _HEADER.size, at + length
+        length, checksum, kind = _HEADER.unpack_from(self.data, offset) if offset + _HEADER.size <= len(self.data) else (0, 0, 0)
+        if length < _HEADER.size or offset + length > len(self.data):
+            raise FressianError(f"byte {offset}: the block is incomplete; the file may have been cut off")
+        begin, end = offset + _HEADER.size, offset + length
         if zlib.crc32(_HEADER.pack(length, 0, kind), zlib.crc32(self.data[begin:end])) != checksum:
-            raise FressianError(f"byte {at}: the block's checksum is wrong: the file is damaged")
+            raise FressianError(f"byte {offset}: the block's checksum is wrong: the file is damaged")
         return _Block(kind, begin, end)
 
 

@@ -29,9 +29,9 @@ def translate_ops(history: History) -> None:
         for op in history.ops:
             op.f = "add" if op.f == "broadcast" else op.f
     elif fs == {"echo"} and "workload" not in history.header:  # our own runs have recorded only the field `echo`
-        for sent, back in history.calls():
-            if back is not None and back.type == OK and isinstance(back.value, dict) and back.value != sent.value:
-                back.value = back.value.get("echo") if back.value.get("type") == "echo_ok" else back.value
+        for request, reply in history.calls():
+            if reply is not None and reply.type == OK and isinstance(reply.value, dict) and reply.value != request.value:
+                reply.value = reply.value.get("echo") if reply.value.get("type") == "echo_ok" else reply.value
 
 
 def add_consistency_header(history: History, path: Path) -> None:
@@ -40,9 +40,9 @@ def add_consistency_header(history: History, path: Path) -> None:
         return
     folder = path.absolute().parent
     log, consistency = _read_head(folder / "jepsen.log"), ""
-    if "maelstrom." in log and (found := _WORKLOAD.search(log)):
-        workload = found[1]
-        consistency = named[1] if workload.startswith("txn-") and (named := _MODEL.search(log)) else ""
+    if "maelstrom." in log and (workload_match := _WORKLOAD.search(log)):
+        workload = workload_match[1]
+        consistency = model_match[1] if workload.startswith("txn-") and (model_match := _MODEL.search(log)) else ""
     elif (folder / "node-logs").is_dir() or ":msgs-per-op" in _read_head(folder / "results.edn"):  # logs are often not committed
         workload = folder.resolve().parent.name  # store/WORKLOAD/TIME
     else:

@@ -25,35 +25,37 @@ class Finding(NamedTuple):
     says: str
 
 
-def check_order(world: Simulation, played: Execution) -> Finding | None:
+def check_order(simulation: Simulation, execution: Execution) -> Finding | None:
     """Return the first protocol violation or anomaly of an execution, or None. If a checker gives up, set the simulation's `undecided`."""
-    world.undecided = ""
-    if played.says:
-        _, kind, says = played.says[0]
-        return Finding(kind, says)
-    context = CheckContext(expected=world.workload.context.consistency, nodes=world.names, phases=played.phases)
-    for spec in world.workload.judges():
+    simulation.undecided = ""
+    if execution.says:
+        _, kind, description = execution.says[0]
+        return Finding(kind, description)
+    context = CheckContext(expected=simulation.workload.context.consistency, nodes=simulation.names, phases=execution.phases)
+    for spec in simulation.workload.judges():
         # Checkers that only inform cannot produce a finding.
         if not spec.informs:
-            verdict = check_and_verify(find("checkers", spec.name)(**spec.options), History(played.ops), context)
+            verdict = check_and_verify(find("checkers", spec.name)(**spec.options), History(execution.ops), context)
             if verdict.valid is False:
                 return Finding(verdict.anomalies[0].type, verdict.anomalies[0].message) if verdict.anomalies else Finding("invalid", "")
             # Record why the verdict is unknown, but do not overwrite the news that a witness was rejected.
-            if verdict.valid is not True and REJECTED not in world.undecided:
-                world.undecided = verdict.reason or f"{spec.name} gave no verdict"
+            if verdict.valid is not True and REJECTED not in simulation.undecided:
+                simulation.undecided = verdict.reason or f"{spec.name} gave no verdict"
     return None
 
 
-def play_and_check(world: Simulation, settle_s: float) -> tuple[Execution, Finding | None]:
+def play_and_check(simulation: Simulation, settle_s: float) -> tuple[Execution, Finding | None]:
     """Play an order and check it.
 
     If data is missing at the end, give nodes with timers up to `settle_s` of real time, repeating the final reads with growing pauses.
     """
-    played = world.play()
-    found = check_order(world, played)
-    limit, pause_s = time.monotonic() + settle_s, FIRST_PAUSE_S
-    while found is not None and not played.says and world.is_eventually_consistent and world.let_timers_run(limit, pause_s):
+    execution = simulation.play()
+    finding = check_order(simulation, execution)
+    deadline, pause_s = time.monotonic() + settle_s, FIRST_PAUSE_S
+    while (
+        finding is not None and not execution.says and simulation.is_eventually_consistent and simulation.let_timers_run(deadline, pause_s)
+    ):
         pause_s *= 2
-        world.run_final_reads()
-        found = check_order(world, played)
-    return played, found
+        simulation.run_final_reads()
+        finding = check_order(simulation, execution)
+    return execution, finding

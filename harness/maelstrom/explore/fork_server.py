@@ -28,18 +28,18 @@ def main() -> None:
     server = socket.socket(fileno=os.dup(0))
     while True:
         # The 12 bytes of ancillary data are the three file descriptors.
-        request, extra, _, _ = server.recvmsg(1 << 16, socket.CMSG_SPACE(12))
+        request, ancillary, _, _ = server.recvmsg(1 << 16, socket.CMSG_SPACE(12))
         if not request:
             return
-        files: array.array[int] = array.array("i")
-        for _, _, data in extra:
-            files.frombytes(data)
+        fds: array.array[int] = array.array("i")
+        for _, _, data in ancillary:
+            fds.frombytes(data)
         pid = os.fork()
         if pid == 0:
             server.close()
-            run_script(script, json.loads(request), files)
-        for file in files:
-            os.close(file)
+            run_script(script, json.loads(request), fds)
+        for fd in fds:
+            os.close(fd)
         server.sendall(b"%d" % pid)
 
 
@@ -61,24 +61,24 @@ def preload_imports(text: bytes) -> None:
                     continue  # the script reports the error when it runs
 
 
-def run_script(script: str, asked: "dict[str, Any]", files: "array.array[int]") -> NoReturn:
+def run_script(script: str, request: "dict[str, Any]", fds: "array.array[int]") -> NoReturn:
     """Run the script in this forked process, as the interpreter would, and exit."""
     os.setsid()
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    for number, file in enumerate(files):
-        os.dup2(file, number)
-        os.close(file)
-    os.chdir(asked["folder"])
-    sys.argv = [script, *asked["arguments"]]
+    for standard_fd, fd in enumerate(fds):
+        os.dup2(fd, standard_fd)
+        os.close(fd)
+    os.chdir(request["folder"])
+    sys.argv = [script, *request["arguments"]]
     sys.path[0] = os.path.dirname(os.path.realpath(script))
     code = 1
     try:
         runpy.run_path(script, run_name="__main__")
         code = 0
-    except SystemExit as end:
-        code = end.code if isinstance(end.code, int) else int(end.code is not None)
-        if isinstance(end.code, str):
-            print(end.code, file=sys.stderr)
+    except SystemExit as exit_request:
+        code = exit_request.code if isinstance(exit_request.code, int) else int(exit_request.code is not None)
+        if isinstance(exit_request.code, str):
+            print(exit_request.code, file=sys.stderr)
     except BaseException:
         import traceback
 

@@ -63,9 +63,11 @@ class DeliveryPolicy:
         # gaps.
         rng = Dice(order.seed, 1)
         duration = order.operations * GAP_MS * MS
-        begins = rng.random() * duration
+        partition_start = rng.random() * duration
         self.partition_span = (
-            (int(begins), int(begins + rng.random() * duration)) if order.loss and rng.random() < PARTITION_SHARE else (0, 0)
+            (int(partition_start), int(partition_start + rng.random() * duration))
+            if order.loss and rng.random() < PARTITION_SHARE
+            else (0, 0)
         )
         # One side of the partition has between one node and all but one.
         self.side = frozenset(rng.shuffled(nodes)[: 1 + rng.below(max(1, len(nodes) - 1))])
@@ -73,10 +75,10 @@ class DeliveryPolicy:
     def name_message(self, src: str, dest: str, body: Any) -> str:
         """Return a stable name for a message being sent: sender, receiver, body and occurrence, as in `n1>n2 {"type":"x"} #2`."""
         if isinstance(body, dict):
-            body = {name: value for name, value in body.items() if name not in _ID_FIELDS}
-        text = f"{src}>{dest} {encode(body).decode()}"
-        self._occurrences[text] = self._occurrences.get(text, 0) + 1
-        return f"{text} #{self._occurrences[text]}"
+            body = {field: value for field, value in body.items() if field not in _ID_FIELDS}
+        description = f"{src}>{dest} {encode(body).decode()}"
+        self._occurrences[description] = self._occurrences.get(description, 0) + 1
+        return f"{description} #{self._occurrences[description]}"
 
     def decide_delivery(self, name: str, src: str, dest: str, now: int, between_nodes: bool) -> tuple[int, str]:
         """Return the message's arrival time and the reason why it is lost ("" if it arrives)."""
@@ -85,13 +87,13 @@ class DeliveryPolicy:
         rng = Dice(self.order.seed, zlib.crc32(name.encode()) + 2)
         # Uniform between 0.1 and 1.9 times the mean latency, and much longer for a slow message.
         latency = LATENCY_MS * MS * (0.1 + 1.8 * rng.random()) * (SLOW_FACTOR if rng.random() < SLOW_SHARE else 1.0)
-        due = now + int(latency)
+        arrival = now + int(latency)
         if not between_nodes or not self.order.loss:
-            return due, ""
+            return arrival, ""
         # The partition drops a message that would cross it at its arrival time.
-        if self.partition_span[0] <= due < self.partition_span[1] and (src in self.side) != (dest in self.side):
-            return due, "cut"
-        return due, "bad link" if rng.random() < self.order.loss else ""
+        if self.partition_span[0] <= arrival < self.partition_span[1] and (src in self.side) != (dest in self.side):
+            return arrival, "cut"
+        return arrival, "bad link" if rng.random() < self.order.loss else ""
 
     def sample_gap(self, number: int) -> int:
         """Return the time between operation `number` and the next one, in nanoseconds."""

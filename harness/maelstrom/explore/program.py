@@ -18,7 +18,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.maelstrom.explore.starter import Starter
+from splitbrain.harness.maelstrom.explore.starter import ProgramStarter
 
 IDLE_TIMEOUT_S, SHORT_IDLE_TIMEOUT_S = (
     2.0,
@@ -43,10 +43,10 @@ TIMED_SYSCALLS = {
 }.get(platform.machine())
 
 
-class Program:
+class NodeProgram:
     """The process of one node, with pipes to its stdin and stdout."""
 
-    def __init__(self, name: str, starter: Starter, folder: Path) -> None:
+    def __init__(self, name: str, starter: ProgramStarter, folder: Path) -> None:
         self.name, self._partial_line = name, b""
         self._log = folder / f"{name}.log"
         stdin, self._stdin_fd = os.pipe()
@@ -67,33 +67,33 @@ class Program:
 
     def deliver(self, line: bytes) -> list[bytes]:
         """Write one line to the program, and return the lines that it writes until it is idle."""
-        data, written = line + b"\n", list[bytes]()
+        data, output_lines = line + b"\n", list[bytes]()
         while data and not self.ended:
             try:
                 data = data[os.write(self._stdin_fd, data) :]
             except BlockingIOError:
                 # The stdin pipe is full. Drain stdout, or both sides could block on each other.
-                written += self.read()
+                output_lines += self.read()
                 os.sched_yield()
             except OSError:
                 self.ended = True
-        return written + self.wait_until_idle()
+        return output_lines + self.wait_until_idle()
 
     def wait_until_idle(self) -> list[bytes]:
         """Wait until the program is idle, and return the lines that it wrote."""
-        written, limit = list[bytes](), time.monotonic() + (SHORT_IDLE_TIMEOUT_S if self._starter.never_idle else IDLE_TIMEOUT_S)
+        output_lines, deadline = list[bytes](), time.monotonic() + (SHORT_IDLE_TIMEOUT_S if self._starter.never_idle else IDLE_TIMEOUT_S)
         while not self.ended:
             # Test for sleep before reading: then an empty read shows that no output is still to come.
             asleep = self._is_idle()
             lines = self.read()
-            written += lines
+            output_lines += lines
             if asleep and not lines:
                 break
-            if time.monotonic() > limit:
+            if time.monotonic() > deadline:
                 self._starter.never_idle = True
                 break
             os.sched_yield()
-        return written
+        return output_lines
 
     def read(self) -> list[bytes]:
         """Return the complete lines that are available, without blocking."""
@@ -108,8 +108,8 @@ class Program:
     def _is_idle(self) -> bool:
         """Return whether the program has read all its input and all its threads are sleeping."""
         # FIONREAD gives the number of bytes that are still in the pipe.
-        waiting = fcntl.ioctl(self._stdin_fd, termios.FIONREAD, b"\0\0\0\0")
-        if struct.unpack("i", waiting)[0]:
+        unread_bytes = fcntl.ioctl(self._stdin_fd, termios.FIONREAD, b"\0\0\0\0")
+        if struct.unpack("i", unread_bytes)[0]:
             return False
         try:
             return all(_read_thread_state(pid, thread) == b"S" for pid in self._pids for thread in os.listdir(f"/proc/{pid}/task"))
@@ -118,14 +118,14 @@ class Program:
 
     def find_descendants(self) -> None:
         """Record the program's descendants, whose threads count too: it may be a wrapper script around the real node."""
-        found, left = [self.process.pid], [self.process.pid]
-        while left:
-            pid = left.pop()
+        pids, pending = [self.process.pid], [self.process.pid]
+        while pending:
+            pid = pending.pop()
             with contextlib.suppress(OSError):
                 children = [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
-                found += children
-                left += children
-        self._pids = found
+                pids += children
+                pending += children
+        self._pids = pids
 
     def may_wake(self) -> bool:
         """Return whether the program may act without input, because it never idles or a thread sleeps with a timeout."""
@@ -156,7 +156,7 @@ class Program:
         self.process.wait()
 
 
-def wait_for_any(programs: Sequence[Program], limit_s: float) -> bool:
+def wait_for_any(programs: Sequence[NodeProgram], limit_s: float) -> bool:
     """Wait in real time until a program writes something. Return False on timeout."""
     alive = [program._stdout_fd for program in programs if not program.ended]
     return bool(alive) and bool(select.select(alive, [], [], limit_s)[0])
@@ -166,8 +166,8 @@ def _read_thread_state(pid: int, thread: str) -> bytes:
     with open(f"/proc/{pid}/task/{thread}/stat", "rb") as file:
         text = file.read(256)
     # The state letter follows the program's name, which is in parentheses and may itself contain some.
-    at = text.rindex(b") ") + 2
-    return text[at : at + 1]
+    state_offset = text.rindex(b") ") + 2
+    return text[state_offset : state_offset + 1]
 
 
 def _has_timed_wait(pid: int, thread: str) -> bool:
@@ -176,11 +176,11 @@ def _has_timed_wait(pid: int, thread: str) -> bool:
     with open(f"/proc/{pid}/task/{thread}/syscall", "rb") as file:
         fields = file.read().split()
     # The file holds the system call's number and then its arguments in hex, or the word "running".
-    known = TIMED_SYSCALLS.get(int(fields[0])) if fields[0].lstrip(b"-").isdigit() else None
-    if known is None:
+    timeout_argument = TIMED_SYSCALLS.get(int(fields[0])) if fields[0].lstrip(b"-").isdigit() else None
+    if timeout_argument is None:
         return False
-    at, for_ever = known
-    value = int(fields[1 + at], 16)
+    timeout_index, no_timeout = timeout_argument
+    value = int(fields[1 + timeout_index], 16)
     # A timeout is either a C int, where -1 means none and only the low 32 bits count, or a pointer, where NULL means
     # none.
-    return (value & 0xFFFFFFFF) != (for_ever & 0xFFFFFFFF) if for_ever else value != 0
+    return (value & 0xFFFFFFFF) != (no_timeout & 0xFFFFFFFF) if no_timeout else value != 0

@@ -17,7 +17,7 @@ from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.write import write_history
 from splitbrain.harness.maelstrom.explore.order import Order
-from splitbrain.harness.maelstrom.explore.search import Player, pin_to_core
+from splitbrain.harness.maelstrom.explore.search import OrderPlayer, pin_to_core
 from splitbrain.harness.maelstrom.explore.simulation import SIMULATED_RUN_ID, Execution
 from splitbrain.harness.maelstrom.network import MessageNetwork
 from splitbrain.harness.run.setup import Setup
@@ -29,40 +29,42 @@ played_orders: dict[str, Execution] = {}  # executions that were just played, by
 
 def record_order(setup: Setup, folder: Path, text: str) -> int:
     """Write the run folder for the order encoded in `text`. Use the cached execution if it was just played, otherwise play it now."""
-    played = played_orders.pop(text, None) or _play(setup, msgspec.json.decode(text, type=Order))
-    for name, log in played.logs.items():
+    execution = played_orders.pop(text, None) or _play(setup, msgspec.json.decode(text, type=Order))
+    for name, log in execution.logs.items():
         (folder / "logs" / name).mkdir(parents=True, exist_ok=True)
         (folder / "logs" / name / "service.log").write_text("".join(f"{LOG_TIMESTAMP}{line}\n" for line in log.splitlines()))
     header = {"run": f"{folder.name}-{SIMULATED_RUN_ID}", "workload": setup.workload.name, "target": setup.target.name}
-    write_history(History(_add_loss_fault(played), header), folder / "history.jsonl")
+    write_history(History(_add_loss_fault(execution), header), folder / "history.jsonl")
     journal = MessageJournal(folder / MESSAGES_FILE)
-    for n, sent, arrived, src, dest, lost, body in played.messages:
+    for n, sent, arrived, src, dest, lost, body in execution.messages:
         journal.counts["nodes"] += src in setup.nodes and dest in setup.nodes
         journal.record(n, sent, arrived, src, dest, lost, body)
     journal.close()
-    (folder / "events.jsonl").write_bytes(b"".join(encode(event) + b"\n" for event in _build_events(setup.nodes, played, journal.counts)))
+    (folder / "events.jsonl").write_bytes(
+        b"".join(encode(event) + b"\n" for event in _build_events(setup.nodes, execution, journal.counts))
+    )
     return 0
 
 
 def _play(setup: Setup, order: Order) -> Execution:
     """Play an order. Retry a few times if it shows no anomaly, because the programs may be nondeterministic."""
-    player = Player(setup, setup.target.settle_s)
+    player = OrderPlayer(setup, setup.target.settle_s)
     with pin_to_core(0):
         outcomes = (player.play(order) for _ in range(MAX_REPLAYS))
-        last = next(outcomes)
-        while last.found is None and (following := next(outcomes, None)) is not None:
-            last = following
-    return last.played
+        outcome = next(outcomes)
+        while outcome.found is None and (following := next(outcomes, None)) is not None:
+            outcome = following
+    return outcome.played
 
 
-def _add_loss_fault(played: Execution) -> list[Op]:
+def _add_loss_fault(execution: Execution) -> list[Op]:
     """Return the history with the message losses added as one fault.
 
     The fault lasts from the first lost message until the final reads, since nothing makes up for a loss before then.
     """
-    lost = [(sent, arrived, src, dest) for _, sent, arrived, src, dest, why, _ in played.messages if why]
+    lost = [(sent, arrived, src, dest) for _, sent, arrived, src, dest, why, _ in execution.messages if why]
     if not lost:
-        return played.ops
+        return execution.ops
     pairs = [list(pair) for pair in dict.fromkeys((src, dest) for *_, src, dest in lost)]
     details = {
         "line": 0,
@@ -73,44 +75,44 @@ def _add_loss_fault(played: Execution) -> list[Op]:
         "result": "injected",
         "mechanism": MessageNetwork.mechanism,
     }
-    proof = {"in_place": True, "exercised": True}
+    evidence = {"in_place": True, "exercised": True}
     begins, ends = min(sent for sent, *_ in lost), max(arrived for _, arrived, *_ in lost)
     # Heal at the first operation of the final phase (phases[1]), or else when the last lost message was due.
-    ends = min((op.time for op in played.ops if op.time > played.phases[1].start), default=ends)
+    ends = min((op.time for op in execution.ops if op.time > execution.phases[1].start), default=ends)
     fault = Op(-1, begins, "nemesis:0", INVOKE, "loss", {"line": 0, "target": "", "params": {}})
-    injected = Op(-1, begins, "nemesis:0", OK, "loss", {**details, "evidence": proof})
+    injected = Op(-1, begins, "nemesis:0", OK, "loss", {**details, "evidence": evidence})
     heal = Op(-1, ends, "nemesis:0", INVOKE, "heal", {})
-    healed = Op(-1, ends, "nemesis:0", OK, "heal", {"result": "healed", "evidence": proof})
+    healed = Op(-1, ends, "nemesis:0", OK, "heal", {"result": "healed", "evidence": evidence})
     # Insert the fault and its heal into the history by time, then renumber the operations.
-    first = [op for op in played.ops if op.time < begins]
-    last = [op for op in played.ops if op.time > ends]
-    ops = [*first, fault, injected, *played.ops[len(first) : len(played.ops) - len(last)], heal, healed, *last]
+    ops_before = [op for op in execution.ops if op.time < begins]
+    ops_after = [op for op in execution.ops if op.time > ends]
+    ops = [*ops_before, fault, injected, *execution.ops[len(ops_before) : len(execution.ops) - len(ops_after)], heal, healed, *ops_after]
     for index, op in enumerate(ops):
         op.index = index
     heal.value["of"] = healed.value["of"] = fault.index
     return ops
 
 
-def _build_events(nodes: Sequence[str], played: Execution, counts: Mapping[str, int]) -> list[dict[str, Any]]:
+def _build_events(nodes: Sequence[str], execution: Execution, counts: Mapping[str, int]) -> list[dict[str, Any]]:
     """Return the events that a real run would record, in simulated time."""
     says = "each node is a process in simulated time; their network is the harness, which orders every message"
-    fault, final = played.phases
+    fault_phase, final_phase = execution.phases
     events: list[dict[str, Any]] = [
         {"time": 0, "event": "start"},
         {"time": 0, "event": "network", "says": says},
         {"time": 0, "event": "nodes", "nodes": list(nodes), "roles": dict.fromkeys(nodes, "node"), "serving": list(nodes)},
         {"time": 0, "event": "cluster", "cluster": "local", "mode": "simulated", "says": says},
-        {"time": fault.start, "event": "phase", "phase": "fault"},
-        {"time": final.start, "event": "phase", "phase": "final"},
+        {"time": fault_phase.start, "event": "phase", "phase": "fault"},
+        {"time": final_phase.start, "event": "phase", "phase": "final"},
     ]
-    for node, kind, sentence in played.says:
+    for node, kind, sentence in execution.says:
         if kind == "unexpected-exit":
-            events.append({"time": final.end, "event": kind, "node": node, "code": None, "says": sentence})
+            events.append({"time": final_phase.end, "event": kind, "node": node, "code": None, "says": sentence})
         else:
-            events.append({"time": final.end, "event": "bad-message", "node": node, "kind": kind, "says": sentence})
+            events.append({"time": final_phase.end, "event": "bad-message", "node": node, "kind": kind, "says": sentence})
     totals = {name: counts.get(name, 0) for name in ("clients", "servers", "nodes", "lost", "not_kept")}
     return [
         *events,
-        {"time": final.end, "event": "messages", **totals, "problems": []},
-        {"time": final.end, "event": "phase", "phase": "end"},
+        {"time": final_phase.end, "event": "messages", **totals, "problems": []},
+        {"time": final_phase.end, "event": "phase", "phase": "end"},
     ]

@@ -21,12 +21,12 @@ from splitbrain.harness.core.op import OK
 from splitbrain.harness.maelstrom.explore.check import Finding, play_and_check
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation, WakeStatistics
-from splitbrain.harness.maelstrom.explore.starter import Starter
+from splitbrain.harness.maelstrom.explore.starter import ProgramStarter
 from splitbrain.harness.maelstrom.launch import explain_exec_error
 from splitbrain.harness.run.setup import Setup
 
 
-class Outcome(NamedTuple):
+class OrderOutcome(NamedTuple):
     """The result of one order.
 
     found      the anomaly, if there is one
@@ -46,85 +46,85 @@ class Outcome(NamedTuple):
     undecided: str = ""
 
 
-class Player:
+class OrderPlayer:
     """Plays orders one after another. It should be pinned to one core, so that no message waits for another core to wake up."""
 
     def __init__(self, setup: Setup, settle_s: float) -> None:
-        self.setup, self.settle_s, self.habits = setup, settle_s, WakeStatistics()
-        self.starter = Starter(setup.target.argv())  # type: ignore[attr-defined]
+        self.setup, self.settle_s, self.wake_statistics = setup, settle_s, WakeStatistics()
+        self.starter = ProgramStarter(setup.target.argv())  # type: ignore[attr-defined]
 
-    def play(self, order: Order) -> Outcome:
+    def play(self, order: Order) -> OrderOutcome:
         """Play and check one order, with freshly started programs."""
         with tempfile.TemporaryDirectory(prefix="splitbrain-order-", ignore_cleanup_errors=True) as folder:
-            world = Simulation(self.setup, order, Path(folder), self.habits, self.starter)
+            simulation = Simulation(self.setup, order, Path(folder), self.wake_statistics, self.starter)
             try:
-                played, found = play_and_check(world, self.settle_s)
+                execution, finding = play_and_check(simulation, self.settle_s)
             finally:
-                world.close()
-        succeeded = sum(op.type == OK for op in played.ops)
-        messages = sum(sent < played.phases[0].end for _, sent, *_ in played.messages) - world.init_message_count
-        return Outcome(order, found, played, messages, succeeded, undecided=world.undecided)
+                simulation.close()
+        succeeded = sum(op.type == OK for op in execution.ops)
+        messages = sum(sent < execution.phases[0].end for _, sent, *_ in execution.messages) - simulation.init_message_count
+        return OrderOutcome(order, finding, execution, messages, succeeded, undecided=simulation.undecided)
 
 
 @contextmanager
 def pin_to_core(number: int) -> Iterator[None]:
     """Pin this process, and the processes that it starts, to one of its allowed cores while the context is active."""
-    before = os.sched_getaffinity(0)
-    os.sched_setaffinity(0, {sorted(before)[number % len(before)]})
+    allowed_cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {sorted(allowed_cores)[number % len(allowed_cores)]})
     try:
         yield
     finally:
-        os.sched_setaffinity(0, before)
+        os.sched_setaffinity(0, allowed_cores)
 
 
 EMPTY_EXECUTION = Execution([], [], [], [], [], [], {})
 # In a pool process this holds its one player.
-_player: list[Player] = []
+_player: list[OrderPlayer] = []
 
 
-def _init_worker(setup: Setup, settle_s: float, number: object, place: str) -> None:
+def _init_worker(setup: Setup, settle_s: float, worker_counter: object, temp_folder: str) -> None:
     """Initialize a pool process: pin it to its own core, chosen by a shared counter, and create its player."""
-    tempfile.tempdir = place
+    tempfile.tempdir = temp_folder
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the pool stops its processes with SIGTERM
-    with number.get_lock():  # type: ignore[attr-defined]
-        worker_number = number.value = number.value + 1  # type: ignore[attr-defined]
+    with worker_counter.get_lock():  # type: ignore[attr-defined]
+        worker_number = worker_counter.value = worker_counter.value + 1  # type: ignore[attr-defined]
     os.sched_setaffinity(0, {sorted(os.sched_getaffinity(0))[worker_number % len(os.sched_getaffinity(0))]})
-    _player[:] = [Player(setup, settle_s)]
+    _player[:] = [OrderPlayer(setup, settle_s)]
 
 
-def _play(order: Order) -> Outcome:
+def _play(order: Order) -> OrderOutcome:
     try:
         outcome = _player[0].play(order)
         return outcome if outcome.found is not None else outcome._replace(played=EMPTY_EXECUTION)  # saves sending the history to the parent
     except SplitbrainError as error:
-        return Outcome(order, None, EMPTY_EXECUTION, error=str(error))
+        return OrderOutcome(order, None, EMPTY_EXECUTION, error=str(error))
     except OSError as error:
         program = _player[0].starter.argv[0]
-        return Outcome(order, None, EMPTY_EXECUTION, error=f"{program} cannot be started: {explain_exec_error(error, program)}")
+        return OrderOutcome(order, None, EMPTY_EXECUTION, error=f"{program} cannot be started: {explain_exec_error(error, program)}")
 
 
 def search_orders(
     setup: Setup, orders: int, base: Order, settle_s: float, tell: Callable[[int, int], None], undecided: list[str] | None = None
-) -> tuple[int, int, int, Outcome | None]:
+) -> tuple[int, int, int, OrderOutcome | None]:
     """Play up to `orders` orders, reporting progress to `tell`, and appending the reason for each unknown verdict to `undecided`.
 
     Return the numbers of orders, messages and successful operations, and the first outcome with an anomaly or error, if any.
     """
     cores = len(os.sched_getaffinity(0))
     fork = get_context("fork")
-    played = messages = succeeded = 0
+    order_count = messages = succeeded = 0
     # Each order's seed is a hash of the base seed and its number, shifted so that it fits a signed 64-bit integer.
     candidates = (Order(mix64(base.seed * 1_000_003 + number) >> 2, base.operations, base.loss) for number in range(orders))
     with (
-        tempfile.TemporaryDirectory(prefix="splitbrain-orders-", ignore_cleanup_errors=True) as place,
-        fork.Pool(cores, _init_worker, (setup, settle_s, fork.Value("i", 0), place)) as pool,
+        tempfile.TemporaryDirectory(prefix="splitbrain-orders-", ignore_cleanup_errors=True) as temp_folder,
+        fork.Pool(cores, _init_worker, (setup, settle_s, fork.Value("i", 0), temp_folder)) as pool,
     ):
         for outcome in pool.imap(_play, candidates):
-            played, messages, succeeded = played + 1, messages + outcome.messages, succeeded + outcome.succeeded
-            tell(played, messages)
+            order_count, messages, succeeded = order_count + 1, messages + outcome.messages, succeeded + outcome.succeeded
+            tell(order_count, messages)
             if outcome.undecided and undecided is not None:
                 undecided.append(outcome.undecided)
             if outcome.found is not None or outcome.error:
-                return played, messages, succeeded, outcome
-    return played, messages, succeeded, None
+                return order_count, messages, succeeded, outcome
+    return order_count, messages, succeeded, None

@@ -19,7 +19,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from splitbrain.harness.maelstrom.explore.order import Order
-from splitbrain.harness.maelstrom.explore.search import Outcome, Player
+from splitbrain.harness.maelstrom.explore.search import OrderOutcome, OrderPlayer
 
 T = TypeVar("T")
 REPRODUCTION_TRIES = 3
@@ -28,7 +28,7 @@ REPRODUCTION_TRIES = 3
 class ShrunkOrder(NamedTuple):
     """The smallest order found and the number of orders tried. `again` is False if the anomaly could not be reproduced at all."""
 
-    outcome: Outcome
+    outcome: OrderOutcome
     tries: int
     again: bool = True
 
@@ -36,7 +36,7 @@ class ShrunkOrder(NamedTuple):
 class _OrderShrinker:
     """The state of shrinking: the smallest outcome so far (`best`), the anomaly's `type`, and the number of orders tried."""
 
-    def __init__(self, player: Player, first: Outcome, patience_s: float) -> None:
+    def __init__(self, player: OrderPlayer, first: OrderOutcome, patience_s: float) -> None:
         assert first.found is not None
         self.player, self.best, self.type, self.tries = player, first, first.found.type, 0
         self.deadline = time.monotonic() + patience_s
@@ -57,29 +57,29 @@ class _OrderShrinker:
 
         `order_of` builds the order that has only the given parts.
         """
-        kept, size = list(parts), max(1, len(parts) // 2)
-        while size and time.monotonic() < self.deadline:
-            at = 0
-            while at < len(kept):
-                fewer = kept[:at] + kept[at + size :]
-                if self.reproduces(order_of(fewer)):
-                    kept = fewer  # the next chunk now starts at the same position
+        remaining, chunk_size = list(parts), max(1, len(parts) // 2)
+        while chunk_size and time.monotonic() < self.deadline:
+            start = 0
+            while start < len(remaining):
+                candidate = remaining[:start] + remaining[start + chunk_size :]
+                if self.reproduces(order_of(candidate)):
+                    remaining = candidate  # the next chunk now starts at the same position
                 else:
-                    at += size
-            size = size // 2
-        return kept
+                    start += chunk_size
+            chunk_size = chunk_size // 2
+        return remaining
 
 
-def shrink_order(player: Player, first: Outcome, patience_s: float) -> ShrunkOrder:
+def shrink_order(player: OrderPlayer, first: OrderOutcome, patience_s: float) -> ShrunkOrder:
     """Shrink an order within `patience_s` seconds: first remove operations, then remove the random delays and losses of messages."""
     shrinker = _OrderShrinker(player, first, patience_s)
     # Fix the operations as a list, so that removing one does not make the workload generate different ones.
     order = msgspec.structs.replace(first.order, planned=first.played.planned)
     if not any(shrinker.reproduces(order) for _ in range(REPRODUCTION_TRIES)):
         return ShrunkOrder(first, shrinker.tries, again=False)
-    planned = shrinker.minimize(order.planned or [], lambda some: msgspec.structs.replace(order, planned=some))
+    planned = shrinker.minimize(order.planned or [], lambda subset: msgspec.structs.replace(order, planned=subset))
     order = msgspec.structs.replace(order, planned=planned)
     # Messages cannot be removed, since nodes send them. Instead they are made `calm`: delivered with the mean latency.
     irregular = [name for name in dict.fromkeys(shrinker.best.played.names) if name]
-    shrinker.minimize(irregular, lambda some: msgspec.structs.replace(order, calm=[name for name in irregular if name not in some]))
+    shrinker.minimize(irregular, lambda subset: msgspec.structs.replace(order, calm=[name for name in irregular if name not in subset]))
     return ShrunkOrder(shrinker.best, shrinker.tries)

@@ -30,8 +30,8 @@ from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.maelstrom.caller import Caller
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order, PlannedOp
-from splitbrain.harness.maelstrom.explore.program import Program, wait_for_any
-from splitbrain.harness.maelstrom.explore.starter import Starter
+from splitbrain.harness.maelstrom.explore.program import NodeProgram, wait_for_any
+from splitbrain.harness.maelstrom.explore.starter import ProgramStarter
 from splitbrain.harness.maelstrom.services import QUIET_PERIOD_S, create_services
 from splitbrain.harness.run.setup import Setup
 
@@ -126,8 +126,8 @@ class _Call:
 class Simulation:
     """The simulation of one order. Call `play`, then `close`. It implements the `Net` protocol for its clients."""
 
-    def __init__(self, setup: Setup, order: Order, folder: Path, habits: WakeStatistics, starter: Starter) -> None:
-        self.setup, self.order, self.wake_statistics = setup, order, habits
+    def __init__(self, setup: Setup, order: Order, folder: Path, wake_statistics: WakeStatistics, starter: ProgramStarter) -> None:
+        self.setup, self.order, self.wake_statistics = setup, order, wake_statistics
         self.names = list(setup.nodes)  # the nodes' names
         self.delivery = DeliveryPolicy(order, self.names)
         self.services = create_services(order.seed, lambda: self.now / 1e9)
@@ -145,7 +145,7 @@ class Simulation:
         self._process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
         self._ctx = Context(0, frozenset(threads), threads, self._process_of, len(threads))
         self._load: Any = None
-        self.programs = {name: Program(name, starter, folder) for name in self.names}
+        self.programs = {name: NodeProgram(name, starter, folder) for name in self.names}
 
     def close(self) -> None:
         """Kill the programs and save their stderr."""
@@ -185,41 +185,45 @@ class Simulation:
 
         Once a node has sent something, stop when `pause_s` has passed since the call.
         """
-        until, woke = min(limit, time.monotonic() + pause_s), False
+        pause_end, woke = min(limit, time.monotonic() + pause_s), False
         # Before any node has woken, wait up to `limit`. Afterwards wait only until the pause ends.
-        while time.monotonic() < (until if woke else limit):
+        while time.monotonic() < (pause_end if woke else limit):
             if not any(program.may_wake() for program in self.programs.values() if not program.ended):
                 return woke
-            woke = self.wait_for_output((until if woke else limit) - time.monotonic()) or woke
+            woke = self.wait_for_output((pause_end if woke else limit) - time.monotonic()) or woke
             self._run(None, 0)
         return woke
 
     def _initialize_nodes(self) -> None:
         """Send the initialization messages. Each round starts when all nodes have answered the previous one."""
-        greetings = [self.setup.target.greetings(name, self.names) for name in self.names]  # type: ignore[attr-defined]
-        for turn in zip(*greetings, strict=True):
+        init_messages = [self.setup.target.greetings(name, self.names) for name in self.names]  # type: ignore[attr-defined]
+        for round_bodies in zip(*init_messages, strict=True):
             # Send this round's message to every node, and run each request's coroutine up to its wait for the reply.
-            asked = []
-            for name, body in zip(self.names, turn, strict=True):
+            requests = []
+            for name, body in zip(self.names, round_bodies, strict=True):
                 caller = Caller(self)
                 steps = caller.ask(name, body).__await__()
                 next(steps)
-                asked.append((name, caller, steps, body))
-            limit = time.monotonic() + float(self.setup.target.opt["ready_timeout"])
+                requests.append((name, caller, steps, body))
+            deadline = time.monotonic() + float(self.setup.target.opt["ready_timeout"])
             # Deliver messages until all have answered. If none is in transit, a node may still be starting, so wait in real
             # time.
-            while any(not caller.answered for _, caller, _, _ in asked):
+            while any(not caller.answered for _, caller, _, _ in requests):
                 if self._events:
                     self._deliver(heapq.heappop(self._events))
-                elif time.monotonic() > limit or all(program.ended for program in self.programs.values()) or not self._wait_for_timers(0.2):
-                    name, _, _, body = next(one for one in asked if not one[1].answered)
-                    if time.monotonic() < limit and not self.programs[name].ended:
+                elif (
+                    time.monotonic() > deadline
+                    or all(program.ended for program in self.programs.values())
+                    or not self._wait_for_timers(0.2)
+                ):
+                    name, _, _, body = next(request for request in requests if not request[1].answered)
+                    if time.monotonic() < deadline and not self.programs[name].ended:
                         continue
                     log_tail = self.programs[name].read_log_tail()
                     message_text = f"{name} did not answer {body['type']}{f'; it said last: {log_tail}' if log_tail else ''}"
                     raise SetupError(message_text, "nothing was run", "try it without --explore")
             # Finish the coroutines. One raises if its reply was an error.
-            for _, caller, steps, _ in asked:
+            for _, caller, steps, _ in requests:
                 try:
                     next(steps)
                 except StopIteration:
@@ -229,41 +233,45 @@ class Simulation:
         for program in self.programs.values():
             program.find_descendants()
 
-    def _run(self, load: Any, limit: int) -> None:
+    def _run(self, load: Any, max_ops: int) -> None:
         """Take a limited number of operations from the generator `load`, and process events until nothing is left to do.
 
         With no generator and a limit of 0, only deliver what is in transit.
         """
         self._load = lift(load) if load is not None else None
-        taken, next_at, first_sequence = 0, self.now, self._sequence
+        op_count, next_op_at, first_sequence = 0, self.now, self._sequence
         while True:
             # A node that is temporarily unavailable may need its own timers to recover, as in an election.
             if self._was_unavailable:
                 self._was_unavailable = False
                 self._wait_for_timers(UNAVAILABLE_WAIT_S)
-            due = self._events[0].at if self._events else None
+            next_event_at = self._events[0].at if self._events else None
             # The next operation is due no later than the next event, so it goes first.
-            if self._load is not None and taken < limit and (due is None or next_at <= due):
-                self._ctx.time = self.now = max(self.now, next_at)
-                op, following = self._load.op(self._ctx)
+            if self._load is not None and op_count < max_ops and (next_event_at is None or next_op_at <= next_event_at):
+                self._ctx.time = self.now = max(self.now, next_op_at)
+                op, next_generator = self._load.op(self._ctx)
                 if op is None:
                     self._load = None
                 elif op is not PENDING and op.time > self.now:
                     # The operation lies in the future. Keep the old generator state and ask again at that time.
-                    next_at = op.time
+                    next_op_at = op.time
                 elif op is not PENDING:
-                    self._load, taken = lift(following), taken + 1
+                    self._load, op_count = lift(next_generator), op_count + 1
                     self._invoke(op)
-                    next_at = self.now + (0 if self.delivery.is_reliable else self.delivery.sample_gap(taken))
-                elif due is None:
+                    next_op_at = self.now + (0 if self.delivery.is_reliable else self.delivery.sample_gap(op_count))
+                elif next_event_at is None:
                     return  # the generator is waiting, and no event is left that could unblock it
                 else:
                     # The generator is waiting, for example for a free thread. Ask again after the next event.
-                    next_at = due + 1
+                    next_op_at = next_event_at + 1
                 continue
             # Stop if no event is left, if the nodes never stop sending, or if all operations are complete. In the last case,
             # the messages in transit stay queued for the next phase.
-            if due is None or self._sequence - first_sequence > MAX_MESSAGES or (limit and self._load is None and not self._calls):
+            if (
+                next_event_at is None
+                or self._sequence - first_sequence > MAX_MESSAGES
+                or (max_ops and self._load is None and not self._calls)
+            ):
                 return
             event = heapq.heappop(self._events)
             if event.call is None:
@@ -329,36 +337,46 @@ class Simulation:
         try:
             next(call.steps)
             return
-        except StopIteration as end:
+        except StopIteration as stop:
             # The coroutine has returned, and StopIteration carries its result.
-            answer, ext = end.value if isinstance(end.value, Result) else (end.value, op.ext)
-            done = self.workload.complete(op, answer)
-            ended = Op(-1, 0, op.process, done.type, op.f, done.value, done.error, op.node, done.ext if done.ext is not None else ext)
+            answer, ext = stop.value if isinstance(stop.value, Result) else (stop.value, op.ext)
+            completed = self.workload.complete(op, answer)
+            completion = Op(
+                -1,
+                0,
+                op.process,
+                completed.type,
+                op.f,
+                completed.value,
+                completed.error,
+                op.node,
+                completed.ext if completed.ext is not None else ext,
+            )
         except Exception as error:  # as for any client, the exception decides between fail and info
-            ended = self._make_failure(op, error)
-        self._complete(call, ended)
+            completion = self._make_failure(op, error)
+        self._complete(call, completion)
 
     def _make_failure(self, op: Op, error: Exception) -> Op:
-        certain = isinstance(error, Definite) or op.f in self.workload.read_only
-        return Op(-1, 0, op.process, FAIL if certain else INFO, op.f, op.value, summarize_error(error), op.node, op.ext)
+        had_no_effect = isinstance(error, Definite) or op.f in self.workload.read_only
+        return Op(-1, 0, op.process, FAIL if had_no_effect else INFO, op.f, op.value, summarize_error(error), op.node, op.ext)
 
-    def _complete(self, call: _Call, done: Op) -> None:
+    def _complete(self, call: _Call, completion: Op) -> None:
         """Record a call's completion and free its thread."""
         call.ended = True
         thread = call.thread
         self._calls.pop(thread, None)
-        done.time, done.index = self.now, len(self.played.ops)
-        self.played.ops.append(done)
+        completion.time, completion.index = self.now, len(self.played.ops)
+        self.played.ops.append(completion)
         self._ctx.time, self._ctx.free = self.now, (*self._ctx.free, thread)
         if self._load is not None:
-            self._load = self._load.update(self._ctx, done)
+            self._load = self._load.update(self._ctx, completion)
         # Drop the client. Its successor gets a new name, so a late reply cannot reach a later operation.
-        if done.type != OK:
+        if completion.type != OK:
             self._clients_by_thread.pop(thread, None)
-            self._was_unavailable = UNAVAILABLE_ERROR in str(done.error) and not self.delivery.is_reliable
+            self._was_unavailable = UNAVAILABLE_ERROR in str(completion.error) and not self.delivery.is_reliable
         # The operation may still take effect, so its thread continues as a new process.
-        if done.type == INFO:
-            self._process_of[thread] = int(done.process) + self._ctx.clients
+        if completion.type == INFO:
+            self._process_of[thread] = int(completion.process) + self._ctx.clients
 
     def _route_output(self, node: str, lines: Sequence[bytes]) -> None:
         """Route the lines that a node wrote, and record protocol violations."""
@@ -368,13 +386,15 @@ class Simulation:
             except BadLine as error:
                 self.problem(node, "no-message", str(error))
                 continue
-            ends = (message.src, message.dest)  # src may be another participant if the node forwards a request
-            if not all(name in self.programs or name in self.services or is_client(name) for name in ends):
+            participants = (message.src, message.dest)  # src may be another participant if the node forwards a request
+            if not all(name in self.programs or name in self.services or is_client(name) for name in participants):
                 self.problem(node, "wrong-address", f"sent a message from {message.src!r} to {message.dest!r}")
                 continue
             body = bytes(message.body)
             self.send(node, message.dest, encode_envelope(message.src, message.dest, body), body)
-        if self.programs[node].ended and not any(kind == "unexpected-exit" and who == node for who, kind, _ in self.played.says):
+        if self.programs[node].ended and not any(
+            kind == "unexpected-exit" and reported_node == node for reported_node, kind, _ in self.played.says
+        ):
             self.played.says.append((node, "unexpected-exit", f"{node} ended; it said last: {self.programs[node].read_log_tail()}"))
 
     def _deliver(self, event: _Event) -> None:
@@ -415,10 +435,10 @@ class Simulation:
         due, lost = self.delivery.decide_delivery(name, src, dest, self.now, dest in self.programs and src in self.programs)
         heapq.heappush(self._events, _Event(due, self._sequence, self.now, src, dest, line, body, lost, name))
 
-    def _resume(self, call: _Call, client: str) -> None:
+    def _resume(self, call: _Call, client_name: str) -> None:
         """Continue the call if it belongs to the named client and its reply has arrived."""
         _, open_client = self._clients_by_thread.get(call.thread, ("", None))
-        if open_client is not None and open_client.caller.name == client and open_client.caller.answered:
+        if open_client is not None and open_client.caller.name == client_name and open_client.caller.answered:
             self._step(call)
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
@@ -433,7 +453,7 @@ class Simulation:
 
     def problem(self, node: str, kind: str, says: str) -> None:
         """Record a node's first protocol violation of each kind."""
-        if not any(who == node and known == kind for who, known, _ in self.played.says):
+        if not any(reported_node == node and reported_kind == kind for reported_node, reported_kind, _ in self.played.says):
             log_tail = self.programs[node].read_log_tail()
             self.played.says.append((node, kind, f"{node} {says}{f'; it said last: {log_tail}' if log_tail else ''}"))
 
@@ -452,8 +472,18 @@ class _ScriptedOps(Generator):
     def op(self, ctx: Context) -> tuple[Any, Any]:
         if not self.left:
             return None, None
-        for at, one in enumerate(self.left):
-            if one.thread in ctx.free:
-                op = Op(-1, max(ctx.time, one.at), ctx.process_of[one.thread], INVOKE, one.f, one.value, None, one.node, one.ext)
-                return op, _ScriptedOps(self.left[:at] + self.left[at + 1 :])
+        for position, planned in enumerate(self.left):
+            if planned.thread in ctx.free:
+                op = Op(
+                    -1,
+                    max(ctx.time, planned.at),
+                    ctx.process_of[planned.thread],
+                    INVOKE,
+                    planned.f,
+                    planned.value,
+                    None,
+                    planned.node,
+                    planned.ext,
+                )
+                return op, _ScriptedOps(self.left[:position] + self.left[position + 1 :])
         return PENDING, self

@@ -53,7 +53,7 @@ class _ForkedProcess:
         return 0
 
 
-class Starter:
+class ProgramStarter:
     """Starts one program as often as needed."""
 
     def __init__(self, argv: Sequence[str]) -> None:
@@ -76,8 +76,8 @@ class Starter:
         if self._socket is not None:
             request = msgspec.json.encode({"folder": str(folder), "arguments": self.argv[1:]})
             with contextlib.suppress(OSError, ValueError):
-                files = array.array("i", [stdin, stdout, stderr])
-                self._socket.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, files)])
+                fds = array.array("i", [stdin, stdout, stderr])
+                self._socket.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fds)])
                 return _ForkedProcess(int(self._socket.recv(32)))
             # The fork server did not answer, so start this and all later processes normally.
             self.close()
@@ -102,11 +102,11 @@ def _make_deterministic_env() -> dict[str, str]:
 def find_python_interpreter(program: str) -> str:
     """Return the path of the Python that runs this script, or "" if it is not a Python script or its #! line has options."""
     with open(program, "rb") as file:
-        found = _PYTHON_SHEBANG.match(file.readline(256).rstrip())
-    if found is None:
+        shebang = _PYTHON_SHEBANG.match(file.readline(256).rstrip())
+    if shebang is None:
         return ""
-    name = found[2].decode()
+    name = shebang[2].decode()
     with contextlib.suppress(OSError, subprocess.SubprocessError):  # `name` may be a shim for the real interpreter
-        done = subprocess.run([name, "-c", "import sys; print(sys.executable)"], capture_output=True, text=True, timeout=REPLY_TIMEOUT_S)
-        return done.stdout.strip()
+        result = subprocess.run([name, "-c", "import sys; print(sys.executable)"], capture_output=True, text=True, timeout=REPLY_TIMEOUT_S)
+        return result.stdout.strip()
     return ""

@@ -38,26 +38,26 @@ def build_fault_table(history: History) -> list[FaultRow]:
 def _build_row(fault: FaultInterval, history: History) -> FaultRow:
     value = fault.value if isinstance(fault.value, dict) else {}
     target = value.get("target")
-    given = ", ".join(f"{name} {_format_param(each)}" for name, each in (value.get("params") or {}).items() if each or each == 0)
+    params_text = ", ".join(f"{name} {_format_param(param)}" for name, param in (value.get("params") or {}).items() if param or param == 0)
     selected = ", ".join(map(str, target)) if isinstance(target, list) else target or ""
-    asked = f"{fault.kind} {selected}".strip() + (f" ({given})" if given else "")
+    requested = f"{fault.kind} {selected}".strip() + (f" ({params_text})" if params_text else "")
     if not fault.in_place:
-        return FaultRow(asked, "not done", fault.why or "no proof that it was in place", "", wrong=True)
+        return FaultRow(requested, "not done", fault.why or "no proof that it was in place", "", wrong=True)
     links, nodes = fault.evidence.get("pairs") or (), fault.evidence.get("nodes") or ()
-    where = f" on {format_count(len(links), 'link') if links else format_count(len(nodes), 'node')}" if links or nodes else ""
-    how = fault.evidence.get("mechanism") or value.get("mechanism")
-    proof = f"{how}, seen in place{where}" if how else f"seen in place{where}"
+    location = f" on {format_count(len(links), 'link') if links else format_count(len(nodes), 'node')}" if links or nodes else ""
+    mechanism = fault.evidence.get("mechanism") or value.get("mechanism")
+    proof = f"{mechanism}, seen in place{location}" if mechanism else f"seen in place{location}"
     dropped = _count_dropped(history.ops[fault.last].value) if fault.last is not None else 0
-    met = "nothing" if not fault.exercised else format_count(dropped, "drop") if dropped else "the system's traffic or its processes"
-    return FaultRow(asked, format_fault_phrase(fault), proof, met, wrong=not fault.exercised)
+    affected = "nothing" if not fault.exercised else format_count(dropped, "drop") if dropped else "the system's traffic or its processes"
+    return FaultRow(requested, format_fault_phrase(fault), proof, affected, wrong=not fault.exercised)
 
 
 def _format_param(value: Any) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value, enc_hook=str).decode()
 
 
-def _count_dropped(healed: Any) -> int:
+def _count_dropped(heal_value: Any) -> int:
     """Return the number of packets that the links dropped, from the value of the heal operation."""
-    evidence: Mapping[str, Any] = (healed.get("evidence") if isinstance(healed, dict) else None) or {}
+    evidence: Mapping[str, Any] = (heal_value.get("evidence") if isinstance(heal_value, dict) else None) or {}
     pairs = evidence.get("pairs")
     return sum(int(pair.get("dropped") or 0) for pair in pairs if isinstance(pair, dict)) if isinstance(pairs, list) else 0

@@ -49,14 +49,14 @@ def build_findings(history: History, results: Results) -> list[Finding]:
     faults = {fault.text(): fault for fault in fault_intervals(history)}
     kinds = [(anomaly.type, anomaly.kind) for anomaly in results.anomalies]
     # False sorts first, so the first anomaly of each kind moves to the front.
-    ranked = sorted(range(len(kinds)), key=lambda at: kinds.index(kinds[at]) != at)
-    chosen = [results.anomalies[at] for at in ranked[:MAX_FINDINGS]]
+    ranked = sorted(range(len(kinds)), key=lambda i: kinds.index(kinds[i]) != i)
+    chosen = [results.anomalies[i] for i in ranked[:MAX_FINDINGS]]
     return [
-        _build_finding(anomaly, history, faults, results.meanings)._replace(first=at < len(set(kinds))) for at, anomaly in enumerate(chosen)
+        _build_finding(anomaly, history, faults, results.meanings)._replace(first=i < len(set(kinds))) for i, anomaly in enumerate(chosen)
     ]
 
 
-def _build_finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInterval], own: Mapping[str, str]) -> Finding:
+def _build_finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInterval], user_meanings: Mapping[str, str]) -> Finding:
     times = [history.ops[index].time / 1e9 for index in anomaly.ops]
     name = anomaly.kind if anomaly.type == "nonlinearizable" and anomaly.kind else anomaly.type
     key = f", key {anomaly.key}" if anomaly.key is not None else ""
@@ -65,7 +65,7 @@ def _build_finding(anomaly: Anomaly, history: History, faults: Mapping[str, Faul
     active_faults = [faults[text] for text in anomaly.faults[:MAX_FAULTS] if text in faults]
     return Finding(
         f"{name}{key}",
-        describe_anomaly(anomaly, own),
+        describe_anomaly(anomaly, user_meanings),
         anomaly.message,
         min(times) if timed else None,
         max(times) if timed else None,
@@ -100,29 +100,33 @@ def _build_fault_row(fault: FaultInterval) -> TimelineRow:
 def _describe_candidates(anomaly: Anomaly) -> dict[int, str]:
     """Describe, by invocation index, why each candidate operation cannot come next, or in which states it could."""
     descriptions = {}
-    for one in anomaly.witness.get("next") or ():
-        refused = [f"it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:MAX_STATES]]
-        fits = [f"it {state}" for state in one.get("possible", [])[:MAX_STATES]]
-        descriptions[one["call"]] = (
-            f"could come next where {' or '.join(fits)}" if fits else f"cannot come next: {'; '.join(refused)}" if refused else ""
+    for candidate in anomaly.witness.get("next") or ():
+        refused = [f"it {refusal['state']}: {refusal['why']}" for refusal in candidate.get("impossible", [])[:MAX_STATES]]
+        possible_states = [f"it {state}" for state in candidate.get("possible", [])[:MAX_STATES]]
+        descriptions[candidate["call"]] = (
+            f"could come next where {' or '.join(possible_states)}"
+            if possible_states
+            else f"cannot come next: {'; '.join(refused)}"
+            if refused
+            else ""
         )
     return descriptions
 
 
-def _lay_out_bars(rows: Sequence[TimelineRow], refusals: Mapping[int, str]) -> Iterable[dict[str, Any]]:
+def _lay_out_bars(rows: Sequence[TimelineRow], notes_by_invocation: Mapping[int, str]) -> Iterable[dict[str, Any]]:
     """Yield the shapes of the timeline in order of their start. The axis shows only order, not duration."""
-    position = {index: at for at, index in enumerate(sorted({index for row in rows for index in row[:2] if index is not None}))}
+    position = {index: i for i, index in enumerate(sorted({index for row in rows for index in row[:2] if index is not None}))}
     step = (WIDTH - 40) / len(position)
-    for at, row in enumerate(sorted(rows)):
+    for i, row in enumerate(sorted(rows)):
         begin, end = position[row.first], position[row.last] if row.last is not None else len(position)
         yield {
             "x": round(10 + begin * step),
-            "y": at * ROW_HEIGHT,
+            "y": i * ROW_HEIGHT,
             "width": max(6, round((end - begin) * step)),
             "open": row.last is None,
             "outcome": row.outcome,
             "label": row.label if len(row.label) <= MAX_LABEL_CHARS else f"{row.label[:MAX_LABEL_CHARS]}…",
-            "why": refusals.get(row.first, ""),
+            "why": notes_by_invocation.get(row.first, ""),
             "ops": f"#{row.first}" + (f" to #{row.last}" if row.last is not None else ", its end is unknown"),
         }
 
@@ -136,8 +140,8 @@ def _lay_out_cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
     size = 2 * radius + 120
     height = 120 if len(names) == 2 else size
     position = {}
-    for at, name in enumerate(names):
-        angle = 2 * math.pi * at / len(names) - (math.pi if len(names) == 2 else math.pi / 2)  # two stand side by side
+    for i, name in enumerate(names):
+        angle = 2 * math.pi * i / len(names) - (math.pi if len(names) == 2 else math.pi / 2)  # two stand side by side
         position[name] = (size / 2 + radius * math.cos(angle), height / 2 + radius * math.sin(angle))
     edges = []
     for edge in drawing.edges:

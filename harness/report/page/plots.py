@@ -74,17 +74,17 @@ class Calls:
 def build_plots(history: History, run: RunData, findings: Sequence[Finding], failures: list[str] | None = None) -> Any:
     """Return a column of all plots that the run has data for. A plot that fails is left out and added to `failures`."""
     results, events, calls, faults = run.results, run.events, Calls(history), fault_intervals(history)
-    span = Range1d(0, calls.duration or 1, name="time")
-    makers: list[tuple[str, Callable[[], Iterable[Any]]]] = [
-        ("faults", lambda: [_plot_faults(faults, events, results, findings, span)]),
-        ("operations", lambda: [_plot_operations(calls, span)]),
-        ("latency", partial(_plot_latency, calls, span)),
-        ("operations by node", partial(_plot_by_node, calls, results, span)),
-        ("primaries", partial(_plot_primaries, events, span, calls.duration)),
-        *((panel.title, partial(_plot_panel, panel, span)) for panel in collect_panels(run) if panel.plot),
+    time_axis = Range1d(0, calls.duration or 1, name="time")
+    plotters: list[tuple[str, Callable[[], Iterable[Any]]]] = [
+        ("faults", lambda: [_plot_faults(faults, events, results, findings, time_axis)]),
+        ("operations", lambda: [_plot_operations(calls, time_axis)]),
+        ("latency", partial(_plot_latency, calls, time_axis)),
+        ("operations by node", partial(_plot_by_node, calls, results, time_axis)),
+        ("primaries", partial(_plot_primaries, events, time_axis, calls.duration)),
+        *((panel.title, partial(_plot_panel, panel, time_axis)) for panel in collect_panels(run) if panel.plot),
     ]
     figures: list[Any] = []
-    for name, make in makers:
+    for name, make in plotters:
         with isolate_failure(f"the plot of {name}", results.path) as failed:
             figures += list(make())
         if failures is not None:
@@ -101,10 +101,10 @@ def build_plots(history: History, run: RunData, findings: Sequence[Finding], fai
     return column(*figures, sizing_mode="stretch_width", name="plots")
 
 
-def _make_plot(title: str, span: Range1d, height: int, **more: Any) -> Any:
+def _make_plot(title: str, time_axis: Range1d, height: int, **more: Any) -> Any:
     pan, wheel = PanTool(dimensions="width"), WheelZoomTool(dimensions="width", modifiers="ctrl")  # the wheel alone scrolls the page
     tools = [pan, wheel, BoxZoomTool(dimensions="width"), ResetTool(), SaveTool()]
-    plot = figure(title=title, height=height, x_range=span, tools=tools, active_drag=pan, sizing_mode="stretch_width", **more)
+    plot = figure(title=title, height=height, x_range=time_axis, tools=tools, active_drag=pan, sizing_mode="stretch_width", **more)
     plot.background_fill_alpha = plot.border_fill_alpha = 0
     plot.outline_line_color = None
     plot.title.text_color = GREY
@@ -128,33 +128,33 @@ def _style_legend(plot: Any) -> None:
 
 
 def _plot_faults(
-    faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], span: Range1d
+    faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], time_axis: Range1d
 ) -> Any:
     """Plot one lane each for the run's phases, every kind of fault, and the anomalies."""
     kinds = list(dict.fromkeys(fault.kind for fault in faults))
     lanes = ["findings", *reversed(kinds), "phases"]
-    plot = _make_plot("What happened", span, 60 + 22 * len(lanes), y_range=lanes)
+    plot = _make_plot("What happened", time_axis, 60 + 22 * len(lanes), y_range=lanes)
     phases = [event for event in events if event["event"] == "phase"]
-    ends = [*(event["time"] for event in phases[1:]), span.end * 1e9]  # a run that was killed has no last phase
+    ends = [*(event["time"] for event in phases[1:]), time_axis.end * 1e9]  # a run that was killed has no last phase
     rows = [
-        ("phases", event["time"] / 1e9, end / 1e9, PHASE_COLOURS[at % 2], event["phase"])
-        for at, (event, end) in enumerate(zip(phases, ends, strict=False))
+        ("phases", event["time"] / 1e9, end / 1e9, PHASE_COLOURS[i % 2], event["phase"])
+        for i, (event, end) in enumerate(zip(phases, ends, strict=False))
     ]
     for fault in faults:
-        end = fault.end / 1e9 if fault.end is not None else span.end
+        end = fault.end / 1e9 if fault.end is not None else time_axis.end
         colour = COLOURS[1] if fault.in_place and fault.exercised else COLOURS[4] if fault.in_place else GREY
-        how = (
+        status_note = (
             ""
             if fault.in_place and fault.exercised
             else "; never met the system's traffic"
             if fault.in_place
             else f"; not in place: {fault.why}"
         )
-        rows.append((fault.kind, fault.start / 1e9, end, colour, label_nodes(format_fault_phrase(fault), results.nodes) + how))
+        rows.append((fault.kind, fault.start / 1e9, end, colour, label_nodes(format_fault_phrase(fault), results.nodes) + status_note))
     names = ("lane", "left", "right", "colour", "says")
     source = ColumnDataSource(dict(zip(names, map(list, zip(*rows, strict=True)), strict=True)) if rows else {name: [] for name in names})
     bars = plot.hbar(y="lane", left="left", right="right", height=0.7, color="colour", alpha=0.7, source=source)
-    wide = [row for row in rows if row[0] == "phases" and row[2] - row[1] > 0.06 * (span.end or 1)]
+    wide = [row for row in rows if row[0] == "phases" and row[2] - row[1] > 0.06 * (time_axis.end or 1)]
     plot.text(
         x=[row[1] for row in wide],
         y=["phases"] * len(wide),
@@ -168,27 +168,27 @@ def _plot_faults(
     marks = ColumnDataSource(
         {"x": [f.end for f in timed], "lane": ["findings"] * len(timed), "says": [f"{f.title}: {f.means}" for f in timed]}
     )
-    found = plot.scatter(x="x", y="lane", size=12, marker="triangle", color=COLOURS[3], source=marks)
-    plot.add_tools(HoverTool(renderers=[bars, found], tooltips=[("", "@says")]))
+    markers = plot.scatter(x="x", y="lane", size=12, marker="triangle", color=COLOURS[3], source=marks)
+    plot.add_tools(HoverTool(renderers=[bars, markers], tooltips=[("", "@says")]))
     return plot
 
 
-def _plot_operations(calls: Calls, span: Range1d) -> Any:
+def _plot_operations(calls: Calls, time_axis: Range1d) -> Any:
     """Plot a bar for each operation, in the row of its process. In a large run, adjacent bars are merged until the user zooms in."""
     rows = int(calls.row.max()) + 1 if len(calls.row) else 1
-    plot = _make_plot("Operations by process", span, min(440, 100 + 12 * min(rows, 28)))
+    plot = _make_plot("Operations by process", time_axis, min(440, 100 + 12 * min(rows, 28)))
     plot.yaxis.visible = False
     for outcome, colour in OUTCOME_COLOURS.items():
         mask = calls.outcome == KINDS[outcome]
         if mask.any():
-            each = Bars(calls.row[mask], calls.begin[mask], calls.end[mask])
-            joined = each.merge_adjacent((calls.duration or 1) / PIXELS) if len(each.row) > MAX_UNMERGED_BARS else each
-            source = joined.source()
-            if joined is not each and len(each.row) <= MAX_DETAIL_BARS:
-                args = {"time": span, "now": source, "other": each.source(), "near": (calls.duration or 1) / DETAIL_ZOOM}
+            detailed = Bars(calls.row[mask], calls.begin[mask], calls.end[mask])
+            merged = detailed.merge_adjacent((calls.duration or 1) / PIXELS) if len(detailed.row) > MAX_UNMERGED_BARS else detailed
+            source = merged.source()
+            if merged is not detailed and len(detailed.row) <= MAX_DETAIL_BARS:
+                args = {"time": time_axis, "now": source, "other": detailed.source(), "near": (calls.duration or 1) / DETAIL_ZOOM}
                 callback = CustomJS(args=args, code=SWAP_DETAIL_JS)
-                span.js_on_change("start", callback)
-                span.js_on_change("end", callback)
+                time_axis.js_on_change("start", callback)
+                time_axis.js_on_change("end", callback)
             plot.hbar(
                 y="y", left="left", right="right", height=0.8, fill_color=colour, line_color=colour, legend_label=outcome, source=source
             )
@@ -220,48 +220,50 @@ class Bars(NamedTuple):
         order = np.lexsort((self.begin, self.row))
         row, begin, end = self.row[order], self.begin[order], self.end[order]
         # A merged bar starts wherever the row changes or the gap is too large, and ends at the latest end in its group.
-        first = np.flatnonzero(np.r_[True, (row[1:] != row[:-1]) | (begin[1:] - end[:-1] > gap)])
-        return Bars(row[first], begin[first], np.maximum.reduceat(end, first))
+        group_starts = np.flatnonzero(np.r_[True, (row[1:] != row[:-1]) | (begin[1:] - end[:-1] > gap)])
+        return Bars(row[group_starts], begin[group_starts], np.maximum.reduceat(end, group_starts))
 
 
-def _plot_latency(calls: Calls, span: Range1d) -> Iterator[Any]:
+def _plot_latency(calls: Calls, time_axis: Range1d) -> Iterator[Any]:
     """Plot latency quantiles of the successful operations."""
-    done = calls.outcome == KINDS["ok"]
-    if not done.any():
+    succeeded = calls.outcome == KINDS["ok"]
+    if not succeeded.any():
         return
-    plot = _make_plot("Latency of ok operations, ms", span, 220, y_axis_type="log")
+    plot = _make_plot("Latency of ok operations, ms", time_axis, 220, y_axis_type="log")
     plot.yaxis.formatter = NumeralTickFormatter(format="0.[000]")
-    begin, took = calls.begin[done], np.maximum((calls.end - calls.begin)[done] * 1000, 0.001)
+    begin, latency_ms = calls.begin[succeeded], np.maximum((calls.end - calls.begin)[succeeded] * 1000, 0.001)
     # Put the operations into equal time slots by their start, and split the latencies into one array per slot.
     slot = np.minimum((begin / (calls.duration or 1) * LINE_POINTS).astype(int), LINE_POINTS - 1)
     middle = (np.arange(LINE_POINTS) + 0.5) * (calls.duration or 1) / LINE_POINTS
-    parts = np.split(took[np.argsort(slot, kind="stable")], np.cumsum(np.bincount(slot, minlength=LINE_POINTS))[:-1])
+    latencies_by_slot = np.split(latency_ms[np.argsort(slot, kind="stable")], np.cumsum(np.bincount(slot, minlength=LINE_POINTS))[:-1])
     for quantile, colour in zip(QUANTILES, COLOURS, strict=False):
-        values = [float(np.percentile(part, quantile)) if len(part) else np.nan for part in parts]  # no line where nothing succeeded
+        values = [
+            float(np.percentile(part, quantile)) if len(part) else np.nan for part in latencies_by_slot
+        ]  # no line where nothing succeeded
         plot.line(middle, values, color=colour, legend_label=f"{quantile} %", width=2)
     _style_legend(plot)
     yield plot
 
 
-def _plot_by_node(calls: Calls, results: Results, span: Range1d) -> Iterator[Any]:
+def _plot_by_node(calls: Calls, results: Results, time_axis: Range1d) -> Iterator[Any]:
     """Plot the successful and unsuccessful operations per second on each node."""
     if not len(calls.begin):
         return
-    plot = _make_plot("Operations/s by node (dashed: not ok)", span, 220)
+    plot = _make_plot("Operations/s by node (dashed: not ok)", time_axis, 220)
     edges = np.linspace(0, calls.duration or 1, LINE_POINTS + 1)
     middle, width = (edges[1:] + edges[:-1]) / 2, edges[1] - edges[0]
     succeeded = calls.outcome == KINDS["ok"]
-    for at, node in enumerate(list(calls.nodes)[:MAX_NODES]):
+    for i, node in enumerate(list(calls.nodes)[:MAX_NODES]):
         name = _shorten_legend_name(results.nodes.get(node, node) or "no node")
         for dash, mask in (("solid", succeeded), ("dashed", ~succeeded)):
             if (mask := mask & (calls.node == calls.nodes[node])).any():
                 counts = np.histogram(calls.end[mask], edges)[0] / width
-                plot.line(middle, counts, color=COLOURS[at % len(COLOURS)], legend_label=name, line_dash=dash, width=2)
+                plot.line(middle, counts, color=COLOURS[i % len(COLOURS)], legend_label=name, line_dash=dash, width=2)
     _style_legend(plot)
     yield plot
 
 
-def _plot_primaries(events: Sequence[Event], span: Range1d, duration: float) -> Iterator[Any]:
+def _plot_primaries(events: Sequence[Event], time_axis: Range1d, duration: float) -> Iterator[Any]:
     """Plot which nodes claimed to be primary when, if that changed."""
     changes = [event for event in events if event["event"] == "primary-changed"]
     if len(changes) < 2:
@@ -269,17 +271,17 @@ def _plot_primaries(events: Sequence[Event], span: Range1d, duration: float) -> 
     ends = [*(event["time"] / 1e9 for event in changes[1:]), duration]
     rows = [(node, event["time"] / 1e9, end) for event, end in zip(changes, ends, strict=True) for node in event["primaries"]]
     nodes = sorted({node for node, _, _ in rows}, reverse=True)
-    plot = _make_plot("Nodes that called themselves the primary", span, 60 + 24 * len(nodes), y_range=nodes)
+    plot = _make_plot("Nodes that called themselves the primary", time_axis, 60 + 24 * len(nodes), y_range=nodes)
     lane, left, right = map(list, zip(*rows, strict=True))
     plot.hbar(y=lane, left=left, right=right, height=0.6, color=COLOURS[2], alpha=0.8)
     yield plot
 
 
-def _plot_panel(panel: Panel, span: Range1d) -> Iterator[Any]:
+def _plot_panel(panel: Panel, time_axis: Range1d) -> Iterator[Any]:
     """Plot the lines of a panel."""
-    plot = _make_plot(f"{panel.title}, {panel.unit}", span, 200)
-    for at, (name, points) in enumerate(panel.plot.items()):
-        plot.line(*map(list, zip(*points, strict=True)), color=COLOURS[at % len(COLOURS)], legend_label=_shorten_legend_name(name), width=2)
+    plot = _make_plot(f"{panel.title}, {panel.unit}", time_axis, 200)
+    for i, (name, points) in enumerate(panel.plot.items()):
+        plot.line(*map(list, zip(*points, strict=True)), color=COLOURS[i % len(COLOURS)], legend_label=_shorten_legend_name(name), width=2)
     _style_legend(plot)
     yield plot
 

@@ -91,11 +91,11 @@ def render_page(case: Case, results: Results) -> str:
 
 def _prepare_finding(finding: Finding, results: Results) -> dict[str, Any]:
     """Convert a finding for the template, using the user's node names everywhere except in quoted logs."""
-    shown = {
+    fields = {
         name: _make_printable(label_nodes_in_data(value, results.nodes)) for name, value in finding._asdict().items() if name != "wrote"
     }
     return {
-        **shown,
+        **fields,
         "wrote": [(results.nodes.get(line.node, line.node), f"{line.at_s:.1f}", escape_line(line.text)) for line in finding.wrote],
     }
 
@@ -103,9 +103,9 @@ def _prepare_finding(finding: Finding, results: Results) -> dict[str, Any]:
 def _make_printable(value: Any) -> Any:
     """Make all strings in a nested value printable, keeping their line breaks."""
     if isinstance(value, dict):
-        return {name: _make_printable(each) for name, each in value.items()}
+        return {name: _make_printable(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_make_printable(each) for each in value]
+        return [_make_printable(item) for item in value]
     return escape_lines(value) if isinstance(value, str) else value
 
 

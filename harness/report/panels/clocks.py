@@ -22,8 +22,10 @@ def panel(run: RunData) -> Iterable[Panel]:
     events = [label_nodes_in_data(event, run.results.nodes) if event["event"] == "offset" else event for event in run.events]
     if table := format_clock_table(events):
         lines = _collect_offsets(events)
-        wrong = any(abs(value) > PLOT_THRESHOLD_MS for line in lines.values() for _, value in line)
-        yield Panel("Clocks", table, table, "![how far each node's clock was off](clocks.svg)", lines if wrong else {}, "ms ahead")
+        is_any_clock_off = any(abs(value) > PLOT_THRESHOLD_MS for line in lines.values() for _, value in line)
+        yield Panel(
+            "Clocks", table, table, "![how far each node's clock was off](clocks.svg)", lines if is_any_clock_off else {}, "ms ahead"
+        )
 
 
 def format_clock_table(events: Sequence[Event]) -> list[str]:
@@ -46,12 +48,12 @@ def format_clock_table(events: Sequence[Event]) -> list[str]:
 
 
 def _format_largest_offset(samples: Sequence[Event], node: str) -> str:
-    read = [sample["nodes"][node] for sample in samples if node in sample["nodes"]]
-    if not read:
+    intervals = [sample["nodes"][node] for sample in samples if node in sample["nodes"]]
+    if not intervals:
         why = next((sample["unread"][node] for sample in samples if node in sample.get("unread", {})), "")
         return "not read" if why else "-"
     # Choose the interval that is furthest from zero, and among equals the narrowest.
-    low, high = max(read, key=lambda interval: (max(interval[0], -interval[1], 0.0), interval[0] - interval[1]))
+    low, high = max(intervals, key=lambda interval: (max(interval[0], -interval[1], 0.0), interval[0] - interval[1]))
     # Adding 0.0 turns -0.0 into 0.0.
     return f"{round((low + high) / 2, 1) + 0.0:+.1f} ± {(high - low) / 2:.1f}"
 

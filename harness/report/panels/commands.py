@@ -27,13 +27,15 @@ def panel(run: RunData) -> Iterable[Panel]:
 def summarize_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a summary line for each command and node."""
     for command in commands:
-        what = f"{format_command_name(command)} at {command['at_s']:g} s"
+        heading = f"{format_command_name(command)} at {command['at_s']:g} s"
         if not command["nodes"]:
-            yield f"{what} has no exit code: {escape_file_name(command['why'])[:MAX_LINE_CHARS]}"
-        for node, end in command["nodes"].items():
-            first, other = ("err", "out") if end["code"] else ("out", "err")
-            last = _get_last_line(end[first]) or _get_last_line(end[other])
-            yield f"{what}, {_format_location(command)} {node}: exit code {end['code']}" + (f"; {LAST_OUTPUT_MARKER}{last}" if last else "")
+            yield f"{heading} has no exit code: {escape_file_name(command['why'])[:MAX_LINE_CHARS]}"
+        for node, outcome in command["nodes"].items():
+            preferred_stream, other_stream = ("err", "out") if outcome["code"] else ("out", "err")
+            last = _get_last_line(outcome[preferred_stream]) or _get_last_line(outcome[other_stream])
+            yield f"{heading}, {_format_location(command)} {node}: exit code {outcome['code']}" + (
+                f"; {LAST_OUTPUT_MARKER}{last}" if last else ""
+            )
 
 
 def format_command_output(commands: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[str]:
@@ -45,10 +47,10 @@ def format_command_output(commands: Sequence[Mapping[str, Any]], names: Mapping[
         yield from (f"    $ {escape_file_name(line)}" for line in command["run"].strip().splitlines())
         if not command["nodes"]:
             yield f"    no exit code: {_to_one_line(command['why'])}"
-        for node, end in command["nodes"].items():
-            yield f"    {_format_location(command)} {names.get(node, node)}: exit code {end['code']}"
+        for node, outcome in command["nodes"].items():
+            yield f"    {_format_location(command)} {names.get(node, node)}: exit code {outcome['code']}"
             for stream in ("out", "err"):
-                yield from (f"      {stream}  {escape_file_name(line)}" for line in str(end[stream] or "").splitlines())
+                yield from (f"      {stream}  {escape_file_name(line)}" for line in str(outcome[stream] or "").splitlines())
 
 
 def _format_location(command: Mapping[str, Any]) -> str:

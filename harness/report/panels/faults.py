@@ -31,8 +31,8 @@ def panel(run: RunData) -> Iterable[Panel]:
 
 
 def _describe_cluster(coverage: Mapping[str, Any]) -> Iterator[str]:
-    if where := coverage.get("cluster"):
-        yield f"cluster {where}"
+    if cluster := coverage.get("cluster"):
+        yield f"cluster {cluster}"
 
 
 def _describe_fault_kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
@@ -42,9 +42,9 @@ def _describe_fault_kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
         if not facts["possible"]:
             yield f"{kind}: cannot be made here: {facts['why']}"
             continue
-        how = f" (by {facts['mechanism']})" if facts.get("mechanism") else ""
+        mechanism_text = f" (by {facts['mechanism']})" if facts.get("mechanism") else ""
         counts = f"{facts['asked']} tried, {facts['in_place']} in place by probe, {facts['exercised']} exercised"
-        yield f"{kind}{how}: {counts}{_describe_failed_injections(facts)}"
+        yield f"{kind}{mechanism_text}: {counts}{_describe_failed_injections(facts)}"
         if intact := facts.get("left_whole"):
             yield f"{kind} left whole the links of {format_exclusions(intact.items())}"
         if also_affected := facts.get("along"):
@@ -60,13 +60,13 @@ def _describe_gaps_and_aftermath(coverage: Mapping[str, Any]) -> Iterator[str]:
     if without_clients := coverage.get("apart"):
         yield f"no client talked to {format_exclusions(without_clients.items())}"
     if unreachable := coverage.get("out_of_reach"):
-        yield f"no fault could reach {format_exclusions((each['name'], each['why']) for each in unreachable)}"
+        yield f"no fault could reach {format_exclusions((entry['name'], entry['why']) for entry in unreachable)}"
     if moved := coverage.get("primary_moved"):
         yield (
             f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when its "
             "fault is over"
         )
-    yield from (str(says) for says in coverage.get("idle_lines") or ())
+    yield from (str(message) for message in coverage.get("idle_lines") or ())
     if damaged := coverage.get("damaged"):
         yield f"{DAMAGE_REMAINS}: {format_damaged_files(damaged)}"
 

@@ -11,5 +11,5 @@ def panel(run: RunData) -> Iterable[Panel]:
     """Yield a panel with one line of counts."""
     facts = run.results.checkers.get("stats", {}).get("facts") or {}
     if by_f := facts.get("by_f"):
-        shown = "; ".join(f"{f} {c['ok']} ok, {c['fail']} fail, {c['info']} info" for f, c in by_f.items())
-        yield Panel("Operations", [f"{facts['ops']} ops: {shown}"])
+        counts_text = "; ".join(f"{f} {counts['ok']} ok, {counts['fail']} fail, {counts['info']} info" for f, counts in by_f.items())
+        yield Panel("Operations", [f"{facts['ops']} ops: {counts_text}"])

@@ -18,12 +18,12 @@ def panel(run: RunData) -> Iterable[Panel]:
         )
 
         convergence = run.results.convergence  # older runs lack the time series
-        held = {node: _to_points(course) for node, course in (convergence.get("held") or {}).items()}
-        if any(entries for line in held.values() for _, entries in line):
-            yield Panel("Data on each node", plot=held, unit="entries")
-        course = _to_points(convergence.get("course") or ())
-        if any(entries for _, entries in course):
-            yield Panel("Differences between replicas", plot={"entries that differ": course}, unit="entries")
+        entries_by_node = {node: _to_points(samples) for node, samples in (convergence.get("held") or {}).items()}
+        if any(entries for line in entries_by_node.values() for _, entries in line):
+            yield Panel("Data on each node", plot=entries_by_node, unit="entries")
+        samples = _to_points(convergence.get("course") or ())
+        if any(entries for _, entries in samples):
+            yield Panel("Differences between replicas", plot={"entries that differ": samples}, unit="entries")
         yield Panel("Replicas", format_convergence(convergence, "replica-divergence" in run.results.counts))
 
 

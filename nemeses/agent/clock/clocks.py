@@ -67,31 +67,31 @@ class ProcessClock(ProcessValue):
     name = "clock"
     watched = False  # only harnesses patch clocks, so an unexpected value must not become the original
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return the parameters of the process's patch, or [] if it is not patched."""
-        params = vdso.read_params(process_from_key(where).pid)
+        params = vdso.read_params(process_from_key(key).pid)
         return [] if params is None else list(params)
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Patch the process with these parameters, or remove the patch if `value` is empty."""
-        pid = process_from_key(where).pid
+        pid = process_from_key(key).pid
         if value:
             vdso.install_patch(pid, Params(*value), OWNER_MARK)
         else:
             vdso.remove_patch(pid)
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the parameters for the sum of all claimants' changes."""
         # Sorting orders the changes by start time, so every harness picks the same strobe: the newest.
-        return list(combine(sorted(Change(*each) for want in wants for each in want), time.time_ns()))
+        return list(combine(sorted(Change(*change) for request in requests for change in request), time.time_ns()))
 
-    def original(self, where: str, now: Any, entries: Any) -> Any:
+    def original(self, key: str, current: Any, entries: Any) -> Any:
         """Return [], because the original of every clock is the true time."""
         return []
 
-    def is_inherited(self, process: Process, now: Any, entry: Entry) -> bool:
+    def is_inherited(self, process: Process, current: Any, entry: Entry) -> bool:
         """Return True if the process is patched: a patch that nobody claims was inherited through fork."""
-        return bool(now)
+        return bool(current)
 
 
 register_kind(ProcessClock())
@@ -135,9 +135,9 @@ class Clocks:
         failures: list[str] = []
         for node in changes:
             # Look before releasing the claims, while the patches are still there.
-            before = self._patched.get(node, set())
-            skewed = [process.pid for process in before if process.is_alive() and _is_skewed(process.pid)]
-            report[node] = {"patched": len(before), "skewed_at_end": sorted(skewed)}
+            patched = self._patched.get(node, set())
+            skewed = [process.pid for process in patched if process.is_alive() and _is_skewed(process.pid)]
+            report[node] = {"patched": len(patched), "skewed_at_end": sorted(skewed)}
             reasons, notes = self._release(node)
             failures += reasons
             if notes:
@@ -157,8 +157,8 @@ class Clocks:
             return [], []
         place = self._places.pop(node)
         # Include the current processes: a child forked since the last sweep has inherited the patch.
-        known = self._patched.pop(node, set()) | set(node_processes(place["pids"], place["netns"]))
-        failures, notes = summarize_release(node, self._claims.release("clock", map(process_key, known)), still="changes its clock")
+        processes = self._patched.pop(node, set()) | set(node_processes(place["pids"], place["netns"]))
+        failures, notes = summarize_release(node, self._claims.release("clock", map(process_key, processes)), still="changes its clock")
         return failures, notes
 
     def reapply(self, places: dict[str, Any]) -> None:
@@ -191,32 +191,32 @@ class Clocks:
 
     def _patch_node(self, node: str) -> None:
         """Claim the node's requested changes for each of its current processes, and record which were patched and which refused."""
-        place, wants = self._places[node], self._requested_changes(node)
-        if not wants:
+        place, requests = self._places[node], self._requested_changes(node)
+        if not requests:
             return
-        taken = self._claim(node_processes(place["pids"], place["netns"]), wants)
-        for process, each in taken.items():
+        claim_results = self._claim(node_processes(place["pids"], place["netns"]), requests)
+        for process, each in claim_results.items():
             if each.why and process.is_alive():
                 self._refused[node] = f"{node}: the clock of process {process.pid} cannot be changed: {each.why}"
-        self._patched.setdefault(node, set()).update(process for process, each in taken.items() if not each.why)
+        self._patched.setdefault(node, set()).update(process for process, each in claim_results.items() if not each.why)
 
-    def _claim(self, processes: Iterable[Process], wants: list[list[int]]) -> dict[Process, ClaimResult]:
-        places = {process_key(process): process for process in processes}
-        return {places[where]: each for where, each in self._claims.acquire("clock", dict.fromkeys(places, wants)).items()}
+    def _claim(self, processes: Iterable[Process], requests: list[list[int]]) -> dict[Process, ClaimResult]:
+        process_by_key = {process_key(process): process for process in processes}
+        return {process_by_key[key]: each for key, each in self._claims.acquire("clock", dict.fromkeys(process_by_key, requests)).items()}
 
     def _verify(self, node: str) -> dict[str, Any]:
         """Run the clock code of each of the node's processes, check that all show the requested time, and return the evidence."""
         place = self._places[node]
-        found = node_processes(place["pids"], place["netns"])
-        pids = [process.pid for process in found]
+        processes = node_processes(place["pids"], place["netns"])
+        pids = [process.pid for process in processes]
         if not pids:
             return {"pids": [], "in_place": False, "why": f"{node} has no process: its service is down"}
-        mismatch, readings, others = "", dict[int, ClockReading](), set[str]()
+        mismatch, readings, other_runs = "", dict[int, ClockReading](), set[str]()
         for _ in range(MAX_VERIFY_ATTEMPTS):
-            taken = self._claim(found, self._requested_changes(node))  # another harness may have changed the sum
-            others = {run for each in taken.values() for run in each.others}
+            claim_results = self._claim(processes, self._requested_changes(node))  # another harness may have changed the sum
+            other_runs = {run for each in claim_results.values() for run in each.others}
             mismatch, readings = _compare_clocks(
-                {process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids
+                {process.pid: Params(*each.value) for process, each in claim_results.items() if not each.why}, pids
             )
             if not mismatch:
                 break
@@ -226,14 +226,14 @@ class Clocks:
             "in_place": not mismatch,
             "proof": "its clock code, run in a child",
         }
-        if others:
-            report["note"] = f"with what another harness (run {', '.join(sorted(others))}) asks of it"
+        if other_runs:
+            report["note"] = f"with what another harness (run {', '.join(sorted(other_runs))}) asks of it"
         refused = self._refused.pop(node, "")
         return {**report, "why": refused or f"{node}: {mismatch}"} if mismatch else report
 
     def describe_active(self) -> list[str]:
         """Return a description of each process whose clock this run has skewed."""
-        return [f"the clock of process {process_from_key(where).pid} is wrong" for _, where, _ in self._claims.own_claims("clock")]
+        return [f"the clock of process {process_from_key(key).pid} is wrong" for _, key, _ in self._claims.own_claims("clock")]
 
 
 def _parse_change(request: dict[str, Any], now: int) -> Change:
@@ -258,7 +258,7 @@ def _is_skewed(pid: int) -> bool:
         return False
 
 
-def _compare_clocks(wanted: dict[int, Params], pids: list[int]) -> tuple[str, dict[int, ClockReading]]:
+def _compare_clocks(expected: dict[int, Params], pids: list[int]) -> tuple[str, dict[int, ClockReading]]:
     """Compare each process's clock with its expected parameters. Return (the first mismatch or "", the readings by pid)."""
     images = {}
     for pid in pids:
@@ -268,9 +268,9 @@ def _compare_clocks(wanted: dict[int, Params], pids: list[int]) -> tuple[str, di
             continue  # the process has exited or is 32-bit; reported below
     readings = read_clocks(images)
     for pid in pids:
-        if pid not in readings or pid not in wanted:
+        if pid not in readings or pid not in expected:
             return f"the clock of process {pid} could not be read", readings
-        (before, observed, after), params = readings[pid], wanted[pid]
+        (before, observed, after), params = readings[pid], expected[pid]
         # The reading was taken at some true time between `before` and `after`. A strobe edge can put `low` above `high`.
         low, high = params.skewed_time(before) - TOLERANCE_NS, params.skewed_time(after) + TOLERANCE_NS
         if not min(low, high) <= observed <= max(low, high):

@@ -82,19 +82,19 @@ class MachineClock(ValueKind):
     name = "real-clock"
     watched = False  # NTP adjusts it slightly all the time
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return the current difference."""
         return clock_difference()
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Set the machine's clock."""
         set_clock_difference(int(value))
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the original difference plus all requested offsets."""
-        return was + sum(wants)
+        return original + sum(requests)
 
-    def describe(self, where: str) -> str:
+    def describe(self, key: str) -> str:
         """Return the value's name for messages."""
         return "the machine's own clock"
 
@@ -117,10 +117,10 @@ class RealClock:
         if len(offsets) != 1 or has_drift_or_strobe:
             return {"mechanism": "clock_settime", "in_place": False, "why": "a machine's own clock can only be bumped", "nodes": {}}
         self._faults[token] = ClockBump(list(clocks), offsets.pop(), start)
-        taken = self._claim()
+        claim_result = self._claim()
         return {
             "mechanism": "clock_settime",
-            **self._verify(list(clocks), taken, taken.was),
+            **self._verify(list(clocks), claim_result, claim_result.was),
             "took_ms": round((time.monotonic() - start) * 1e3, 2),
         }
 
@@ -128,38 +128,44 @@ class RealClock:
         """Claim the sum of the offsets of this run's faults, which sets the clock."""
         return self._claims.acquire(MachineClock.name, {HOST: sum(fault.offset_ns for fault in self._faults.values())})[HOST]
 
-    def _verify(self, nodes: list[str], now: ClaimResult | ReleaseResult, true: int | None) -> dict[str, Any]:
+    def _verify(self, nodes: list[str], result: ClaimResult | ReleaseResult, true_difference: int | None) -> dict[str, Any]:
         """Check that the clock has the value that `result` says was set, and return the evidence.
 
         `true_difference` is the clock difference without any fault. The reported offset is relative to it or, if it is None, to the value
         set.
         """
-        if now.value is None or now.why:
-            return {"in_place": False, "nodes": {}, "why": f"the machine's clock was not set: {now.why}"}
-        deviation = clock_difference() - now.value
+        if result.value is None or result.why:
+            return {"in_place": False, "nodes": {}, "why": f"the machine's clock was not set: {result.why}"}
+        deviation = clock_difference() - result.value
         is_verified = abs(deviation) <= TOLERANCE_NS
-        report = {"pids": [], "offset_ns": clock_difference() - (now.value if true is None else true), "in_place": is_verified}
+        report = {
+            "pids": [],
+            "offset_ns": clock_difference() - (result.value if true_difference is None else true_difference),
+            "in_place": is_verified,
+        }
         report["proof"] = "wall clock against monotonic clock"
-        if now.others:
-            report["note"] = f"another harness (run {', '.join(now.others)}) changes this clock too"
-        why = {} if is_verified else {"why": f"the machine's clock is {deviation / 1e9:.3f} s from what it was set to: does NTP set it?"}
-        return {"in_place": is_verified, "nodes": {node: dict(report) for node in nodes}, **why}
+        if result.others:
+            report["note"] = f"another harness (run {', '.join(result.others)}) changes this clock too"
+        failure = (
+            {} if is_verified else {"why": f"the machine's clock is {deviation / 1e9:.3f} s from what it was set to: does NTP set it?"}
+        )
+        return {"in_place": is_verified, "nodes": {node: dict(report) for node in nodes}, **failure}
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token` and return the evidence. It counts as exercised if the clock was still skewed at the end."""
         fault = self._faults.pop(token, None)
         if fault is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
-        wanted = self._claims.value(MachineClock.name, HOST)
-        exercised = wanted is not None and abs(clock_difference() - wanted) <= TOLERANCE_NS
+        expected_difference = self._claims.value(MachineClock.name, HOST)
+        exercised = expected_difference is not None and abs(clock_difference() - expected_difference) <= TOLERANCE_NS
         # If this run has other faults, claim their sum. Otherwise release the claim.
         if self._faults:
-            taken = self._claim()
-            proof = self._verify(fault.nodes, taken, taken.was)
+            claim_result = self._claim()
+            evidence = self._verify(fault.nodes, claim_result, claim_result.was)
         else:
-            ended = self._claims.release(MachineClock.name, [HOST]).get(HOST)
-            proof = self._verify(fault.nodes, ended or ReleaseResult(clock_difference(), ()), None)
-        return {**proof, "exercised": exercised, "lasted_s": round(time.monotonic() - fault.since, 3)}
+            released = self._claims.release(MachineClock.name, [HOST]).get(HOST)
+            evidence = self._verify(fault.nodes, released or ReleaseResult(clock_difference(), ()), None)
+        return {**evidence, "exercised": exercised, "lasted_s": round(time.monotonic() - fault.since, 3)}
 
     def reapply(self, places: dict[str, Any]) -> None:
         """Do nothing: restarting a service does not change the machine's clock."""

@@ -35,7 +35,7 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
 
     This costs one fork, plus 0.1 ms for each image.
     """
-    entry = plan_patch().clock_gettime
+    entry_offset = plan_patch().clock_gettime
     (request_read, request_write), (reply_read, reply_write) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
@@ -45,7 +45,7 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
             os.close(reply_read)
             # Take one reading for each byte that the parent sends, until it closes the pipe.
             while os.read(request_read, 1):
-                os.write(reply_write, READING_FORMAT.pack(*_take_reading(entry)))
+                os.write(reply_write, READING_FORMAT.pack(*_take_reading(entry_offset)))
             exit_code = 0
         finally:
             os._exit(exit_code)
@@ -66,11 +66,11 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
     return readings
 
 
-def _take_reading(entry: int) -> ClockReading:
+def _take_reading(entry_offset: int) -> ClockReading:
     """Call clock_gettime at offset `entry_offset` of this process's vDSO, between two system calls that read the true time."""
     base = vdso_address("self")
     # Make the code at that address callable as `int clock_gettime(int clock, struct timespec *result)`.
-    vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
+    vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry_offset)
     libc = ctypes.CDLL(None)
     buffer = ctypes.create_string_buffer(16)
 
@@ -81,8 +81,8 @@ def _take_reading(entry: int) -> ClockReading:
     true_time()  # the first call through ctypes is slow
     before = true_time()
     vdso_clock_gettime(0, ctypes.cast(buffer, ctypes.c_void_p))
-    answer = _timespec_to_ns(buffer)
-    return ClockReading(before, answer, true_time())
+    observed = _timespec_to_ns(buffer)
+    return ClockReading(before, observed, true_time())
 
 
 def _timespec_to_ns(buffer: ctypes.Array[ctypes.c_char]) -> int:

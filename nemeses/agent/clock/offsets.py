@@ -22,22 +22,26 @@ def measure_offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
     at the reading; and "boot", the machine's boot id. If the clock could not be read, it has only "why". This costs 0.1 ms for each node,
     plus a fork if any is patched.
     """
-    found = {node: _read_vdso(pids) for node, pids in nodes.items()}
+    vdso_by_node = {node: _read_vdso(pids) for node, pids in nodes.items()}
     # Only a patched vDSO needs to be run. `read_clocks` takes any integers as keys, so use the nodes' positions.
-    patched = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != plan_patch().pristine}
+    patched = {
+        index: vdso_or_error
+        for index, vdso_or_error in enumerate(vdso_by_node.values())
+        if isinstance(vdso_or_error, bytes) and vdso_or_error != plan_patch().pristine
+    }
     readings = read_clocks(patched) if patched else {}
     machine_info = {"now": time.time_ns(), "boot": Path("/proc/sys/kernel/random/boot_id").read_text().strip()}
     results: dict[str, Any] = {}
-    for number, (node, code) in enumerate(found.items()):
-        if isinstance(code, str):
-            results[node] = {"why": code}
-        elif number not in patched:  # an unpatched vDSO shows the same time as ours
+    for index, (node, vdso_or_error) in enumerate(vdso_by_node.items()):
+        if isinstance(vdso_or_error, str):
+            results[node] = {"why": vdso_or_error}
+        elif index not in patched:  # an unpatched vDSO shows the same time as ours
             results[node] = {"low": 0, "high": 0, **machine_info}
         # The reading was taken at a true time between `before` and `after`, which bounds the offset from both sides.
-        elif number in readings:
+        elif index in readings:
             results[node] = {
-                "low": readings[number].shown - readings[number].after,
-                "high": readings[number].shown - readings[number].before,
+                "low": readings[index].shown - readings[index].after,
+                "high": readings[index].shown - readings[index].before,
                 **machine_info,
             }
         else:

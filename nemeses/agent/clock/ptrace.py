@@ -36,9 +36,9 @@ def _ptrace(request: int, tid: int, address: int = 0, data: int = 0) -> int:
     # PEEK can return -1 as valid data, so only errno identifies a failure.
     ctypes.set_errno(0)
     result = _libc.ptrace(request, tid, address, data)
-    code = ctypes.get_errno()
-    if result == -1 and code:
-        raise OSError(code, os.strerror(code))
+    error_number = ctypes.get_errno()
+    if result == -1 and error_number:
+        raise OSError(error_number, os.strerror(error_number))
     return int(result)
 
 
@@ -87,8 +87,8 @@ class StoppedProcess:
         except (ProcessLookupError, PermissionError) as error:
             # Linux also answers EPERM for a thread that has exited but has not been reaped (state Z or X). Only for a live
             # thread does it mean that we lack permission.
-            found = read_stat(self.pid, tid)
-            if isinstance(error, PermissionError) and found is not None and found.state not in "ZX":
+            stat = read_stat(self.pid, tid)
+            if isinstance(error, PermissionError) and stat is not None and stat.state not in "ZX":
                 raise
             self._threads[tid] = -1
             return
@@ -103,8 +103,8 @@ class StoppedProcess:
         """Wait until the thread stops. Return the signal that it stopped for, 0 for our interrupt or a group stop, or -1 if it exited."""
         # Poll, because a blocking waitpid has no timeout.
         while True:
-            found, status = os.waitpid(tid, WAIT_ALL | os.WNOHANG)
-            if found == tid:
+            waited_tid, status = os.waitpid(tid, WAIT_ALL | os.WNOHANG)
+            if waited_tid == tid:
                 if not os.WIFSTOPPED(status):
                     return -1
                 # Bits 16 and up hold a ptrace event. Without one, the thread was about to receive a signal, which would be lost
@@ -147,8 +147,8 @@ class StoppedProcess:
         # ptrace transfers whole 8-byte words, so read the words that cover the range, modify them and write them back.
         start, end = address & ~7, (address + len(data) + 7) & ~7
         words = bytearray()
-        for at in range(start, end, 8):
-            words += struct.pack("<q", _ptrace(PEEK, tid, at))
+        for word_address in range(start, end, 8):
+            words += struct.pack("<q", _ptrace(PEEK, tid, word_address))
         words[address - start : address - start + len(data)] = data
         for index in range(0, len(words), 8):
             _ptrace(POKE, tid, start + index, struct.unpack_from("<Q", words, index)[0])

@@ -42,23 +42,23 @@ def build_trampoline(code: bytes, start: int, target: int) -> bytes | None:
 
 def build_x86_trampoline(code: bytes, start: int, target: int) -> bytes | None:
     """Return the x86_64 trampoline, or None if one of the instructions that overlap the first five bytes is unknown."""
-    at, moved = start, b""
+    position, copied = start, b""
     # Copy whole instructions until they cover all bytes that the jump will overwrite. The next instruction is at
     # `position` in the original, and goes to `target + len(copied)` in the trampoline.
-    while at - start < JUMP_SIZE:
-        length = _instruction_length(code[at : at + 16])
+    while position - start < JUMP_SIZE:
+        length = _instruction_length(code[position : position + 16])
         if length == 0:
             return None
-        instruction = code[at : at + length]
+        instruction = code[position : position + length]
         if _is_rip_relative(instruction):
             # The last four bytes are a displacement from the instruction's own address. Adjust it by how far the instruction
             # moves, so that it still points to the same place.
             (displacement,) = struct.unpack_from("<i", instruction, length - 4)
-            instruction = instruction[:-4] + struct.pack("<i", displacement + at - (target + len(moved)))
-        moved += instruction
-        at += length
+            instruction = instruction[:-4] + struct.pack("<i", displacement + position - (target + len(copied)))
+        copied += instruction
+        position += length
     # End with a jump back to the first instruction that was not copied.
-    return moved + b"\xe9" + struct.pack("<i", at - (target + len(moved) + JUMP_SIZE))
+    return copied + b"\xe9" + struct.pack("<i", position - (target + len(copied) + JUMP_SIZE))
 
 
 def _instruction_length(code: bytes) -> int:

@@ -52,10 +52,10 @@ class Params(NamedTuple):
     slice: int = 0
     amplitude: int = 0
 
-    def skewed_time(self, true: int) -> int:
+    def skewed_time(self, true_time: int) -> int:
         """Return the time that the process sees at this true time. The stub's machine code is tested against this definition."""
-        strobe = self.amplitude if self.slice and (true // self.slice) % 2 else 0
-        return true + (((true - self.t0) * self.rate) >> 32) + self.offset + strobe
+        strobe = self.amplitude if self.slice and (true_time // self.slice) % 2 else 0
+        return true_time + (((true_time - self.t0) * self.rate) >> 32) + self.offset + strobe
 
 
 class Hook(NamedTuple):
@@ -106,27 +106,29 @@ def plan_patch() -> PatchPlan:
     start, end = _own_vdso_range()
     with open("/proc/self/mem", "rb", buffering=0) as memory:
         pristine = os.pread(memory.fileno(), end - start, start)
-    names, loaded = _parse_elf(pristine)
-    at = _find_free_space(pristine, loaded, len(stub.code) + 64)  # 64 more bytes for the trampoline
-    targets = [("clock_gettime", stub.clock_gettime), ("gettimeofday", stub.gettimeofday)] + ([("time", stub.time)] if stub.time else [])
+    symbol_offsets, loaded_end = _parse_elf(pristine)
+    stub_offset = _find_free_space(pristine, loaded_end, len(stub.code) + 64)  # 64 more bytes for the trampoline
+    stub_entries = [("clock_gettime", stub.clock_gettime), ("gettimeofday", stub.gettimeofday)] + (
+        [("time", stub.time)] if stub.time else []
+    )
     # The symbols are named __vdso_* on x86_64 and __kernel_* on aarch64.
-    entries = {name: names.get("__vdso_" + name, names.get("__kernel_" + name)) for name, _ in targets}
+    entries = {name: symbol_offsets.get("__vdso_" + name, symbol_offsets.get("__kernel_" + name)) for name, _ in stub_entries}
     if not entries["clock_gettime"]:
         raise Unpatchable("the vDSO has no clock_gettime")
     # For each function that this vDSO has, plan a jump from its entry to the stub's matching entry point, and keep the
     # bytes that the jump will overwrite.
     hooks = []
-    for name, target in targets:
-        where = entries[name]
-        if where:
-            code = encode_jump(where, at + target)
-            hooks.append(Hook(where, pristine[where : where + len(code)], code))
+    for name, stub_entry in stub_entries:
+        entry_offset = entries[name]
+        if entry_offset:
+            code = encode_jump(entry_offset, stub_offset + stub_entry)
+            hooks.append(Hook(entry_offset, pristine[entry_offset : entry_offset + len(code)], code))
     clock_gettime_at = entries["clock_gettime"]
     # Only clock_gettime needs a trampoline, because the stub's other entry points call it. The trampoline replaces the
     # system call at the end of the stub.
-    trampoline = build_trampoline(pristine, clock_gettime_at, at + stub.moved)
+    trampoline = build_trampoline(pristine, clock_gettime_at, stub_offset + stub.moved)
     code = stub.code[: stub.moved] + trampoline if trampoline else stub.code
-    return PatchPlan(pristine, clock_gettime_at, at, code, tuple(hooks), bool(trampoline))
+    return PatchPlan(pristine, clock_gettime_at, stub_offset, code, tuple(hooks), bool(trampoline))
 
 
 def _own_vdso_range() -> tuple[int, int]:
@@ -142,38 +144,38 @@ def _own_vdso_range() -> tuple[int, int]:
 def _parse_elf(pristine: bytes) -> tuple[dict[str, int], int]:
     """Parse the vDSO as a 64-bit ELF file. Return its dynamic symbols (name -> offset) and the end of its loaded segment."""
     (headers,) = struct.unpack_from("<Q", pristine, 32)  # e_phoff: where the program headers begin
-    size, count = struct.unpack_from("<HH", pristine, 54)  # e_phentsize, e_phnum
+    header_size, count = struct.unpack_from("<HH", pristine, 54)  # e_phentsize, e_phnum
     # The program headers locate the loaded segment and the dynamic section.
-    bias, loaded, dynamic = 0, 0, (0, 0)
+    bias, loaded_end, dynamic = 0, 0, (0, 0)
     for index in range(count):
-        kind, _, offset, address, _, length = struct.unpack_from("<IIQQQQ", pristine, headers + index * size)
+        kind, _, offset, address, _, length = struct.unpack_from("<IIQQQQ", pristine, headers + index * header_size)
         if kind == 1:  # PT_LOAD; subtracting `bias` converts an address to a file offset
-            bias, loaded = address - offset, offset + length
+            bias, loaded_end = address - offset, offset + length
         elif kind == 2:  # PT_DYNAMIC
             dynamic = (offset, length)
     # The dynamic section, given as (offset, length), is an array of 16-byte (tag, value) pairs.
-    table = dict(struct.unpack_from("<QQ", pristine, at) for at in range(dynamic[0], sum(dynamic), 16))
-    symbols, strings = table[6] - bias, table[5] - bias  # DT_SYMTAB, DT_STRTAB
-    found = {}
+    dynamic_tags = dict(struct.unpack_from("<QQ", pristine, position) for position in range(dynamic[0], sum(dynamic), 16))
+    symbol_table, string_table = dynamic_tags[6] - bias, dynamic_tags[5] - bias  # DT_SYMTAB, DT_STRTAB
+    symbol_offsets = {}
     # Each symbol takes 24 bytes, and the first is a null entry. The table ends where the string table begins.
-    for at in range(symbols + 24, strings, 24):
+    for position in range(symbol_table + 24, string_table, 24):
         # st_name is the offset of the symbol's NUL-terminated name in the string table, and st_value is its address.
-        name, _, _, _, value = struct.unpack_from("<IBBHQ", pristine, at)
-        start = strings + name
-        found[pristine[start : pristine.index(b"\0", start)].decode()] = value - bias
-    return found, loaded
+        name_offset, _, _, _, value = struct.unpack_from("<IBBHQ", pristine, position)
+        start = string_table + name_offset
+        symbol_offsets[pristine[start : pristine.index(b"\0", start)].decode()] = value - bias
+    return symbol_offsets, loaded_end
 
 
-def _find_free_space(pristine: bytes, loaded: int, need: int) -> int:
+def _find_free_space(pristine: bytes, loaded_end: int, size: int) -> int:
     """Return an aligned offset that is followed by `size` unused bytes, for the stub.
 
     Prefer the zeros at the end of the image. Otherwise overwrite what follows the loaded segment: section headers, which nothing reads.
     """
     # `(x + 63) & ~63` rounds up to a multiple of 64, and likewise for 16.
-    for at in ((len(pristine.rstrip(b"\0")) + 63) & ~63, (loaded + 15) & ~15):
-        if len(pristine) - at >= need:
-            return at
-    raise Unpatchable(f"the vDSO has no {need} free bytes")
+    for offset in ((len(pristine.rstrip(b"\0")) + 63) & ~63, (loaded_end + 15) & ~15):
+        if len(pristine) - offset >= size:
+            return offset
+    raise Unpatchable(f"the vDSO has no {size} free bytes")
 
 
 class VdsoMemory:
@@ -233,9 +235,9 @@ def install_patch(pid: int, params: Params, owner: int) -> None:
             raise Unpatchable(f"the vDSO of process {pid} is not the one of this agent (a 32-bit program?)")
         if _is_hooked(memory, plan) and read_owner(memory, plan) == owner:
             # Already patched: fill the idle bank and only then switch to it, so that the live bank is never half written.
-            live = struct.unpack("<I", memory.read(plan.stub_at + LIVE_OFFSET, 4))[0]
-            memory.write(plan.stub_at + BANK_OFFSETS[1 - live], struct.pack(BANK_FORMAT, *params))
-            memory.write(plan.stub_at + LIVE_OFFSET, struct.pack("<I", 1 - live))
+            live_bank = struct.unpack("<I", memory.read(plan.stub_at + LIVE_OFFSET, 4))[0]
+            memory.write(plan.stub_at + BANK_OFFSETS[1 - live_bank], struct.pack(BANK_FORMAT, *params))
+            memory.write(plan.stub_at + LIVE_OFFSET, struct.pack("<I", 1 - live_bank))
             return
         # A new patch: fill in the owner and bank 0, which is the live bank of a fresh stub.
         code = bytearray(plan.code)
@@ -263,12 +265,12 @@ def _write_while_stopped(memory: VdsoMemory, plan: PatchPlan, writes: list[tuple
     """Perform the writes while all threads are stopped and none is partway through a function's entry bytes."""
     for _ in range(MAX_PATCH_ATTEMPTS):
         with StoppedProcess(memory.pid) as stopped:
-            offsets = [counter - memory.base for counter in stopped.program_counters()]
+            thread_offsets = [counter - memory.base for counter in stopped.program_counters()]
             # A thread exactly at an entry is safe: it will execute either version from its first byte. A thread further in
             # would resume in the middle of an instruction, so let the process run and try again.
-            if not any(hook.at < offset < hook.at + len(hook.jump) for offset in offsets for hook in plan.hooks):
-                for at, data in writes:
-                    memory.write(at, data, stopped)
+            if not any(hook.at < offset < hook.at + len(hook.jump) for offset in thread_offsets for hook in plan.hooks):
+                for write_offset, data in writes:
+                    memory.write(write_offset, data, stopped)
                 return
     raise Unpatchable(f"a thread of process {memory.pid} never left the first bytes of a clock function")
 
@@ -301,8 +303,8 @@ def read_params(pid: int) -> Params | None:
     with VdsoMemory(pid) as memory:
         if not _is_hooked(memory, plan):
             return None
-        live = struct.unpack("<I", memory.read(plan.stub_at + LIVE_OFFSET, 4))[0]
-        return Params(*struct.unpack(BANK_FORMAT, memory.read(plan.stub_at + BANK_OFFSETS[live], 40)))
+        live_bank = struct.unpack("<I", memory.read(plan.stub_at + LIVE_OFFSET, 4))[0]
+        return Params(*struct.unpack(BANK_FORMAT, memory.read(plan.stub_at + BANK_OFFSETS[live_bank], 40)))
 
 
 def read_vdso(pid: int) -> bytes:

@@ -28,7 +28,7 @@ DamageAction = list[Any]
 SYNC_BATCH_BYTES = 16 << 20  # bytes written before they are synced and read back
 
 
-def choose_actions(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: int) -> list[DamageAction]:
+def choose_actions(damageable: DamageableFiles, spec: dict[str, Any], seed: str, slot: int) -> list[DamageAction]:
     """Return random damage actions for a node's files, or [] if no file is long enough.
 
     `slot` is the node's index in the helix layout (see `_may_damage`). These keys of `spec` are used:
@@ -42,14 +42,14 @@ def choose_actions(damageable: DamageableFiles, what: dict[str, Any], seed: str,
         most, nodes   for that layout: at most `most` out of `nodes` nodes lose any one chunk
     """
     rng = Random(seed)
-    min_size = 2 * int(what["chunk"]) if what["kind"] == "copy" else 1
-    found = [(path, *_damageable_range(damageable, path, what)) for path in damageable.files()]
-    spans = _Spans([each for each in found if each[2] - each[1] >= min_size])
+    min_size = 2 * int(spec["chunk"]) if spec["kind"] == "copy" else 1
+    ranges = [(path, *_damageable_range(damageable, path, spec)) for path in damageable.files()]
+    spans = _Spans([each for each in ranges if each[2] - each[1] >= min_size])
     actions: dict[tuple[Any, ...], DamageAction] = {}  # flips are deduplicated, because a second flip would undo the first
-    for _ in range(int(what["count"]) if spans.files else 0):
-        act = _SAMPLERS[what["kind"]](rng, spans, what, slot)
-        if act is not None:
-            actions[tuple(act) if act[0] == "flip" else (len(actions),)] = act
+    for _ in range(int(spec["count"]) if spans.files else 0):
+        action = _SAMPLERS[spec["kind"]](rng, spans, spec, slot)
+        if action is not None:
+            actions[tuple(action) if action[0] == "flip" else (len(actions),)] = action
     return list(actions.values())
 
 
@@ -64,43 +64,43 @@ class _Spans:
         return rng.choices(self.files, cum_weights=self._cumulative_sizes)[0]
 
 
-def _damageable_range(damageable: DamageableFiles, path: str, what: dict[str, Any]) -> tuple[int, int]:
+def _damageable_range(damageable: DamageableFiles, path: str, spec: dict[str, Any]) -> tuple[int, int]:
     try:
         file = damageable.open(path, os.O_RDONLY)
     except OSError:
         return 0, 0
     size = os.fstat(file).st_size
     os.close(file)
-    return int(what["start"]), min(size, int(what["end"]) or size)
+    return int(spec["start"]), min(size, int(spec["end"]) or size)
 
 
-def _may_damage(offset: int, what: dict[str, Any], slot: int) -> bool:
+def _may_damage(offset: int, spec: dict[str, Any], slot: int) -> bool:
     """Return True if the chunk at this offset may be damaged on this node.
 
     In the helix layout, chunk i may be damaged only on f = spec["most"] consecutive nodes out of n, starting from a node that rotates with
     i. So at most f nodes lose any one chunk. With n = 3 and f = 1, node 0 may lose chunks 0, 3, 6, ..., and node 1 chunks 1, 4, 7, ...
     """
-    if what["layout"] != "helix":
+    if spec["layout"] != "helix":
         return True
-    return (offset // int(what["chunk"]) - slot) % int(what["nodes"]) < int(what["most"])
+    return (offset // int(spec["chunk"]) - slot) % int(spec["nodes"]) < int(spec["most"])
 
 
-def _sample_flip(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
+def _sample_flip(rng: Random, spans: _Spans, spec: dict[str, Any], slot: int) -> DamageAction | None:
     for _ in range(64):  # a file may have no chunk that belongs to this node
         path, start, end = spans.sample(rng)
         offset = rng.randrange(start, end)
-        if _may_damage(offset, what, slot):
+        if _may_damage(offset, spec, slot):
             return ["flip", path, offset, rng.randrange(8)]
     return None
 
 
-def _sample_truncation(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
+def _sample_truncation(rng: Random, spans: _Spans, spec: dict[str, Any], slot: int) -> DamageAction | None:
     path, start, end = spans.sample(rng)
-    return ["cut", path, min(end - start, rng.randint(1, max(1, int(what["bytes"]))))]
+    return ["cut", path, min(end - start, rng.randint(1, max(1, int(spec["bytes"]))))]
 
 
-def _sample_copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
-    chunk = int(what["chunk"])
+def _sample_copy(rng: Random, spans: _Spans, spec: dict[str, Any], slot: int) -> DamageAction | None:
+    chunk = int(spec["chunk"])
     for _ in range(64):
         path, start, end = spans.sample(rng)
         # The chunks that lie wholly inside the range. `-(-a // b)` divides and rounds up.
@@ -108,17 +108,17 @@ def _sample_copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) ->
         if len(chunk_indexes) < 2:
             continue
         source, target = rng.sample(chunk_indexes, 2)
-        if _may_damage(target * chunk, what, slot):
+        if _may_damage(target * chunk, spec, slot):
             return ["copy", path, source * chunk, target * chunk, chunk]
     return None
 
 
-def _sample_restore(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
-    chunk = int(what["chunk"])
+def _sample_restore(rng: Random, spans: _Spans, spec: dict[str, Any], slot: int) -> DamageAction | None:
+    chunk = int(spec["chunk"])
     for _ in range(64):
         path, start, end = spans.sample(rng)
         offset = rng.randrange(start, end) // chunk * chunk
-        if offset >= start and _may_damage(offset, what, slot):
+        if offset >= start and _may_damage(offset, spec, slot):
             return ["restore", path, offset, min(chunk, end - offset)]
     return None
 
@@ -131,14 +131,14 @@ _SAMPLERS: dict[str, Callable[[Random, _Spans, dict[str, Any], int], DamageActio
 }
 
 
-def save_chunks(damageable: DamageableFiles, acts: list[DamageAction]) -> dict[int, bytes]:
+def save_chunks(damageable: DamageableFiles, actions: list[DamageAction]) -> dict[int, bytes]:
     """Return the current content of the chunks that "restore" actions will write back later, by action index."""
-    kept = {}
-    for number, act in enumerate(acts):
-        if act[0] == "restore":
+    saved_chunks = {}
+    for index, action in enumerate(actions):
+        if action[0] == "restore":
             with contextlib.suppress(OSError):
-                kept[number] = _read(damageable, act[1], act[2], act[3])
-    return kept
+                saved_chunks[index] = _read(damageable, action[1], action[2], action[3])
+    return saved_chunks
 
 
 def _read(damageable: DamageableFiles, path: str, offset: int, size: int) -> bytes:
@@ -150,7 +150,7 @@ def _read(damageable: DamageableFiles, path: str, offset: int, size: int) -> byt
 
 
 def apply_damage(
-    damageable: DamageableFiles, acts: list[DamageAction], kept: dict[int, bytes], until: float = math.inf
+    damageable: DamageableFiles, actions: list[DamageAction], saved_chunks: dict[int, bytes], until: float = math.inf
 ) -> list[dict[str, Any]]:
     """Perform the actions and read back their effect. Return {"act", "changed": bits or bytes, "why" on failure} for each.
 
@@ -159,20 +159,20 @@ def apply_damage(
     """
     results: list[dict[str, Any]] = []
     written: list[_Written] = []
-    size = 0
-    for number, act in enumerate(acts):
-        result = {"act": act, "changed": 0}
+    unsynced_bytes = 0
+    for index, action in enumerate(actions):
+        result = {"act": action, "changed": 0}
         results.append(result)
         try:
             if time.monotonic() > until:
                 raise OSError(errno.ETIME, "there was no time for it: give a smaller count")
-            written.append(_write(damageable, result, kept.get(number)))
-            size += len(written[-1].before)
+            written.append(_write(damageable, result, saved_chunks.get(index)))
+            unsynced_bytes += len(written[-1].before)
         except OSError as error:
-            result["why"] = f"{act[1]}: {error.strerror or error}"
-        if size > SYNC_BATCH_BYTES:
+            result["why"] = f"{action[1]}: {error.strerror or error}"
+        if unsynced_bytes > SYNC_BATCH_BYTES:
             _read_back(damageable, written)
-            written, size = [], 0
+            written, unsynced_bytes = [], 0
     _read_back(damageable, written)
     return results
 
@@ -185,7 +185,7 @@ class _Written(NamedTuple):
     before: bytes
 
 
-def _write(damageable: DamageableFiles, result: dict[str, Any], kept: bytes | None) -> _Written:
+def _write(damageable: DamageableFiles, result: dict[str, Any], saved_chunk: bytes | None) -> _Written:
     """Perform one action without syncing, and return what it overwrote."""
     kind, path, *numbers = result["act"]
     if kind == "cut":
@@ -193,17 +193,17 @@ def _write(damageable: DamageableFiles, result: dict[str, Any], kept: bytes | No
         return _Written(result, 0, b"")
     if kind == "flip":
         offset = int(numbers[0])
-        new = bytes(byte ^ (1 << int(numbers[1])) for byte in _read(damageable, path, offset, 1))
+        new_bytes = bytes(byte ^ (1 << int(numbers[1])) for byte in _read(damageable, path, offset, 1))
     elif kind == "copy":
-        offset, new = int(numbers[1]), _read(damageable, path, int(numbers[0]), int(numbers[2]))
+        offset, new_bytes = int(numbers[1]), _read(damageable, path, int(numbers[0]), int(numbers[2]))
     else:
-        offset, new = int(numbers[0]), kept or b""
-    before = _read(damageable, path, offset, len(new))
+        offset, new_bytes = int(numbers[0]), saved_chunk or b""
+    before = _read(damageable, path, offset, len(new_bytes))
     if not before:
         raise OSError(0, f"it has no byte at {offset}")
     file = damageable.open(path, os.O_WRONLY)
     try:
-        os.pwrite(file, new[: len(before)], offset)
+        os.pwrite(file, new_bytes[: len(before)], offset)
     finally:
         os.close(file)
     return _Written(result, offset, before)

@@ -46,72 +46,72 @@ class DamageableFiles:
 
     def files(self) -> list[str]:
         """Return the sorted names of the matching regular files. Raise OSError if all matches have hard links elsewhere."""
-        found: list[str] = []
+        names: list[str] = []
         linked_file = ""
         self._link_counts.clear()
-        for part in self.parts:
-            if _is_file(part.fd):
-                found.append(part.name)
+        for root in self.parts:
+            if _is_file(root.fd):
+                names.append(root.name)
                 continue
-            for path, status in walk(part.fd, part.start, part.excluded, self.deadline):
-                name = part.name_of(path)
+            for path, status in walk(root.fd, root.start, root.excluded, self.deadline):
+                name = root.name_of(path)
                 if not matches_pattern(name, path, self.pattern) or not _is_valid_utf8(name):
                     continue
-                if self._is_linked_elsewhere(part, status):
+                if self._is_linked_elsewhere(root, status):
                     linked_file = name
                 else:
-                    found.append(name)
-                    check_file_count(found)
-        if linked_file and not found:
+                    names.append(name)
+                    check_file_count(names)
+        if linked_file and not names:
             raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(linked_file))
-        return sorted(found)
+        return sorted(names)
 
     def open(self, name: str, flags: int) -> int:
         """Open a file by name without following symbolic links, and return its descriptor. Raise OSError if it may not be damaged."""
-        part, path = self._find_root(name)
-        if part is None or (self.pattern.startswith("/") and not matches_pattern(name, name, self.pattern)):
+        root, path = self._find_root(name)
+        if root is None or (self.pattern.startswith("/") and not matches_pattern(name, name, self.pattern)):
             raise OSError(errno.EPERM, f"{name} is not among the files that may be damaged")
         flags |= os.O_CLOEXEC | os.O_NONBLOCK
-        file = open_file(part.fd, path, flags) if path else os.open(f"/proc/self/fd/{part.fd}", flags)
-        if flags & os.O_ACCMODE != os.O_RDONLY and self._is_linked_elsewhere(part, os.fstat(file)):
+        file = open_file(root.fd, path, flags) if path else os.open(f"/proc/self/fd/{root.fd}", flags)
+        if flags & os.O_ACCMODE != os.O_RDONLY and self._is_linked_elsewhere(root, os.fstat(file)):
             os.close(file)
             raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(name))
         return file
 
     def _find_root(self, name: str) -> tuple[DamageRoot | None, str]:
         """Return the root that contains a file, and the path within it ("" if the root is the file itself)."""
-        for part in self.parts:
-            if _is_file(part.fd):
-                if name == part.name:
-                    return part, ""
+        for root in self.parts:
+            if _is_file(root.fd):
+                if name == root.name:
+                    return root, ""
             elif not name.startswith("/"):  # on a node that the run created, or in an older schedule: relative to the first data folder
-                return part, name
-            elif part.name and name.startswith(part.name_of("")):
-                path = name[len(part.name_of("")) :]
-                if not any(path == each or path.startswith(f"{each}/") for each in part.excluded):
-                    return part, path
+                return root, name
+            elif root.name and name.startswith(root.name_of("")):
+                path = name[len(root.name_of("")) :]
+                if not any(path == each or path.startswith(f"{each}/") for each in root.excluded):
+                    return root, path
         return None, ""
 
-    def _is_linked_elsewhere(self, part: DamageRoot, status: os.stat_result) -> bool:
+    def _is_linked_elsewhere(self, root: DamageRoot, status: os.stat_result) -> bool:
         """Return True if a file has hard links outside this folder."""
         if status.st_nlink < 2:
             return False
         # Count each inode's names inside the folder, once per folder. If there are fewer than the inode's link count, the
         # other names are outside.
-        if part.fd not in self._link_counts:
-            entries = () if _is_file(part.fd) else walk(part.fd, ".", part.excluded, self.deadline)
-            self._link_counts[part.fd] = Counter((each.st_dev, each.st_ino) for _, each in entries if each.st_nlink > 1)
-        return self._link_counts[part.fd][status.st_dev, status.st_ino] < status.st_nlink
+        if root.fd not in self._link_counts:
+            entries = () if _is_file(root.fd) else walk(root.fd, ".", root.excluded, self.deadline)
+            self._link_counts[root.fd] = Counter((each.st_dev, each.st_ino) for _, each in entries if each.st_nlink > 1)
+        return self._link_counts[root.fd][status.st_dev, status.st_ino] < status.st_nlink
 
-    def full_name(self, name: str, data: str) -> str:
+    def full_name(self, name: str, data_folder: str) -> str:
         """Return a file's absolute path. `data_folder` is the data folder, for a node that the run created."""
-        return name if name.startswith("/") else f"{(self.parts[0].name if self.parts else '') or data}/{name}"
+        return name if name.startswith("/") else f"{(self.parts[0].name if self.parts else '') or data_folder}/{name}"
 
     def close(self) -> None:
         """Close the folders."""
-        for part in self.parts:
+        for root in self.parts:
             with contextlib.suppress(OSError):
-                os.close(part.fd)
+                os.close(root.fd)
         self.parts = []
 
 
@@ -127,13 +127,15 @@ def matches_pattern(name: str, path: str, pattern: str) -> bool:
     return fnmatch.fnmatchcase(path if "/" in pattern else path.rpartition("/")[2], pattern)
 
 
-def _match_components(parts: list[str], pattern: list[str]) -> bool:
+def _match_components(components: list[str], pattern: list[str]) -> bool:
     if not pattern:
-        return not parts
+        return not components
     if pattern[0] == "**":
-        return any(_match_components(parts[skipped:], pattern[1:]) for skipped in range(len(parts) + 1))
+        return any(_match_components(components[skipped:], pattern[1:]) for skipped in range(len(components) + 1))
     return (
-        bool(parts) and (parts[0] == pattern[0] or fnmatch.fnmatchcase(parts[0], pattern[0])) and _match_components(parts[1:], pattern[1:])
+        bool(components)
+        and (components[0] == pattern[0] or fnmatch.fnmatchcase(components[0], pattern[0]))
+        and _match_components(components[1:], pattern[1:])
     )
 
 

@@ -49,32 +49,36 @@ class Disks:
             "disk_flush": lambda ask: self.flush(ask["nodes"]),
         }
 
-    def mechanisms(self, own: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
+    def mechanisms(self, volume_report: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
         """Return the mechanism for each disk effect. `volume_report` is the result of creating the run's volumes, or None without any."""
-        if own is None:
+        if volume_report is None:
             why, hint = volumes.unavailable_reason()
-            own = {"works": False, "why": why or NO_VOLUMES_REASON, "mend": hint}
-        fs = f"{own.get('fs', volumes.FS)} on a loop device"
-        refused: dict[str, Any] = {key: own[key] for key in ("works", "why", "mend") if key in own and not own["works"]}
-        found: dict[str, dict[str, Any]] = {
-            "disk:power": {"name": f"FS_IOC_SHUTDOWN, {fs}", "works": True, **refused},
-            "disk:eio": {"name": f"FS_IOC_SHUTDOWN, {fs}", "works": True, **refused},
-            "disk:full": {"name": f"fallocate, {fs}", "works": True, **refused},
+            volume_report = {"works": False, "why": why or NO_VOLUMES_REASON, "mend": hint}
+        fs = f"{volume_report.get('fs', volumes.FS)} on a loop device"
+        failure: dict[str, Any] = {
+            key: volume_report[key] for key in ("works", "why", "mend") if key in volume_report and not volume_report["works"]
+        }
+        mechanisms: dict[str, dict[str, Any]] = {
+            "disk:power": {"name": f"FS_IOC_SHUTDOWN, {fs}", "works": True, **failure},
+            "disk:eio": {"name": f"FS_IOC_SHUTDOWN, {fs}", "works": True, **failure},
+            "disk:full": {"name": f"fallocate, {fs}", "works": True, **failure},
             "disk:damage": {"name": "writes to the node's files", "works": True},
         }
         throttle = slow.throttle_mechanism(self._groups)
         # A slow disk needs a volume, except on an attached cluster, where the node's existing disk is throttled. If
         # throttling itself does not work, report that instead.
-        usable = own["works"] or not throttle["works"] or own.get("attached")
-        found["disk:slow"] = throttle if usable else {"name": throttle["name"], **refused}
-        return found
+        usable = volume_report["works"] or not throttle["works"] or volume_report.get("attached")
+        mechanisms["disk:slow"] = throttle if usable else {"name": throttle["name"], **failure}
+        return mechanisms
 
     def inject(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Inject one disk effect and return the evidence. The request is {"token", "nodes", "what": {effect name: parameters}}."""
         ((name, parameters),) = ask["what"].items()
         start = time.monotonic()
-        act = {"power": self._cut_power, "eio": self._fail_disks, "full": self._fill, "slow": self._throttle, "damage": self._damage}[name]
-        results = act(ask["token"], ask["nodes"], parameters)
+        handler = {"power": self._cut_power, "eio": self._fail_disks, "full": self._fill, "slow": self._throttle, "damage": self._damage}[
+            name
+        ]
+        results = handler(ask["token"], ask["nodes"], parameters)
         reasons = [each["why"] for each in results.values() if each.get("why") and not each["in_place"]]
         in_place = bool(results) and all(each["in_place"] for each in results.values())
         evidence = {"in_place": in_place, "nodes": results, "took_ms": round((time.monotonic() - start) * 1e3, 2)}
@@ -140,23 +144,27 @@ class Disks:
 
     def _throttle(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
         """Slow the nodes' disks, and verify it by timing writes of our own. Return the evidence for each node."""
-        held = self._slow.setdefault(token, {})
+        by_node = self._slow.setdefault(token, {})
         results: dict[str, Any] = {}
         for node, place in places.items():
             try:
                 assert self._groups is not None, "the plane asks for no slow disk where there is no controller"
-                throttle = held[node] = DiskThrottler(
+                throttle = by_node[node] = DiskThrottler(
                     self._groups, self._ledger.claims, node, place, int(parameters["bytes_per_s"]), int(parameters["per_s"])
                 )
                 throttle.enter()
-                before, _ = throttle.measure()
+                unthrottled_s, _ = throttle.measure()
                 throttle.apply(self._throttles_of(node))
-                took, min_duration = throttle.measure()
-                results[node] = {"in_place": took >= min_duration, "before_ms": round(before * 1e3, 1), "write_ms": round(took * 1e3, 1)}
+                throttled_s, min_duration = throttle.measure()
+                results[node] = {
+                    "in_place": throttled_s >= min_duration,
+                    "before_ms": round(unthrottled_s * 1e3, 1),
+                    "write_ms": round(throttled_s * 1e3, 1),
+                }
                 results[node].update(pids=place["pids"], device=throttle.device)
-                if took < min_duration:
+                if throttled_s < min_duration:
                     results[node]["why"] = (
-                        f"{node}: a write took {took * 1e3:.0f} ms, at this rate it should take {min_duration * 2e3:.0f} ms"
+                        f"{node}: a write took {throttled_s * 1e3:.0f} ms, at this rate it should take {min_duration * 2e3:.0f} ms"
                     )
                 throttle.update_sector_count()
                 throttle.sectors = 0  # our own writes do not count
@@ -164,7 +172,7 @@ class Disks:
                 results[node] = {"in_place": False, "why": f"{node}: {error.strerror or error}", "pids": place["pids"]}
         return results
 
-    def open(self, token: str, places: Places, what: dict[str, Any]) -> dict[str, Any]:
+    def open(self, token: str, places: Places, spec: dict[str, Any]) -> dict[str, Any]:
         """Prepare to damage files before the nodes are killed: open the folders, and save the chunks that will be reverted.
 
         Besides the keys that `choose_actions` uses, `spec` has "files" (a pattern), "service" ("down" if the node will be killed first),
@@ -173,19 +181,19 @@ class Disks:
         Return {"nodes": {node: {"in_place", "shared": who else uses the files, "why"?, "refused"?: why they may not be damaged}}}.
         """
         self._close_files(token)
-        held, kept = self._open_files.setdefault(token, {}), self._saved_chunks.setdefault(token, {})
+        by_node, saved_by_node = self._open_files.setdefault(token, {}), self._saved_chunks.setdefault(token, {})
         results: dict[str, Any] = {}
-        until = time.monotonic() + SCAN_TIMEOUT_S
+        deadline = time.monotonic() + SCAN_TIMEOUT_S
         for node, place in places.items():
             try:
-                damageable, shared = open_damageable_files(place, what["files"], what["service"] == "down")
-                held[node], damageable.deadline = damageable, until
+                damageable, shared = open_damageable_files(place, spec["files"], spec["service"] == "down")
+                by_node[node], damageable.deadline = damageable, deadline
                 # Reverting a chunk needs its earlier content, so those actions are chosen now. The others are chosen later,
                 # when the files are damaged.
-                acts = what["exact"].get(node) or (self._choose_actions(damageable, node, what) if what["kind"] == "restore" else [])
-                kept[node] = acts, damage.save_chunks(damageable, acts)
-                if not (acts or damageable.files()):
-                    raise OSError(0, f"no file fits {what['files']}")
+                actions = spec["exact"].get(node) or (self._choose_actions(damageable, node, spec) if spec["kind"] == "restore" else [])
+                saved_by_node[node] = actions, damage.save_chunks(damageable, actions)
+                if not (actions or damageable.files()):
+                    raise OSError(0, f"no file fits {spec['files']}")
                 results[node] = {"in_place": True, "shared": shared}
             except NotPermitted as refusal:
                 results[node] = {"in_place": False, "refused": str(refusal)}
@@ -200,30 +208,34 @@ class Disks:
         self._close_files(token)
         return {}
 
-    def _damage(self, token: str, places: Places, what: dict[str, Any]) -> dict[str, Any]:
+    def _damage(self, token: str, places: Places, spec: dict[str, Any]) -> dict[str, Any]:
         """Damage the files that `open` prepared, close them, and return the evidence for each node."""
         results: dict[str, Any] = {}
-        until = time.monotonic() + SCAN_TIMEOUT_S
+        deadline = time.monotonic() + SCAN_TIMEOUT_S
         try:
             for node, damageable in self._open_files.get(token, {}).items():
-                acts, kept = self._saved_chunks[token][node]
-                damageable.deadline = until
+                actions, saved_chunks = self._saved_chunks[token][node]
+                damageable.deadline = deadline
                 try:
-                    done = damage.apply_damage(damageable, acts or self._choose_actions(damageable, node, what), kept, until)
+                    outcomes = damage.apply_damage(
+                        damageable, actions or self._choose_actions(damageable, node, spec), saved_chunks, deadline
+                    )
                 except OSError as error:
-                    done = [{"act": [], "changed": 0, "why": str(error)}]
-                changed = [each for each in done if each["changed"]]
+                    outcomes = [{"act": [], "changed": 0, "why": str(error)}]
+                changed = [each for each in outcomes if each["changed"]]
                 damaged = sorted({damageable.full_name(each["act"][1], places[node]["data"]) for each in changed})
-                results[node] = {"in_place": bool(changed), "damage": done, "damaged": damaged, "pids": places[node]["pids"]}
+                results[node] = {"in_place": bool(changed), "damage": outcomes, "damaged": damaged, "pids": places[node]["pids"]}
                 if not changed:
-                    reasons = {each["why"] for each in done if each.get("why")} or {"no file that fits is long enough, or nothing differed"}
+                    reasons = {each["why"] for each in outcomes if each.get("why")} or {
+                        "no file that fits is long enough, or nothing differed"
+                    }
                     results[node]["why"] = f"{node}: {'; '.join(sorted(reasons))}"
         finally:
             self._close_files(token)
         return results
 
-    def _choose_actions(self, damageable: DamageableFiles, node: str, what: dict[str, Any]) -> list[Any]:
-        return damage.choose_actions(damageable, what, f"{what['seed']} {node}", int(what["slots"].get(node, 0)))
+    def _choose_actions(self, damageable: DamageableFiles, node: str, spec: dict[str, Any]) -> list[Any]:
+        return damage.choose_actions(damageable, spec, f"{spec['seed']} {node}", int(spec["slots"].get(node, 0)))
 
     def _close_files(self, token: str) -> None:
         for damageable in self._open_files.pop(token, {}).values():
@@ -253,8 +265,8 @@ class Disks:
             }
         for node, throttle in self._slow.pop(token, {}).items():
             results[node] = self._unthrottle(throttle)
-        for held in self._slow.values():  # other faults may slow the same node
-            for throttle in held.values():
+        for by_node in self._slow.values():  # other faults may slow the same node
+            for throttle in by_node.values():
                 with contextlib.suppress(OSError):
                     throttle.reapply(throttle.place, self._throttles_of(throttle.node))
         reasons = [each["why"] for each in results.values() if each.get("why")]
@@ -263,7 +275,7 @@ class Disks:
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     def _throttles_of(self, node: str) -> list[DiskThrottler]:
-        return [held[node] for held in self._slow.values() if node in held]
+        return [by_node[node] for by_node in self._slow.values() if node in by_node]
 
     def _unthrottle(self, throttle: DiskThrottler) -> dict[str, Any]:
         throttle.update_sector_count()
@@ -280,21 +292,21 @@ class Disks:
                 if fillers[node].folder < 0 and places[node]["pids"]:
                     with contextlib.suppress(OSError):
                         fillers[node] = DiskFiller(self._ledger.run, places[node], fillers[node].bytes_to_leave)
-        for held in self._slow.values():
-            for node in held.keys() & places.keys():
+        for by_node in self._slow.values():
+            for node in by_node.keys() & places.keys():
                 if places[node]["pids"]:
                     with contextlib.suppress(OSError):
-                        held[node].reapply(places[node], self._throttles_of(node))
+                        by_node[node].reapply(places[node], self._throttles_of(node))
 
     def describe_active(self) -> list[str]:
         """Return a description of each disk that this run has filled or slowed."""
         full = [f"the disk of {node} is full" for fillers in self._full.values() for node in fillers]
-        return full + [f"the disk of {node} is slow" for held in self._slow.values() for node in held]
+        return full + [f"the disk of {node} is slow" for by_node in self._slow.values() for node in by_node]
 
     def tick(self) -> None:
         """Record the minimum free space of full disks and the traffic on slow disks. Called every second."""
-        for held in self._slow.values():
-            for throttle in held.values():
+        for by_node in self._slow.values():
+            for throttle in by_node.values():
                 throttle.update_sector_count()
         for fillers in self._full.values():
             for filler in fillers.values():

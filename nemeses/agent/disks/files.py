@@ -39,12 +39,12 @@ def open_folder(place: dict[str, Any], which: str = "data") -> int:
     folder = os.open(root, flags)
     for part in (part for part in path.split("/") if part):
         try:
-            inside = os.open(part, flags | os.O_NOFOLLOW, dir_fd=folder)
+            subfolder = os.open(part, flags | os.O_NOFOLLOW, dir_fd=folder)
         except OSError as error:
             raise OSError(error.errno, f"{path}: {part}: {error.strerror}") from None
         finally:
             os.close(folder)
-        folder = inside
+        folder = subfolder
     return folder
 
 
@@ -60,33 +60,33 @@ def opened_folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
 
 def list_files(fd: int) -> list[str]:
     """Return the sorted relative paths of the regular files below a folder."""
-    found = []
+    paths = []
     for path, _ in walk(fd):
-        found.append(path)
-        check_file_count(found)
-    return sorted(found)
+        paths.append(path)
+        check_file_count(paths)
+    return sorted(paths)
 
 
-def check_file_count(found: Sized) -> None:
+def check_file_count(paths: Sized) -> None:
     """Raise OSError if there are too many files to examine one by one."""
-    if len(found) > MAX_FILES:
+    if len(paths) > MAX_FILES:
         raise OSError(errno.EFBIG, f"more than {MAX_FILES} files: choose some by files = PATTERN")
 
 
-def walk(fd: int, start: str = ".", excluded: Collection[str] = (), until: float = math.inf) -> Iterator[tuple[str, os.stat_result]]:
+def walk(fd: int, start: str = ".", excluded: Collection[str] = (), deadline: float = math.inf) -> Iterator[tuple[str, os.stat_result]]:
     """Yield (path relative to the folder `fd`, status) for the regular files below `start`, skipping symbolic links and `excluded`.
 
     Raise OSError after `deadline` (time.monotonic): the watchdog kills an agent that is busy for too long, which ends its other faults.
     """
-    for here, folders, names, inside in os.fwalk(start, dir_fd=fd, follow_symlinks=False):
-        if time.monotonic() > until:
+    for folder, folders, names, folder_fd in os.fwalk(start, dir_fd=fd, follow_symlinks=False):
+        if time.monotonic() > deadline:
             raise OSError(errno.ETIME, "it has too many folders and files to look at: name one of its folders, files = /PATH/IN/IT/*")
         if excluded:
-            folders[:] = [name for name in folders if os.path.normpath(os.path.join(here, name)) not in excluded]
+            folders[:] = [name for name in folders if os.path.normpath(os.path.join(folder, name)) not in excluded]
         for name in names:
-            path = os.path.normpath(os.path.join(here, name))
+            path = os.path.normpath(os.path.join(folder, name))
             with contextlib.suppress(FileNotFoundError):
-                status = os.stat(name, dir_fd=inside, follow_symlinks=False)
+                status = os.stat(name, dir_fd=folder_fd, follow_symlinks=False)
                 if stat.S_ISREG(status.st_mode) and path not in excluded:
                     yield path, status
 
@@ -96,24 +96,24 @@ def open_file(fd: int, path: str, flags: int) -> int:
     *folders, name = path.split("/")
     if ".." in folders or name in ("", "..", ".") or path.startswith("/"):
         raise OSError(errno.EINVAL, f"{path} is not a file below the node's folder")
-    here = os.dup(fd)
+    folder_fd = os.dup(fd)
     try:
         for part in folders:
-            inside = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=here)
-            os.close(here)
-            here = inside
-        found = os.open(name, flags | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK, dir_fd=here)
+            subfolder_fd = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder_fd)
+            os.close(folder_fd)
+            folder_fd = subfolder_fd
+        file_fd = os.open(name, flags | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK, dir_fd=folder_fd)
     finally:
-        os.close(here)
-    if not stat.S_ISREG(os.fstat(found).st_mode):
-        os.close(found)
+        os.close(folder_fd)
+    if not stat.S_ISREG(os.fstat(file_fd).st_mode):
+        os.close(file_fd)
         raise OSError(errno.EINVAL, f"{path} is not a regular file")
-    return found
+    return file_fd
 
 
 def snapshot_files(fd: int) -> dict[str, FileSnapshot]:
     """Return a snapshot of all files below a folder, with checksums for up to MAX_CHECKSUM_BYTES in total."""
-    budget, found = MAX_CHECKSUM_BYTES, {}
+    budget, snapshots = MAX_CHECKSUM_BYTES, {}
     for path in list_files(fd):
         with contextlib.suppress(FileNotFoundError):
             file = open_file(fd, path, os.O_RDONLY)
@@ -122,21 +122,21 @@ def snapshot_files(fd: int) -> dict[str, FileSnapshot]:
                 crc = None
                 if size <= budget:
                     budget -= size
-                    crc, at = 0, 0
-                    while data := os.pread(file, CHUNK, at):
-                        crc, at = zlib.crc32(data, crc), at + len(data)
-                found[path] = FileSnapshot(size, crc)
+                    crc, offset = 0, 0
+                    while data := os.pread(file, CHUNK, offset):
+                        crc, offset = zlib.crc32(data, crc), offset + len(data)
+                snapshots[path] = FileSnapshot(size, crc)
             finally:
                 os.close(file)
-    return found
+    return snapshots
 
 
 def compare_snapshots(before: dict[str, FileSnapshot], after: dict[str, FileSnapshot]) -> dict[str, int]:
     """Compare two snapshots. Count missing files, lost bytes, and files with the same size but different content."""
     gone = [path for path in before if path not in after]
-    both = [(was, after[path]) for path, was in before.items() if path in after]
+    both = [(old, after[path]) for path, old in before.items() if path in after]
     return {
         "files_lost": len(gone),
-        "bytes_lost": sum(before[path].size for path in gone) + sum(max(0, was.size - now.size) for was, now in both),
-        "files_changed": sum(was.size == now.size and None not in (was.crc, now.crc) and was.crc != now.crc for was, now in both),
+        "bytes_lost": sum(before[path].size for path in gone) + sum(max(0, old.size - new.size) for old, new in both),
+        "files_changed": sum(old.size == new.size and None not in (old.crc, new.crc) and old.crc != new.crc for old, new in both),
     }

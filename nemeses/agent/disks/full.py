@@ -22,9 +22,9 @@ MAX_PIECE_BYTES = 1 << 30
 class DiskFiller:
     """The unnamed file that fills one node's volume. `free_at_first` and `min_free` are the initial and the lowest free space."""
 
-    def __init__(self, run: str, place: dict[str, Any], left: int) -> None:
+    def __init__(self, run: str, place: dict[str, Any], bytes_to_leave: int) -> None:
         """Allocate all free space except `bytes_to_leave` bytes. Raise OSError on failure."""
-        self.bytes_to_leave = left
+        self.bytes_to_leave = bytes_to_leave
         self.fd, self.folder = -1, open_folder(place, "disk")
         try:
             require_own_device(run, place, self.folder)
@@ -57,8 +57,8 @@ class DiskFiller:
 
     def free_bytes(self) -> int:
         """Return the number of bytes that the node can still write."""
-        found = os.fstatvfs(self.folder)
-        return found.f_bavail * found.f_frsize
+        status = os.fstatvfs(self.folder)
+        return status.f_bavail * status.f_frsize
 
     def is_full(self) -> bool:
         """Return True if a trial allocation fails with ENOSPC. The trial's space is freed again."""

@@ -86,8 +86,8 @@ def backing_file_name(device: str) -> str:
 
 def device_of(path: str | int) -> str:
     """Return the block device that holds a file or folder, as "major:minor"."""
-    found = os.stat(path).st_dev
-    return f"{os.major(found)}:{os.minor(found)}"
+    device_number = os.stat(path).st_dev
+    return f"{os.major(device_number)}:{os.minor(device_number)}"
 
 
 def belongs_to(run: str, device: str) -> bool:

@@ -46,16 +46,16 @@ def try_volume(folder: str) -> dict[str, Any]:
     except OSError as error:
         return {"works": False, "why": str(error), "mend": HINT}
     image = os.path.join(folder, loops.image_name(run, "host"))
-    found = volumes.create_volumes(
+    result = volumes.create_volumes(
         {"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True}
     )
-    if found["works"]:
+    if result["works"]:
         with contextlib.suppress(OSError):
             volumes.unmount(mount_point)
-    return found
+    return result
 
 
-def _check(code: int, what: str) -> None:
-    if code != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
+def _check(return_code: int, operation: str) -> None:
+    if return_code != 0:
+        error_number = ctypes.get_errno()
+        raise OSError(error_number, f"{operation}: {os.strerror(error_number)}")

@@ -30,15 +30,15 @@ class Mount(NamedTuple):
 
 def mounts_of(pid: int | str) -> list[Mount]:
     """Return a process's mounts in order: of two at the same point, the later hides the earlier. Raise OSError if it is gone."""
-    found = []
+    mounts = []
     with open(f"/proc/{pid}/mountinfo", errors="surrogateescape") as file:
         for line in file:
             # A line is "ID PARENT DEVICE ROOT POINT OPTIONS ... - TYPE SOURCE OPTIONS" (see proc(5)).
             before, _, after = line.rstrip("\n").partition(" - ")
             fields, (kind, _, options) = before.split(" "), after.split(" ")[:3]
             read_only = "ro" in [*fields[5].split(","), *options.split(",")]
-            found.append(Mount(fields[2], _unescape(fields[3]), _unescape(fields[4]), read_only, kind))
-    return found
+            mounts.append(Mount(fields[2], _unescape(fields[3]), _unescape(fields[4]), read_only, kind))
+    return mounts
 
 
 def _unescape(text: str) -> str:
@@ -65,12 +65,12 @@ def device_location(mount: Mount, path: str) -> tuple[str, str]:
     return mount.device, f"{mount.root.rstrip('/')}/{inside}".rstrip("/") or "/"
 
 
-def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[str] = ()) -> bool:
+def overlaps(location: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[str] = ()) -> bool:
     """Return True if one of the mounts exposes a folder, a part of it, or a parent of it. Skip the mount points in `ignored`.
 
     `location` is the folder's (device, path on the device).
     """
-    device, path = place
+    device, path = location
     return any(
         mount.device == device and (is_under(path, mount.root) or is_under(mount.root, path))
         for mount in mounts
@@ -78,18 +78,18 @@ def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[
     )
 
 
-def find_outside_user(place: tuple[str, str], ignored: Collection[str], until: float) -> str:
+def find_outside_user(location: tuple[str, str], ignored: Collection[str], deadline: float) -> str:
     """Return a process that has a file in a folder open, such as "vim (812)", or "" if none is found.
 
     `location` is the folder's (device, path on the device). Skip the mount namespaces in `ignored`, and give up at `deadline`
     (time.monotonic).
     """
-    device, path = place
-    own = namespace(os.getpid(), "mnt")
+    device, path = location
+    own_namespace = namespace(os.getpid(), "mnt")
     paths_by_namespace: dict[str, list[str]] = {}  # namespace -> the folder's paths there
     for pid in all_pids():
         mount_namespace = namespace(pid, "mnt")
-        if not mount_namespace or mount_namespace in ignored or pid in (os.getpid(), os.getppid()) or time.monotonic() > until:
+        if not mount_namespace or mount_namespace in ignored or pid in (os.getpid(), os.getppid()) or time.monotonic() > deadline:
             continue
         try:
             # Work out the paths under which this namespace sees the folder. An empty result is not final, because it may come
@@ -99,7 +99,7 @@ def find_outside_user(place: tuple[str, str], ignored: Collection[str], until: f
             ):  # a kernel thread, or a process in a chroot, sees none of its namespace's mounts
                 mounts = [
                     each
-                    for each in mounts_of("self" if mount_namespace == own else pid)
+                    for each in mounts_of("self" if mount_namespace == own_namespace else pid)
                     if each.device == device and is_under(path, each.root)
                 ]
                 paths_by_namespace[mount_namespace] = [
@@ -131,7 +131,7 @@ def real_path(root: str, path: str) -> tuple[str, list[str]]:
     """
     resolved: list[str] = []
     pending = [part for part in path.split("/") if part not in ("", ".")]
-    links = 0
+    link_count = 0
     # Invariant: `resolved` exists and contains no links; `pending` is the rest of the path.
     while pending:
         part = pending.pop(0)
@@ -146,8 +146,8 @@ def real_path(root: str, path: str) -> tuple[str, list[str]]:
         if not stat.S_ISLNK(mode):
             resolved.append(part)
             continue
-        links += 1
-        if links > MAX_SYMLINKS:
+        link_count += 1
+        if link_count > MAX_SYMLINKS:
             return "/" + "/".join(resolved), [part, *pending]
         # Replace the link by the components of its target. An absolute target starts again at `root`.
         target = os.readlink(full_path)

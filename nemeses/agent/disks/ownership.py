@@ -54,7 +54,7 @@ class _Node(NamedTuple):
     others: dict[str, tuple[list[Mount], list[str]]]  # other container -> (its mounts, the mount points that expose the whole host)
 
 
-def open_damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
+def open_damageable_files(place: dict[str, Any], pattern: str, will_be_killed: bool) -> tuple[DamageableFiles, list[str]]:
     """Open the files of a node that may be damaged. Return them, and the names of the others who use them.
 
     Files that others use are included only if `pattern` is an absolute path. `will_be_killed` says that the node is killed before the
@@ -82,20 +82,20 @@ def open_damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tu
     except (FileNotFoundError, ProcessLookupError):
         raise OSError(errno.ESRCH, "it has just ended") from None
     node = _Node(root, place["pids"], mounts, ownership["folders"], others)
-    return _open_explicit_files(node, pattern, down) if pattern.startswith("/") else (_open_own_data(node, pattern), [])
+    return _open_explicit_files(node, pattern, will_be_killed) if pattern.startswith("/") else (_open_own_data(node, pattern), [])
 
 
 def _resolve_pattern(root: str, pattern: str) -> tuple[str, str]:
     """Return (the folder that an absolute pattern refers to, the pattern with links resolved). A folder stands for all files in it."""
-    here, missing = real_path(root, pattern)
+    existing, missing = real_path(root, pattern)
     if missing:
-        return here, f"{here.rstrip('/')}/{'/'.join(missing)}"
-    if os.path.isdir(root + here):
-        return here, f"{here.rstrip('/')}/**"
-    return os.path.dirname(here), here
+        return existing, f"{existing.rstrip('/')}/{'/'.join(missing)}"
+    if os.path.isdir(root + existing):
+        return existing, f"{existing.rstrip('/')}/**"
+    return os.path.dirname(existing), existing
 
 
-def _open_explicit_files(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
+def _open_explicit_files(node: _Node, pattern: str, will_be_killed: bool) -> tuple[DamageableFiles, list[str]]:
     """Open the files named by an absolute pattern, even if others use them. Stay on their mount, and skip mounts nested in it."""
     folder, resolved = _resolve_pattern(node.root, pattern)
     single_file = resolved if os.path.isfile(node.root + resolved) else ""
@@ -111,23 +111,23 @@ def _open_explicit_files(node: _Node, pattern: str, down: bool) -> tuple[Damagea
         raise NotPermitted(f"{folder} belongs to the kernel and is on no disk")
     if mount.read_only:
         raise NotPermitted(f"{folder} is read-only there, so it cannot change under the node")
-    if mount.kind in MEMORY_FILE_SYSTEMS and down:
+    if mount.kind in MEMORY_FILE_SYSTEMS and will_be_killed:
         raise NotPermitted(f"{folder} is in memory and is lost when the node is killed: damage it while the node runs, -p service=alive")
     # Find out who else uses the files: containers that have them mounted now, and those that the cluster knows of.
-    place = device_location(mount, single_file if mount.point == single_file else folder)
-    shared = {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
+    location = device_location(mount, single_file if mount.point == single_file else folder)
+    shared = {name for name, (mounts, whole_host) in node.others.items() if overlaps(location, mounts, whole_host)}
     for folder_info in node.folders:
         if is_under(folder, real_path(node.root, folder_info["path"])[0]):
             shared |= set(folder_info["names"])
-    part = _open_mount(node, mount)
+    damage_root = _open_mount(node, mount)
     if mount.point not in (single_file, folder):
-        part = part._replace(start=os.path.relpath(folder, mount.point))
-    return DamageableFiles([part], resolved), sorted(shared)
+        damage_root = damage_root._replace(start=os.path.relpath(folder, mount.point))
+    return DamageableFiles([damage_root], resolved), sorted(shared)
 
 
 def _open_own_data(node: _Node, pattern: str) -> DamageableFiles:
     """Open the node's own data folders: those that only it uses and that hold what a service writes."""
-    parts: list[DamageRoot] = []
+    damage_roots: list[DamageRoot] = []
     reasons: list[str] = []
     for folder_info in node.folders:
         path, missing = real_path(node.root, folder_info["path"])
@@ -137,9 +137,9 @@ def _open_own_data(node: _Node, pattern: str) -> DamageableFiles:
         if why := _refusal_reason(node, folder_info, mount):
             reasons.append(f"{folder_info['path']} is {folder_info['what']}{why}")
         else:
-            parts.append(_open_mount(node, mount))
-    if parts:
-        return DamageableFiles(parts, pattern)
+            damage_roots.append(_open_mount(node, mount))
+    if damage_roots:
+        return DamageableFiles(damage_roots, pattern)
     more = f"; and {len(reasons) - MAX_LISTED} more such folders" if len(reasons) > MAX_LISTED else ""
     explanation = "; ".join(reasons[:MAX_LISTED]) + more or "it writes into the container only"
     raise NotPermitted(f"it has no volume of its own for data: {explanation}. {_format_hint(node)}")
@@ -147,12 +147,14 @@ def _open_own_data(node: _Node, pattern: str) -> DamageableFiles:
 
 def _refusal_reason(node: _Node, folder_info: dict[str, Any], mount: Mount) -> str:
     """Return why a folder may be damaged only with an explicit path, phrased as the end of a sentence, or "" if it needs none."""
-    place = (mount.device, mount.root)
-    names = set(folder_info["names"]) | {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
-    if names:
-        first = sorted(names)
-        return f", shared with {', '.join(first[:MAX_LISTED])}" + (
-            f" and {len(first) - MAX_LISTED} more" if len(first) > MAX_LISTED else ""
+    location = (mount.device, mount.root)
+    other_users = set(folder_info["names"]) | {
+        name for name, (mounts, whole_host) in node.others.items() if overlaps(location, mounts, whole_host)
+    }
+    if other_users:
+        sorted_users = sorted(other_users)
+        return f", shared with {', '.join(sorted_users[:MAX_LISTED])}" + (
+            f" and {len(sorted_users) - MAX_LISTED} more" if len(sorted_users) > MAX_LISTED else ""
         )
     if folder_info["why"]:
         return f", {folder_info['why']}"
@@ -164,13 +166,13 @@ def _refusal_reason(node: _Node, folder_info: dict[str, Any], mount: Mount) -> s
         return ", read-only"
     if folder_info.get("host"):
         namespaces = {namespace(int(node.root.split("/")[2]), "mnt"), *(namespace(pid, "mnt") for pid in node.pids)}
-        if process := find_outside_user(place, namespaces, time.monotonic() + SCAN_TIMEOUT_S):
+        if process := find_outside_user(location, namespaces, time.monotonic() + SCAN_TIMEOUT_S):
             return f", used by the process {process} outside of the container"
-    part = _open_mount(node, mount)
+    damage_root = _open_mount(node, mount)
     try:
-        name = find_user_file(part.fd, part.excluded, bool(folder_info.get("host")))
+        name = find_user_file(damage_root.fd, damage_root.excluded, bool(folder_info.get("host")))
     finally:
-        os.close(part.fd)
+        os.close(damage_root.fd)
     if name:
         return f", and {name} in it looks like a person's own work"
     return ""
@@ -178,8 +180,8 @@ def _refusal_reason(node: _Node, folder_info: dict[str, Any], mount: Mount) -> s
 
 def _open_mount(node: _Node, mount: Mount) -> DamageRoot:
     """Open a whole mount, excluding the mounts nested in it."""
-    inside = [each.point for each in node.mounts if each.point != mount.point and is_under(each.point, mount.point)]
-    excluded = frozenset(os.path.relpath(point, mount.point) for point in inside)
+    nested_points = [each.point for each in node.mounts if each.point != mount.point and is_under(each.point, mount.point)]
+    excluded = frozenset(os.path.relpath(point, mount.point) for point in nested_points)
     if os.path.isfile(node.root + mount.point):
         return DamageRoot(mount.point, os.open(node.root + mount.point, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC))
     return DamageRoot(mount.point, open_folder({"root": node.root, "data": mount.point}), ".", excluded)
@@ -192,14 +194,14 @@ def _format_hint(node: _Node) -> str:
         if path == "/" or missing or not os.path.isdir(node.root + path):
             continue
         mount = mount_at(node.mounts, path)
-        part = _open_mount(node, mount)
+        damage_root = _open_mount(node, mount)
         try:
-            first = next((name for name, _ in walk(part.fd, os.path.relpath(path, mount.point), part.excluded)), "")
+            first_file = next((name for name, _ in walk(damage_root.fd, os.path.relpath(path, mount.point), damage_root.excluded)), "")
         finally:
-            os.close(part.fd)
-        if first:
-            direct = os.path.dirname(f"{mount.point.rstrip('/')}/{first}") == path
-            pattern = f"{path}/{'*' if direct else '**'}"
+            os.close(damage_root.fd)
+        if first_file:
+            is_direct_child = os.path.dirname(f"{mount.point.rstrip('/')}/{first_file}") == path
+            pattern = f"{path}/{'*' if is_direct_child else '**'}"
             argument = shlex.quote(f"files={pattern}")
             return f"To damage its files all the same, give their path: -p {argument} (in a schedule: files = {json.dumps(pattern)})"
     return "Give it a volume for its data"
@@ -212,13 +214,13 @@ def _last_written_folder(node: _Node) -> str:
         created_at = os.lstat(f"{node.root}/.dockerenv").st_ctime  # Docker creates it with the container; the image's files are older
     except OSError:
         return ""
-    part = _open_mount(node, mount_at(node.mounts, "/"))
+    damage_root = _open_mount(node, mount_at(node.mounts, "/"))
     try:
-        for path, status in walk(part.fd, ".", part.excluded | NON_DATA_PATHS):
+        for path, status in walk(damage_root.fd, ".", damage_root.excluded | NON_DATA_PATHS):
             if status.st_ctime > created_at and status.st_mtime > newest and status.st_size:
                 newest, folder = status.st_mtime, f"/{os.path.dirname(path)}"
             if time.monotonic() > deadline:
                 break
     finally:
-        os.close(part.fd)
+        os.close(damage_root.fd)
     return folder

@@ -29,9 +29,9 @@ RELEASE_TIMEOUT_S = 3.0  # shorter than a lease (8 s), after which the watchdog 
 def require_own_device(run: str, place: dict[str, Any], fd: int) -> str:
     """Return the loop device that holds a folder. Raise OSError unless this run created it."""
     device = str(place.get("device") or "")
-    number = loops.device_of(fd)
-    if not device or not loops.belongs_to(run, device) or not loops.belongs_to(run, number):
-        raise OSError(errno.EPERM, f"its data is on the device {number}, which this run did not make: it is left alone")
+    device_number = loops.device_of(fd)
+    if not device or not loops.belongs_to(run, device) or not loops.belongs_to(run, device_number):
+        raise OSError(errno.EPERM, f"its data is on the device {device_number}, which this run did not make: it is left alone")
     return device
 
 
@@ -64,8 +64,10 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
                 results[node].update(returned=error.errno, in_place=False, why=f"{node}: the disk was not shut down: {error}")
         for node, fd in open_fds.items():
             if results[node].get("returned") == 0:
-                dead = is_shut_down(fd)
-                results[node].update({"in_place": dead} if dead else {"in_place": False, "why": f"{node}: its disk still takes writes"})
+                is_down = is_shut_down(fd)
+                results[node].update(
+                    {"in_place": is_down} if is_down else {"in_place": False, "why": f"{node}: its disk still takes writes"}
+                )
     return results
 
 

@@ -31,27 +31,27 @@ BURST = 2  # operations that Linux lets through without delay
 def io_groups(ledger: Ledger) -> NodeGroups | None:
     """Return the control groups for throttling disks, or None if this machine has no such controller."""
     for name in ("blkio", "io"):
-        found = find_hierarchy(name)
-        if found is not None and (found.version == 2 or os.path.exists(f"{found.mount}/blkio.throttle.write_bps_device")):
-            return NodeGroups(ledger, name, found)
+        hierarchy = find_hierarchy(name)
+        if hierarchy is not None and (hierarchy.version == 2 or os.path.exists(f"{hierarchy.mount}/blkio.throttle.write_bps_device")):
+            return NodeGroups(ledger, name, hierarchy)
     return None
 
 
-def throttle_mechanism(made: NodeGroups | None) -> dict[str, Any]:
+def throttle_mechanism(groups: NodeGroups | None) -> dict[str, Any]:
     """Return the mechanism that slows disks on this machine, or why there is none."""
     hint = "run as root, on a kernel with CONFIG_BLK_DEV_THROTTLING and its cgroup mounted"
-    if made is None:
+    if groups is None:
         return {"works": False, "why": "no cgroup controller blkio or io with throttling can be written", "mend": hint}
-    if why := made.unavailable_reason():
+    if why := groups.unavailable_reason():
         return {"works": False, "why": why, "mend": hint}
-    return {"name": "blkio.throttle" if made.hierarchy.version == 1 else "cgroup io.max", "works": True}
+    return {"name": "blkio.throttle" if groups.hierarchy.version == 1 else "cgroup io.max", "works": True}
 
 
-def whole_disk(number: str) -> str:
+def whole_disk(device_number: str) -> str:
     """Return the disk that holds a partition, since only whole disks can be throttled. Raise OSError for overlay, tmpfs and the like."""
-    sysfs_path = os.path.realpath(f"/sys/dev/block/{number}")
+    sysfs_path = os.path.realpath(f"/sys/dev/block/{device_number}")
     if not os.path.isdir(sysfs_path):
-        raise OSError(errno.ENODEV, f"its data is not on a block device ({number}), so it cannot be slowed")
+        raise OSError(errno.ENODEV, f"its data is not on a block device ({device_number}), so it cannot be slowed")
     if os.path.exists(f"{sysfs_path}/partition"):
         sysfs_path = os.path.dirname(sysfs_path)
     with open(f"{sysfs_path}/dev") as file:
@@ -70,8 +70,8 @@ class DiskThrottler:
     `bytes_per_s` and `per_s` (operations per second) are the limits; 0 means no limit. `sectors` counts the node's I/O under the throttle.
     """
 
-    def __init__(self, made: NodeGroups, claims: Claims, node: str, place: dict[str, Any], bytes_per_s: int, per_s: int) -> None:
-        self._groups, self.node, self._claims = made, node, claims
+    def __init__(self, groups: NodeGroups, claims: Claims, node: str, place: dict[str, Any], bytes_per_s: int, per_s: int) -> None:
+        self._groups, self.node, self._claims = groups, node, claims
         self.place, self.bytes_per_s, self.per_s = place, bytes_per_s, per_s
         self.where = ""  # the claim key: the group and the device
         self._group, self._last_count, self.sectors = "", 0, 0
@@ -80,46 +80,46 @@ class DiskThrottler:
 
     def enter(self) -> None:
         """Find or create the node's own control group. Raise OSError on failure."""
-        found = node_processes(self.place["pids"], self.place["netns"])
-        if not found:
+        processes = node_processes(self.place["pids"], self.place["netns"])
+        if not processes:
             raise OSError(errno.ESRCH, "it has no process: down already")
-        group = self._group = self._groups.enter(self.node, found)
+        group = self._group = self._groups.enter(self.node, processes)
         self.where = f"{group_key(group, self._groups.hierarchy, self._groups.controller)} {self.device}"
 
-    def apply(self, every: Iterable[DiskThrottler]) -> None:
+    def apply(self, throttlers: Iterable[DiskThrottler]) -> None:
         """Apply the strictest limits among this node's throttles. This is idempotent.
 
         Raise OSError on failure, or if the node's own limits are already that strict.
         """
-        bytes_per_s, per_s = ([getattr(each, name) for each in every] for name in ("bytes_per_s", "per_s"))
+        bytes_per_s, per_s = ([getattr(each, name) for each in throttlers] for name in ("bytes_per_s", "per_s"))
         # The request is [bytes read, bytes written, reads, writes] per second, each the smallest nonzero limit.
-        wants = [min(filter(None, each), default=0) for each in (bytes_per_s, bytes_per_s, per_s, per_s)]
-        taken = self._claims.acquire("disk", {self.where: wants}).get(self.where)
-        if taken is None or taken.why:
-            raise OSError(taken.why if taken is not None else "it has just ended")
-        if all(0 < own <= want for own, want in zip(taken.was, wants) if want):
+        limits = [min(filter(None, each), default=0) for each in (bytes_per_s, bytes_per_s, per_s, per_s)]
+        claim_result = self._claims.acquire("disk", {self.where: limits}).get(self.where)
+        if claim_result is None or claim_result.why:
+            raise OSError(claim_result.why if claim_result is not None else "it has just ended")
+        if all(0 < original <= limit for original, limit in zip(claim_result.was, limits) if limit):
             raise OSError("its own limits are already that strict: ask for less")
 
-    def reapply(self, place: dict[str, Any], every: Iterable[DiskThrottler]) -> None:
+    def reapply(self, place: dict[str, Any], throttlers: Iterable[DiskThrottler]) -> None:
         """Apply the limits again, after the node has restarted or another fault has ended. Raise OSError on failure."""
         self.place = place
         self.enter()
-        self.apply(every)
+        self.apply(throttlers)
 
     def undo(self) -> ReleaseSummary:
         """Restore the original limits, unless another harness slows the disk too."""
-        found = summarize_release(self.node, self._claims.release("disk", [self.where]))
-        return ReleaseSummary(found.left + self._groups.leave(self.node), found.notes)
+        summary = summarize_release(self.node, self._claims.release("disk", [self.where]))
+        return ReleaseSummary(summary.left + self._groups.leave(self.node), summary.notes)
 
     def update_sector_count(self) -> None:
         """Add the group's I/O on the device since the last call to `sectors`. Other users of the device are not counted."""
         name = "blkio.throttle.io_service_bytes" if self._groups.hierarchy.version == 1 else "io.stat"
         try:
-            now = bytes_transferred(read(f"{self._group}/{name}"), self.device) // SECTOR
+            count = bytes_transferred(read(f"{self._group}/{name}"), self.device) // SECTOR
         except OSError:  # a container's group is removed when the container exits
-            now = 0
-        self.sectors += max(0, now - self._last_count)
-        self._last_count = now
+            count = 0
+        self.sectors += max(0, count - self._last_count)
+        self._last_count = count
 
     def measure(self) -> tuple[float, float]:
         """Time synced writes in the node's group. Return (the seconds taken, the minimum expected with the throttle in force)."""

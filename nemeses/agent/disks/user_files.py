@@ -28,7 +28,7 @@ TOP_LEVEL_EXTENSIONS = re.compile(
 MAX_FILES_SCANNED = 5000
 
 
-def find_user_file(fd: int, excluded: Collection[str] = (), of_host: bool = False) -> str:
+def find_user_file(fd: int, excluded: Collection[str] = (), is_host_folder: bool = False) -> str:
     """Return the relative path of a file or folder that a person probably created, or "" if none is found.
 
     `is_host_folder` says that this is a folder of the host, where people also keep notes and data sets.
@@ -44,7 +44,7 @@ def find_user_file(fd: int, excluded: Collection[str] = (), of_host: bool = Fals
                 USER_FILE_NAMES,
                 USER_EXTENSIONS,
                 UPPERCASE_EXTENSIONS,
-                *([TOP_LEVEL_EXTENSIONS] if of_host and name == path else []),
+                *([TOP_LEVEL_EXTENSIONS] if is_host_folder and name == path else []),
             )
         ):
             return path

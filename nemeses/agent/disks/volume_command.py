@@ -20,10 +20,10 @@ def main(arguments: list[str]) -> int:
         print(json.dumps(create_volumes(json.loads(arguments[1]))))
         return 0
     if arguments[:1] == ["drop"] and len(arguments) == 2 and arguments[1]:
-        done, left = remove_volumes(arguments[1])
+        removed, failures = remove_volumes(arguments[1])
         with contextlib.suppress(BrokenPipeError):
-            print(json.dumps({"removed": done, "left": left}))
-        return 1 if left else 0
+            print(json.dumps({"removed": removed, "left": failures}))
+        return 1 if failures else 0
     if arguments[:1] == ["try"] and len(arguments) == 2:
         print(json.dumps(try_volume(arguments[1])))
         return 0

@@ -57,16 +57,16 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     devices: dict[str, str] = {}
     open_devices: list[int] = []
     try:
-        for node, where in plan["nodes"].items():
-            _format(where["image"], int(plan.get("size", SIZE)))
+        for node, paths in plan["nodes"].items():
+            _format(paths["image"], int(plan.get("size", SIZE)))
             try:
-                devices[node], loop = loops.attach(where["image"], bool(plan["autoclear"]))
+                devices[node], loop = loops.attach(paths["image"], bool(plan["autoclear"]))
                 open_devices.append(loop)
             finally:
-                os.unlink(where["image"])
-            if where.get("mount"):
-                os.makedirs(where["mount"], exist_ok=True)
-                mount(devices[node], where["mount"])
+                os.unlink(paths["image"])
+            if paths.get("mount"):
+                os.makedirs(paths["mount"], exist_ok=True)
+                mount(devices[node], paths["mount"])
     except OSError as error:
         remove_volumes(plan["run"])
         return {"works": False, "why": f"a file system of its own could not be made: {error}", "mend": "run as root; losetup -a"}
@@ -85,24 +85,24 @@ def _format(image: str, size: int) -> None:
         with open(image, "wb") as file:
             file.truncate(size)
         argv = ["mkfs.ext4", *MKFS, "-d", tree, image]
-        done = subprocess.run(argv, capture_output=True, text=True, env={**os.environ, "PATH": PATH}, stdin=subprocess.DEVNULL)
-    if done.returncode:
+        result = subprocess.run(argv, capture_output=True, text=True, env={**os.environ, "PATH": PATH}, stdin=subprocess.DEVNULL)
+    if result.returncode:
         os.unlink(image)
-        raise OSError(errno.EIO, f"mkfs.ext4 says: {done.stderr.strip()[-200:]}")
+        raise OSError(errno.EIO, f"mkfs.ext4 says: {result.stderr.strip()[-200:]}")
 
 
-def mount(device: str, place: str) -> None:
+def mount(device: str, mount_point: str) -> None:
     """Mount a volume, which replays its journal. Raise OSError on failure."""
-    if _libc.mount(device.encode(), os.fsencode(place), FS.encode(), 0, OPTIONS.encode()) != 0:
+    if _libc.mount(device.encode(), os.fsencode(mount_point), FS.encode(), 0, OPTIONS.encode()) != 0:
         _raise_errno(f"mount {device}")
 
 
-def unmount(place: str, limit_s: float = UNMOUNT_TIMEOUT_S) -> None:
+def unmount(mount_point: str, limit_s: float = UNMOUNT_TIMEOUT_S) -> None:
     """Unmount a volume, waiting up to `limit_s` for its last user. Raise OSError on failure (EBUSY if it is still in use)."""
     deadline = time.monotonic() + limit_s
-    while _libc.umount2(os.fsencode(place), 0) != 0:
+    while _libc.umount2(os.fsencode(mount_point), 0) != 0:
         if ctypes.get_errno() != errno.EBUSY or time.monotonic() > deadline:
-            _raise_errno(f"umount {place}")
+            _raise_errno(f"umount {mount_point}")
         time.sleep(0.002)
 
 
@@ -121,8 +121,8 @@ def describe_user(device: str) -> str:
     for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
         with contextlib.suppress(OSError):
             with open(f"/proc/{pid}/mountinfo") as file:
-                open_devices = any(f" {device} " in line for line in file)
-            if open_devices:
+                is_mounted = any(f" {device} " in line for line in file)
+            if is_mounted:
                 with open(f"/proc/{pid}/cmdline") as file:
                     return f"process {pid} ({file.read().replace(chr(0), ' ').strip()[:80] or 'of the kernel'})"
     return "somebody"
@@ -131,8 +131,8 @@ def describe_user(device: str) -> str:
 def unmount_copies() -> None:
     """Unmount all runs' volumes in this namespace. Inherited copies of their mounts would keep a failed disk from being remounted."""
     for device in loops.devices_of(""):
-        for place in mount_points(device):
-            _libc.umount2(os.fsencode(place), MNT_DETACH)
+        for mount_point in mount_points(device):
+            _libc.umount2(os.fsencode(mount_point), MNT_DETACH)
 
 
 def has_journal_to_replay(device: str) -> bool:
@@ -156,17 +156,17 @@ def mount_points(device: str) -> list[str]:
 
 def remove_volumes(run: str) -> tuple[list[str], list[str]]:
     """Unmount and free a run's volumes, if any. Return descriptions of (what was removed, what could not be)."""
-    done, failures = [], []
+    removed, failures = [], []
     for device in list(loops.devices_of(run)):
         try:
-            for place in mount_points(device):
-                if _libc.umount2(os.fsencode(place), MNT_DETACH) != 0:
-                    _raise_errno(f"umount {place}")
+            for mount_point in mount_points(device):
+                if _libc.umount2(os.fsencode(mount_point), MNT_DETACH) != 0:
+                    _raise_errno(f"umount {mount_point}")
             loops.detach(device)
-            done.append(f"the volume on {device}")
+            removed.append(f"the volume on {device}")
         except OSError as error:
             failures.append(f"the volume on {device}: {error}")
-    return done, failures
+    return removed, failures
 
 
 def flush(paths: Iterable[str]) -> None:

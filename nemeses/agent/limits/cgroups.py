@@ -37,9 +37,9 @@ def find_hierarchy(controller: str) -> Hierarchy | None:
     """Return the writable, fully mounted hierarchy of a controller (or of ALL), or None if there is none."""
     with open(MOUNTS) as file:
         rows = [line.split(" - ") for line in file.read().splitlines()]
-    for left, right in rows:
-        _, _, _, root, mount, options, *_ = left.split()
-        kind, _, flags = right.split(None, 2)
+    for mount_fields, file_system_fields in rows:
+        _, _, _, root, mount, options, *_ = mount_fields.split()
+        kind, _, flags = file_system_fields.split(None, 2)
         if root != "/" or "rw" not in options.split(","):
             continue
         if kind == "cgroup" and controller in flags.split(","):
@@ -49,15 +49,15 @@ def find_hierarchy(controller: str) -> Hierarchy | None:
     return None
 
 
-def group_of(pid: int, controller: str, found: Hierarchy) -> str:
+def group_of(pid: int, controller: str, hierarchy: Hierarchy) -> str:
     """Return the folder of a process's group. Raise OSError if the process is gone or the group is outside this mount."""
     with open(f"/proc/{pid}/cgroup") as file:
         for line in file:
             number, controllers, path = line.rstrip("\n").split(":", 2)
-            if (found.version == 2 and number == "0") or (found.version == 1 and controller in controllers.split(",")):
-                folder = os.path.normpath(found.mount + path)
-                if not (folder + "/").startswith(found.mount + "/") or not os.path.isdir(folder):
-                    raise OSError(f"its group {path} is not below {found.mount}")
+            if (hierarchy.version == 2 and number == "0") or (hierarchy.version == 1 and controller in controllers.split(",")):
+                folder = os.path.normpath(hierarchy.mount + path)
+                if not (folder + "/").startswith(hierarchy.mount + "/") or not os.path.isdir(folder):
+                    raise OSError(f"its group {path} is not below {hierarchy.mount}")
                 return folder
     raise OSError(f"it is in no group of {controller}")
 
@@ -70,10 +70,10 @@ def pids_in_group(folder: str) -> set[int]:
 class NodeGroups:
     """The control groups in which one run sets one kind of limit. `folders` maps each node to its group."""
 
-    def __init__(self, ledger: Ledger, controller: str, found: Hierarchy) -> None:
-        self._ledger, self.controller, self.hierarchy = ledger, controller, found
+    def __init__(self, ledger: Ledger, controller: str, hierarchy: Hierarchy) -> None:
+        self._ledger, self.controller, self.hierarchy = ledger, controller, hierarchy
         self.folders: dict[str, str] = {}
-        self._kind = f"group-{controller if found.version == 1 else ALL}"
+        self._kind = f"group-{controller if hierarchy.version == 1 else ALL}"
 
     def unavailable_reason(self) -> str:
         """Try to create a group below the agent's own. Return the error, or "" if it works."""
@@ -94,21 +94,23 @@ class NodeGroups:
         """Return the folder of a group that holds exactly the node's processes, creating it and moving them if necessary."""
         members = [process for process in processes if process.is_alive()]
         folders = {group_of(process.pid, self.controller, self.hierarchy) for process in members}
-        known = self.folders.get(node, "")
+        current_folder = self.folders.get(node, "")
         # Nothing to do if all processes are already in the group that we chose before.
-        if not members or (known and folders == {known}):
-            return known
+        if not members or (current_folder and folders == {current_folder}):
+            return current_folder
         # Use the deepest group that contains them all, if it holds nobody else and we have not created a group below it.
         parent = os.path.commonpath(folders)
-        if not known.startswith(f"{parent}/{CGROUP_PREFIX}") and parent != self.hierarchy.mount and _is_exclusive(parent, members):
+        if not current_folder.startswith(f"{parent}/{CGROUP_PREFIX}") and parent != self.hierarchy.mount and _is_exclusive(parent, members):
             self.folders[node] = parent
             return parent
         # Otherwise move the processes into a group of ours. Each move is a claim (`claims.py`), which records where the
         # process came from.
-        folder = self.folders[node] = known if os.path.basename(known).startswith(CGROUP_PREFIX) else self._create(node, members[0].pid)
+        folder = self.folders[node] = (
+            current_folder if os.path.basename(current_folder).startswith(CGROUP_PREFIX) else self._create(node, members[0].pid)
+        )
         self._ledger.group_users.setdefault(folder, set()).add((self.controller, node))
-        wants = dict.fromkeys((f"{process.pid}:{process.started}" for process in members), folder[len(self.hierarchy.mount) :])
-        if reasons := [taken.why for taken in self._ledger.claims.acquire(self._kind, wants).values() if taken.why]:
+        requests = dict.fromkeys((f"{process.pid}:{process.started}" for process in members), folder[len(self.hierarchy.mount) :])
+        if reasons := [result.why for result in self._ledger.claims.acquire(self._kind, requests).values() if result.why]:
             raise OSError(reasons[0])
         return folder
 
@@ -141,9 +143,9 @@ class NodeGroups:
             return []
         self._ledger.group_users.pop(folder, None)
         # Releasing the claims that moved processes into this group moves them back.
-        wants = folder[len(self.hierarchy.mount) :]
-        moved = [where for kind, where, want in self._ledger.claims.own_claims(self._kind) if want == wants]
-        failures = [f"{node}: {dropped.why}" for dropped in self._ledger.claims.release(self._kind, moved).values() if dropped.why]
+        group_path = folder[len(self.hierarchy.mount) :]
+        moved_keys = [key for kind, key, request in self._ledger.claims.own_claims(self._kind) if request == group_path]
+        failures = [f"{node}: {result.why}" for result in self._ledger.claims.release(self._kind, moved_keys).values() if result.why]
         try:
             remove_group(folder, self._ledger.changes["cgroup", folder])
             self._ledger.record_undone("cgroup", folder)
@@ -157,7 +159,7 @@ def _is_exclusive(folder: str, members: Iterable[Process]) -> bool:
     pids = {process.pid for process in members}
     namespaces = {namespace(pid, "pid") for pid in pids} - {namespace(os.getpid(), "pid"), ""}
     for _ in range(MAX_MEMBER_CHECKS):
-        other_pids = {pid for where, _, _ in os.walk(folder) for pid in pids_in_group(where)} - pids
+        other_pids = {pid for subgroup, _, _ in os.walk(folder) for pid in pids_in_group(subgroup)} - pids
         if all(namespace(pid, "pid") in namespaces or _is_probe(pid) or identify_process(pid) is None for pid in other_pids):
             return True
         time.sleep(MEMBER_CHECK_INTERVAL_S)  # a process that enters a container (`docker exec`) joins its group first, then its namespaces
@@ -171,12 +173,12 @@ def _is_probe(pid: int) -> bool:
         return True
 
 
-def remove_group(folder: str, how: dict[str, str]) -> None:
+def remove_group(folder: str, undo_data: dict[str, str]) -> None:
     """Move the processes of one of our groups back, and remove the group. Do nothing if it is gone.
 
     `undo_data["home"]` is the group that they came from. If it is unknown or gone, they move to the parent group.
     """
-    original_group = how["home"] if how["home"] and os.path.isdir(how["home"]) else os.path.dirname(folder)
+    original_group = undo_data["home"] if undo_data["home"] and os.path.isdir(undo_data["home"]) else os.path.dirname(folder)
     for _ in range(MAX_REMOVE_ATTEMPTS):
         try:
             pids = pids_in_group(folder)
@@ -222,7 +224,7 @@ def remove_leftover_groups(run: str) -> Iterator[tuple[str, str]]:
 
 def all_groups() -> list[str]:
     """Return the folders of all groups in all writable hierarchies."""
-    mounts = {found.mount for name in (*CONTROLLERS, "blkio", "io") if (found := find_hierarchy(name)) is not None}
+    mounts = {hierarchy.mount for name in (*CONTROLLERS, "blkio", "io") if (hierarchy := find_hierarchy(name)) is not None}
     return [folder for mount in sorted(mounts) for folder, _, _ in os.walk(mount)]
 
 

@@ -33,9 +33,9 @@ class CpuLimit(Limit):
     name = "cpu"
 
     def __init__(self, ledger: Ledger) -> None:
-        found = find_hierarchy("cpu")
+        hierarchy = find_hierarchy("cpu")
         self._claims = ledger.claims
-        self._groups = NodeGroups(ledger, "cpu", found) if found is not None else None
+        self._groups = NodeGroups(ledger, "cpu", hierarchy) if hierarchy is not None else None
         self._claim_keys: dict[str, str] = {}  # node -> the claim key of its group
         self.throttle = SignalThrottle(ledger)
         self._slowed: dict[str, set[Process]] = {}  # node -> its processes that are throttled by signals
@@ -45,8 +45,8 @@ class CpuLimit(Limit):
     def mechanism(self) -> dict[str, Any]:
         """Return the mechanism: a cgroup quota if a group can be created, otherwise SIGSTOP and SIGCONT."""
         if self._groups is not None:
-            refused = self._groups.unavailable_reason()
-            if not refused:
+            refusal = self._groups.unavailable_reason()
+            if not refusal:
                 return {"name": f"cgroup v{self._groups.hierarchy.version} quota", "works": True}
             self._groups = None
         return {"name": "SIGSTOP and SIGCONT in turns", "works": True}
@@ -62,9 +62,9 @@ class CpuLimit(Limit):
             self._throttle_by_signals(node, members, share)
             window = 4 * CYCLE_S
         else:
-            own_share, period = self._claim_quota(node, members, share)
-            if own_share <= max(float(amounts[-1]), MIN_PERCENT) / 100:
-                why = f"{node} has a limit of its own of {own_share * 100:g} % of a CPU: ask for less"
+            original_share, period = self._claim_quota(node, members, share)
+            if original_share <= max(float(amounts[-1]), MIN_PERCENT) / 100:
+                why = f"{node} has a limit of its own of {original_share * 100:g} % of a CPU: ask for less"
                 return {"percent": percent, "in_place": False, "why": why}
             window = max(WINDOW_PERIODS * period / 1e6, 0.1)
         # The highest share that the probe may get. With a quota, allow for two extra periods in the window.
@@ -95,14 +95,14 @@ class CpuLimit(Limit):
         """Claim the quota of the node's group. Return (the share that it had without faults, the period in microseconds)."""
         assert self._groups is not None
         folder = self._groups.enter(node, members)
-        where = group_key(folder, self._groups.hierarchy, "cpu")
-        if self._claim_keys.get(node) != where:
-            self._claim_keys[node], self._throttled[node] = where, self._times_throttled(folder)
+        key = group_key(folder, self._groups.hierarchy, "cpu")
+        if self._claim_keys.get(node) != key:
+            self._claim_keys[node], self._throttled[node] = key, self._times_throttled(folder)
         ancestor_share = ancestor_cpu_share(folder, self._groups.hierarchy)
-        taken = self._claims.acquire("cpu", {where: min(share, ancestor_share)}).get(where)
-        if taken is None or taken.why:
-            raise OSError(taken.why if taken is not None else "it has just ended")
-        return min(ancestor_share, share_of(taken.was)), taken.value[1]
+        claim_result = self._claims.acquire("cpu", {key: min(share, ancestor_share)}).get(key)
+        if claim_result is None or claim_result.why:
+            raise OSError(claim_result.why if claim_result is not None else "it has just ended")
+        return min(ancestor_share, share_of(claim_result.was)), claim_result.value[1]
 
     def _throttle_by_signals(self, node: str, members: list[Process], share: float) -> None:
         slowed = self._slowed.setdefault(node, set())
@@ -169,5 +169,5 @@ class CpuLimit(Limit):
             self.throttle.release(process)
         if self._groups is None:
             return ReleaseSummary([], [])
-        found = summarize_release(node, self._claims.release("cpu", [self._claim_keys.pop(node, "")]))
-        return ReleaseSummary(found.left + self._groups.leave(node), found.notes)
+        summary = summarize_release(node, self._claims.release("cpu", [self._claim_keys.pop(node, "")]))
+        return ReleaseSummary(summary.left + self._groups.leave(node), summary.notes)

@@ -37,15 +37,15 @@ class DutyCycle(ProcessValue):
     name = "turns"
     watched = False
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return True if the process exists."""
-        return bool(process_from_key(where))
+        return bool(process_from_key(key))
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return None, because there is no value to write."""
         return None
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Do nothing: the agent's child signals the processes."""
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
@@ -104,10 +104,10 @@ class SignalThrottle:
         for process, share in self._shares.items():
             # Signal a process only if our share is the smallest (the run id breaks ties) and no other run has paused it. Our
             # SIGCONT would end that pause.
-            turns = entries.get(f"turns {process_key(process)}", {"by": {}})["by"]
-            stops = set(entries.get(f"stop {process_key(process)}", {"by": ()})["by"]) - {run}
-            is_ours = min(((each, other) for other, each in turns.items()), default=(share, run))[1] == run
-            if is_ours and not stops and process not in self._exempted:
+            share_by_run = entries.get(f"turns {process_key(process)}", {"by": {}})["by"]
+            pausing_runs = set(entries.get(f"stop {process_key(process)}", {"by": ()})["by"]) - {run}
+            is_ours = min(((each, other) for other, each in share_by_run.items()), default=(share, run))[1] == run
+            if is_ours and not pausing_runs and process not in self._exempted:
                 rows.append([process.pid, process.started, share])
         return rows
 
@@ -135,12 +135,12 @@ class SignalThrottle:
             self._pipes = None
 
 
-def continue_process(key: str, how: Any) -> None:
+def continue_process(key: str, record_folder: Any) -> None:
     """Continue a throttled process, unless it is gone or a run has paused it. `record_folder` is the location of the shared record."""
     pid, started = (int(word) for word in key.split(":"))
     if (
         identify_process(pid) == Process(pid, started)
-        and not SharedRecord(str(how or "")).read()["things"].get(f"stop {key}", {"by": ()})["by"]
+        and not SharedRecord(str(record_folder or "")).read()["things"].get(f"stop {key}", {"by": ()})["by"]
     ):
         try:
             os.kill(pid, signal.SIGCONT)
@@ -153,7 +153,7 @@ UNDO_FUNCTIONS["throttle"] = continue_process
 
 def _start_child() -> tuple[int, int, int]:
     """Fork the child that sends the signals. Return (the pipe for commands, the pipe for acknowledgements, its pid)."""
-    (commands, write), (read, acknowledgements) = os.pipe(), os.pipe()
+    (commands, command_write), (acknowledgement_read, acknowledgements) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
         code = 1
@@ -171,7 +171,7 @@ def _start_child() -> tuple[int, int, int]:
             os._exit(code)
     os.close(commands)
     os.close(acknowledgements)
-    return write, read, child
+    return command_write, acknowledgement_read, child
 
 
 def _run_cycles(commands: int, acknowledgements: int) -> None:
@@ -182,10 +182,10 @@ def _run_cycles(commands: int, acknowledgements: int) -> None:
         start = time.monotonic()
         _signal(throttled, signal.SIGCONT)
         # Stop each process when its share of the cycle is over. A new command interrupts the cycle.
-        for moment in [*sorted({share for share, _ in throttled}), 1.0]:
-            if select.select([commands], [], [], max(0.0, start + moment * CYCLE_S - time.monotonic()))[0]:
+        for fraction in [*sorted({share for share, _ in throttled}), 1.0]:
+            if select.select([commands], [], [], max(0.0, start + fraction * CYCLE_S - time.monotonic()))[0]:
                 break
-            _signal([each for each in throttled if each[0] == moment], signal.SIGSTOP)
+            _signal([each for each in throttled if each[0] == fraction], signal.SIGSTOP)
         else:
             continue
         # Each line is a complete list of processes, so only the last one matters. No data means that the pipe was closed.
@@ -193,20 +193,20 @@ def _run_cycles(commands: int, acknowledgements: int) -> None:
         *lines, partial_line = (partial_line + data).split(b"\n")
         if data and not lines:
             continue
-        now = [(share, Process(pid, started)) for pid, started, share in json.loads(lines[-1])] if data else []
+        requested = [(share, Process(pid, started)) for pid, started, share in json.loads(lines[-1])] if data else []
         # Continue the processes that left the list before acknowledging, so that none stays stopped.
-        keep = {process for _, process in now}
+        keep = {process for _, process in requested}
         _signal([each for each in throttled if each[1] not in keep], signal.SIGCONT)
         if not data:
             return
         os.write(acknowledgements, b"." * len(lines))
-        throttled = now
+        throttled = requested
 
 
-def _signal(throttled: list[tuple[float, Process]], number: int) -> None:
+def _signal(throttled: list[tuple[float, Process]], signal_number: int) -> None:
     for _, process in throttled:
         if identify_process(process.pid) == process:
             try:
-                os.kill(process.pid, number)
+                os.kill(process.pid, signal_number)
             except ProcessLookupError:
                 continue

@@ -54,30 +54,32 @@ class DescriptorLimit(Limit):
 
     def _lower(self, node: str, members: list[Process], amounts: list[Any]) -> list[str]:
         """Claim the limit for each process in which it is not yet in force. Return the reasons for any failures."""
-        left = min(int(amount) for amount in amounts)
+        free_count = min(int(amount) for amount in amounts)
         limits_by_process = self._limits.setdefault(node, {})
-        wants = {}
+        new_limits = {}
         for process in members:
-            if limits_by_process.get(process, (-1, 0))[0] == left and _is_limited(process, limits_by_process):
+            if limits_by_process.get(process, (-1, 0))[0] == free_count and _is_limited(process, limits_by_process):
                 continue
             try:
-                wants[process] = limit_leaving_free(process.pid, left)
+                new_limits[process] = limit_leaving_free(process.pid, free_count)
             except (FileNotFoundError, ProcessLookupError):
                 continue
-        taken = self._claims.acquire("fds", {process_key(process): want for process, want in wants.items()})
-        limits_by_process.update({process: (left, want) for process, want in wants.items() if process_key(process) in taken})
+        claim_results = self._claims.acquire("fds", {process_key(process): limit for process, limit in new_limits.items()})
+        limits_by_process.update(
+            {process: (free_count, limit) for process, limit in new_limits.items() if process_key(process) in claim_results}
+        )
         self._waiting[node] = max(self._waiting.get(node, 0), *(count_unaccepted(process.pid) for process in members[:1]), 0)
-        return [each.why for each in taken.values() if each.why]
+        return [each.why for each in claim_results.values() if each.why]
 
     def statistics(self, node: str) -> dict[str, Any]:
         """Count the limited processes ("under"), those without a free descriptor ("full"), and unaccepted connections ("waiting")."""
         limits_by_process = self._limits.get(node, {})
         alive = [process for process in limits_by_process if process.is_alive()]
-        under = [process for process in alive if _is_limited(process, limits_by_process)]
-        waiting = max(self._waiting.get(node, 0), *(count_unaccepted(process.pid) for process in under[:1]), 0)
+        limited = [process for process in alive if _is_limited(process, limits_by_process)]
+        waiting = max(self._waiting.get(node, 0), *(count_unaccepted(process.pid) for process in limited[:1]), 0)
         ended = len(limits_by_process) - len(alive)
-        full = sum(_is_full(process.pid) for process in under)
-        return {"exercised": bool(under or ended), "under": len(under), "full": full, "waiting": waiting, "ended": ended}
+        full = sum(_is_full(process.pid) for process in limited)
+        return {"exercised": bool(limited or ended), "under": len(limited), "full": full, "waiting": waiting, "ended": ended}
 
     def restore(self, node: str) -> ReleaseSummary:
         """Restore the original limits."""
@@ -93,14 +95,14 @@ def _is_limited(process: Process, limits_by_process: dict[Process, tuple[int, in
         return not process.is_alive()
 
 
-def limit_leaving_free(pid: int, left: int) -> int:
+def limit_leaving_free(pid: int, free_count: int) -> int:
     """Return the limit under which a process can open exactly `free_count` more descriptors."""
     used = {int(name) for name in os.listdir(f"/proc/{pid}/fd")}
     limit = 0
     # The limit bounds descriptor numbers, not their count. Walk up past `free_count` unused numbers, and stop at the next
     # unused one.
-    while limit in used or left > 0:
-        left -= limit not in used
+    while limit in used or free_count > 0:
+        free_count -= limit not in used
         limit += 1
     return limit
 

@@ -24,22 +24,22 @@ MEMORY_FILES = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes"), 2: 
 DISK_LIMIT_NAMES = {1: ("read_bps", "write_bps", "read_iops", "write_iops"), 2: ("rbps", "wbps", "riops", "wiops")}
 
 
-def group_key(folder: str, found: Hierarchy, controller: str) -> str:
+def group_key(folder: str, hierarchy: Hierarchy, controller: str) -> str:
     """Return the claim key of a group."""
-    return f"{controller}:{folder[len(found.mount) :] or '/'}#{os.stat(folder).st_ino}"
+    return f"{controller}:{folder[len(hierarchy.mount) :] or '/'}#{os.stat(folder).st_ino}"
 
 
-def resolve_group_key(where: str) -> tuple[str, int]:
+def resolve_group_key(claim_key: str) -> tuple[str, int]:
     """Return (folder, cgroup version) for a claim key. Raise FileNotFoundError if the group is gone, even if a new one has its name."""
-    controller, _, rest = where.partition(":")
-    path, _, number = rest.rpartition("#")
-    found = find_hierarchy(controller)
-    if found is None:
+    controller, _, rest = claim_key.partition(":")
+    path, _, inode = rest.rpartition("#")
+    hierarchy = find_hierarchy(controller)
+    if hierarchy is None:
         raise OSError(f"the control groups of {controller} are not visible here")
-    folder = os.path.normpath(found.mount + path)
-    if os.stat(folder).st_ino != int(number):
+    folder = os.path.normpath(hierarchy.mount + path)
+    if os.stat(folder).st_ino != int(inode):
         raise FileNotFoundError(2, f"the group {path} is gone")
-    return folder, found.version
+    return folder, hierarchy.version
 
 
 class CpuQuota(ValueKind):
@@ -47,13 +47,13 @@ class CpuQuota(ValueKind):
 
     name = "cpu"
 
-    def read(self, where: str) -> Any:
+    def read(self, claim_key: str) -> Any:
         """Read the group's files."""
-        return read_quota(*resolve_group_key(where))
+        return read_quota(*resolve_group_key(claim_key))
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, claim_key: str, value: Any) -> None:
         """Write the quota and period. Version 1 has two files, which are written in an order that never grants more in between."""
-        folder, version = resolve_group_key(where)
+        folder, version = resolve_group_key(claim_key)
         quota, period = value
         if version == 2:
             write(f"{folder}/cpu.max", f"{'max' if quota < 0 else quota} {period}")
@@ -65,11 +65,11 @@ class CpuQuota(ValueKind):
         for file, number in files:
             write(f"{folder}/{file}", str(number))
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the quota for the smallest share, or the original if that is stricter."""
-        share = min(wants)
-        if share_of(was) <= share:
-            return was
+        share = min(requests)
+        if share_of(original) <= share:
+            return original
         # For a very small share, lengthen the period so that the quota does not fall below Linux's minimum.
         period = min(max(PERIOD_US, math.ceil(MIN_QUOTA_US / share)), MAX_PERIOD_US)
         return [max(MIN_QUOTA_US, round(period * share)), period]
@@ -89,13 +89,13 @@ def share_of(value: Any) -> float:
     return math.inf if quota < 0 else quota / period
 
 
-def ancestor_cpu_share(folder: str, found: Hierarchy) -> float:
+def ancestor_cpu_share(folder: str, hierarchy: Hierarchy) -> float:
     """Return the smallest share of a CPU that the group's ancestors allow."""
     smallest = math.inf
-    while len(folder) > len(found.mount) + 1:
+    while len(folder) > len(hierarchy.mount) + 1:
         folder = os.path.dirname(folder)
         with contextlib.suppress(OSError):  # the root group has no quota
-            smallest = min(smallest, share_of(read_quota(folder, found.version)))
+            smallest = min(smallest, share_of(read_quota(folder, hierarchy.version)))
     return smallest
 
 
@@ -107,27 +107,27 @@ class MemoryLimit(ValueKind):
 
     name = "memory"
 
-    def read(self, where: str) -> Any:
+    def read(self, claim_key: str) -> Any:
         """Read the group's files."""
-        folder, version = resolve_group_key(where)
+        folder, version = resolve_group_key(claim_key)
         limit, swap = MEMORY_FILES[version]
         return [version, read(f"{folder}/{limit}"), read(f"{folder}/{swap}") if os.path.exists(f"{folder}/{swap}") else ""]
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, claim_key: str, value: Any) -> None:
         """Write the limits in an order that Linux accepts: in version 1, the limit may never exceed the one that includes swap."""
-        folder, version = resolve_group_key(where)
+        folder, version = resolve_group_key(claim_key)
         files = [(file, text) for file, text in zip(MEMORY_FILES[version], value[1:]) if text]
         if version == 1 and len(files) == 2 and parse_memory_limit(value[1]) > parse_memory_limit(read(f"{folder}/{files[1][0]}")):
             files.reverse()
         for file, text in files:
             write(f"{folder}/{file}", text)
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the smallest limit, with no swap beyond it, or the original if that is stricter."""
-        version, limit, swap = was
-        smallest = min(wants)
+        version, limit, swap = original
+        smallest = min(requests)
         if parse_memory_limit(limit) <= smallest:
-            return was
+            return original
         return [version, str(smallest), swap and (str(smallest) if version == 1 else "0")]
 
 
@@ -141,29 +141,29 @@ class DiskThrottle(ValueKind):
 
     name = "disk"
 
-    def read(self, where: str) -> Any:
+    def read(self, claim_key: str) -> Any:
         """Read the group's files for the device."""
-        group, _, device = where.rpartition(" ")
+        group, _, device = claim_key.rpartition(" ")
         folder, version = resolve_group_key(group)
         if version == 2:
             words = dict(word.split("=") for word in _read_device_line(f"{folder}/io.max", device).split())
             return [0 if words.get(key, "max") == "max" else int(words[key]) for key in DISK_LIMIT_NAMES[2]]
         return [int(_read_device_line(f"{folder}/blkio.throttle.{key}_device", device) or 0) for key in DISK_LIMIT_NAMES[1]]
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, claim_key: str, value: Any) -> None:
         """Write the limits. In version 1, only the files whose value changes are written."""
-        group, _, device = where.rpartition(" ")
+        group, _, device = claim_key.rpartition(" ")
         folder, version = resolve_group_key(group)
         if version == 2:
             write(f"{folder}/io.max", " ".join([device, *(f"{key}={number or 'max'}" for key, number in zip(DISK_LIMIT_NAMES[2], value))]))
             return
-        for key, number, now in zip(DISK_LIMIT_NAMES[1], value, self.read(where)):
-            if number != now:
+        for key, number, current in zip(DISK_LIMIT_NAMES[1], value, self.read(claim_key)):
+            if number != current:
                 write(f"{folder}/blkio.throttle.{key}_device", f"{device} {number}")
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the smallest nonzero value for each of the four limits."""
-        return [min((number for number in each if number), default=0) for each in zip(was, *wants)]
+        return [min((number for number in each if number), default=0) for each in zip(original, *requests)]
 
 
 def _read_device_line(path: str, device: str) -> str:
@@ -182,25 +182,25 @@ class GroupOfProcess(ProcessValue):
     def __init__(self, controller: str) -> None:
         self.name, self._controller = f"group-{controller}", controller
 
-    def read(self, where: str) -> Any:
+    def read(self, claim_key: str) -> Any:
         """Return the process's group."""
-        pid, found = process_from_key(where).pid, self._tree()
-        return group_of(pid, self._controller, found)[len(found.mount) :] or "/"
+        pid, hierarchy = process_from_key(claim_key).pid, self._tree()
+        return group_of(pid, self._controller, hierarchy)[len(hierarchy.mount) :] or "/"
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, claim_key: str, value: Any) -> None:
         """Move the process into the group, or into its nearest usable ancestor."""
-        pid, found = process_from_key(where).pid, self._tree()
-        move_to_group(pid, os.path.normpath(found.mount + value))
+        pid, hierarchy = process_from_key(claim_key).pid, self._tree()
+        move_to_group(pid, os.path.normpath(hierarchy.mount + value))
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the first of the requested groups in sort order, so that all claimants agree."""
-        return min(wants)
+        return min(requests)
 
     def _tree(self) -> Hierarchy:
-        found = find_hierarchy(self._controller)
-        if found is None:
+        hierarchy = find_hierarchy(self._controller)
+        if hierarchy is None:
             raise OSError(f"the control groups of {self._controller} are not visible here")
-        return found
+        return hierarchy
 
 
 for kind in (CpuQuota(), MemoryLimit(), DiskThrottle(), *map(GroupOfProcess, ("cpu", "memory", "blkio", ALL))):

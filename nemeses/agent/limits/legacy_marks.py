@@ -50,28 +50,28 @@ def _undo(run: str, folder: str, name: str, value: str) -> str:
         remove_group(folder, {"home": value})
         return f"the control group {folder}"
     if name.startswith(PROCESS_PREFIX):
-        owner, was = json.loads(value)
+        owner_run, original = json.loads(value)
         old_kind, _, key = name[len(PROCESS_PREFIX) :].partition(".")
         pid, started, resource = (*key.split(":"), "")[:3]
-        return _restore_process(CURRENT_KIND_NAMES[old_kind, resource], f"{pid}:{started}", was) if owner == run else ""
+        return _restore_process(CURRENT_KIND_NAMES[old_kind, resource], f"{pid}:{started}", original) if owner_run == run else ""
     # Any other attribute is named after one of the group's files.
-    owner, _, was = value.partition(" ")
-    if owner != run:
+    owner_run, _, original = value.partition(" ")
+    if owner_run != run:
         return ""
-    write(f"{folder}/{name[len(ATTRIBUTE_PREFIX) :]}", was)
+    write(f"{folder}/{name[len(ATTRIBUTE_PREFIX) :]}", original)
     return f"the limit {folder}/{name[len(ATTRIBUTE_PREFIX) :]}"
 
 
-def _restore_process(kind: str, where: str, was: Any) -> str:
+def _restore_process(kind: str, key: str, original: Any) -> str:
     """Restore a process's original value, also in children that inherited the lowered one."""
     value_kind = KINDS[kind]
     try:
-        entry = {"was": was, "ours": [value_kind.read(where)], "by": {}}
-        value_kind.write(where, was)
+        entry = {"was": original, "ours": [value_kind.read(key)], "by": {}}
+        value_kind.write(key, original)
     except GONE_ERRORS:
         return ""
-    value_kind.restore_children({where: entry}, {})
-    return value_kind.describe(where)
+    value_kind.restore_children({key: entry}, {})
+    return value_kind.describe(key)
 
 
 def _list_attributes(folder: str) -> list[str]:

@@ -61,9 +61,9 @@ class Limits:
 
     def open(self) -> dict[str, dict[str, Any]]:
         """Try out each kind of limit, and return "limit:NAME" -> mechanism."""
-        found = {name: kind.mechanism() for name, kind in self.kinds.items()}
-        self.mechanisms = {name: mechanism["name"] for name, mechanism in found.items()}
-        return {f"limit:{name}": mechanism for name, mechanism in found.items()}
+        mechanisms = {name: kind.mechanism() for name, kind in self.kinds.items()}
+        self.mechanisms = {name: mechanism["name"] for name, mechanism in mechanisms.items()}
+        return {f"limit:{name}": mechanism for name, mechanism in mechanisms.items()}
 
     def limit(self, token: str, limits: dict[str, Any], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Apply the limits (name of a Limit -> requested amount) to the nodes, and return the evidence for each node."""
@@ -184,4 +184,4 @@ class Limits:
         """Return a description of each active limit, from the ledger and the claims."""
         recorded = [f"{kind} {key} is limited" for kind, key in self._ledger.changes if kind in ("cgroup", "throttle")]
         claimed = self._ledger.claims.own_claims("cpu", "memory", "fds", "address-space", "priority")
-        return recorded + [f"{KINDS[kind].describe(where)} is limited" for kind, where, _ in claimed]
+        return recorded + [f"{KINDS[kind].describe(claim_key)} is limited" for kind, claim_key, _ in claimed]

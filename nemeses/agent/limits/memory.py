@@ -33,9 +33,9 @@ class MemoryHeadroom(Limit):
     name = "memory"
 
     def __init__(self, ledger: Ledger) -> None:
-        found = find_hierarchy("memory")
+        hierarchy = find_hierarchy("memory")
         self._claims = ledger.claims
-        self._groups = NodeGroups(ledger, "memory", found) if found is not None else None
+        self._groups = NodeGroups(ledger, "memory", hierarchy) if hierarchy is not None else None
         self._limit: dict[str, tuple[str, int, int]] = {}  # node -> (claim key of its group, headroom in bytes, resulting limit)
         self._initial_counts: dict[str, tuple[int, int]] = {}  # node -> the result of `_counts` before the fault
         self._bounded: dict[str, dict[Process, int]] = {}  # node -> process -> its address space limit
@@ -55,40 +55,40 @@ class MemoryHeadroom(Limit):
         if self._groups is None:
             return self._limit_address_space(node, members, headroom)
         folder = self._groups.enter(node, members)
-        where = group_key(folder, self._groups.hierarchy, "memory")
+        key = group_key(folder, self._groups.hierarchy, "memory")
         # Measure the usage only for a new group or a new headroom. This runs every second, and the limit would otherwise
         # follow the node's growth.
-        known = self._limit.get(node, ("", 0, 0))
-        if known[:2] != (where, headroom):
+        key_headroom_limit = self._limit.get(node, ("", 0, 0))
+        if key_headroom_limit[:2] != (key, headroom):
             used = int(read(f"{folder}/{USAGE_FILE[self._groups.hierarchy.version]}"))
-            known = self._limit[node] = (where, headroom, (used + headroom) // PAGE_SIZE * PAGE_SIZE)
+            key_headroom_limit = self._limit[node] = (key, headroom, (used + headroom) // PAGE_SIZE * PAGE_SIZE)
         self._initial_counts.setdefault(node, self._counts(folder))
-        taken = self._claims.acquire("memory", {where: known[2]}).get(where)
-        if taken is None:
+        claim_result = self._claims.acquire("memory", {key: key_headroom_limit[2]}).get(key)
+        if claim_result is None:
             raise OSError("it has just ended")
         # The value is [version, limit, swap limit]. The fault fails if our limit is not in force, or is no stricter than
         # the original.
         original_limit, actual_limit = (
-            parse_memory_limit(taken.was[1]) if taken.was else 0,
-            parse_memory_limit(KINDS["memory"].read(where)[1]),
+            parse_memory_limit(claim_result.was[1]) if claim_result.was else 0,
+            parse_memory_limit(KINDS["memory"].read(key)[1]),
         )
-        why = taken.why or ("" if actual_limit <= known[2] else f"the limit reads back as {actual_limit:.0f}")
-        if not why and original_limit <= known[2]:
+        why = claim_result.why or ("" if actual_limit <= key_headroom_limit[2] else f"the limit reads back as {actual_limit:.0f}")
+        if not why and original_limit <= key_headroom_limit[2]:
             why = f"its own limit of {original_limit / 1e6:.0f} MB is already that strict: ask for less"
-        report = {"more_bytes": headroom, "limit_bytes": int(min(known[2], actual_limit)), "in_place": not why}
+        report = {"more_bytes": headroom, "limit_bytes": int(min(key_headroom_limit[2], actual_limit)), "in_place": not why}
         return {**report, **({"why": f"{node}: {why}"} if why else {})}
 
     def _limit_address_space(self, node: str, members: list[Process], headroom: int) -> dict[str, Any]:
-        bounded, wants = self._bounded.setdefault(node, {}), {}
+        bounded, new_limits = self._bounded.setdefault(node, {}), {}
         # A process keeps the limit that it got first. For a new one, add the headroom to its size, the first field of
         # statm.
         for process in members:
             if process not in bounded or not _is_bounded(process, bounded):
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{process.pid}/statm") as file:
-                    wants[process] = bounded.get(process) or int(file.read().split()[0]) * PAGE_SIZE + headroom
-        taken = self._claims.acquire("address-space", {process_key(process): want for process, want in wants.items()})
-        bounded.update({process: want for process, want in wants.items() if process_key(process) in taken})
-        reasons = [each.why for each in taken.values() if each.why]
+                    new_limits[process] = bounded.get(process) or int(file.read().split()[0]) * PAGE_SIZE + headroom
+        claim_results = self._claims.acquire("address-space", {process_key(process): limit for process, limit in new_limits.items()})
+        bounded.update({process: limit for process, limit in new_limits.items() if process_key(process) in claim_results})
+        reasons = [each.why for each in claim_results.values() if each.why]
         unbounded = [process.pid for process in members if process.is_alive() and not _is_bounded(process, bounded)]
         report = {"more_bytes": headroom, "in_place": not unbounded}
         return (
@@ -117,23 +117,23 @@ class MemoryHeadroom(Limit):
         if self._groups is None:
             near = [process for process in self._bounded.get(node, ()) if _is_near_limit(process)]
             return {"exercised": bool(near), "near_the_bound": len(near)}
-        before, killed_before = self._initial_counts.get(node, (0, 0))
+        hits_before, killed_before = self._initial_counts.get(node, (0, 0))
         hits, killed = self._counts(self._groups.folders.get(node, ""))
         return {
-            "exercised": hits > before or killed > killed_before,
-            "met": max(0, hits - before),
+            "exercised": hits > hits_before or killed > killed_before,
+            "met": max(0, hits - hits_before),
             "killed": max(0, killed - killed_before),
         }
 
     def restore(self, node: str) -> ReleaseSummary:
         """Restore the original limits."""
         self._initial_counts.pop(node, None)
-        ended = self._claims.release("address-space", map(process_key, self._bounded.pop(node, {})))
+        released = self._claims.release("address-space", map(process_key, self._bounded.pop(node, {})))
         if self._groups is None:
-            return summarize_release(node, ended)
-        where, _, _ = self._limit.pop(node, ("", 0, 0))
-        found = summarize_release(node, self._claims.release("memory", [where]))
-        return ReleaseSummary(found.left + self._groups.leave(node), found.notes)
+            return summarize_release(node, released)
+        key, _, _ = self._limit.pop(node, ("", 0, 0))
+        summary = summarize_release(node, self._claims.release("memory", [key]))
+        return ReleaseSummary(summary.left + self._groups.leave(node), summary.notes)
 
 
 def _is_bounded(process: Process, bounded: dict[Process, int]) -> bool:

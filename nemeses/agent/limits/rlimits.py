@@ -26,17 +26,17 @@ class SoftLimit(ProcessValue):
     def __init__(self, name: str) -> None:
         self.name = name
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return the current soft limit."""
-        return read_rlimit(process_from_key(where).pid, self.name)[0]
+        return read_rlimit(process_from_key(key).pid, self.name)[0]
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Set the soft limit."""
-        set_soft_limit(process_from_key(where).pid, self.name, value)
+        set_soft_limit(process_from_key(key).pid, self.name, value)
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the lowest of the original and the requested limits; -1 means no limit."""
-        return min(limit for limit in (was, *wants) if limit != resource.RLIM_INFINITY)
+        return min(limit for limit in (original, *requests) if limit != resource.RLIM_INFINITY)
 
 
 for each in RESOURCES:

@@ -57,9 +57,9 @@ class Scheduling(Limit):
 
     def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
         """Give every thread a random priority, read the priorities back, and return the evidence."""
-        how = amounts[-1]
+        request = amounts[-1]
         old = self._nodes.get(node)
-        noise = self._nodes[node] = _Noise(how, random.Random(how.get("seed", 0)))
+        noise = self._nodes[node] = _Noise(request, random.Random(request.get("seed", 0)))
         # A later fault on the same node takes over the originals and the statistics.
         if old is not None:
             noise.originals, noise.sample_count, noise.initial_wait_ns, noise.shared = (
@@ -70,7 +70,7 @@ class Scheduling(Limit):
             )
         noise.due = time.monotonic() + noise.every_s
         self._assign_priorities(noise, members)
-        mismatched = [tid for tid, wanted in noise.assigned.items() if not noise.shared and get_priority_or(tid, wanted) != wanted]
+        mismatched = [tid for tid, priority in noise.assigned.items() if not noise.shared and get_priority_or(tid, priority) != priority]
         report = {"threads": len(noise.assigned), "in_place": bool(noise.assigned) and not mismatched}
         return report if report["in_place"] else {**report, "why": f"{node}: threads {mismatched[:3]} did not take their priority"}
 
@@ -82,13 +82,13 @@ class Scheduling(Limit):
         for process in members:
             if process not in noise.originals:
                 continue  # the process has just exited
-            own = noise.originals[process]
+            originals = noise.originals[process]
             for tid in list_threads(process.pid):
                 policy = POLICIES["idle"] if noise.rng.random() < noise.idle else noise.rng.choice([POLICIES["other"], POLICIES["batch"]])
-                wanted = cap_priority((policy, 0, noise.rng.randint(0, MAX_NICE)), original_priority(tid, own))
+                priority = cap_priority((policy, 0, noise.rng.randint(0, MAX_NICE)), original_priority(tid, originals))
                 try:
-                    set_priority(tid, wanted)
-                    noise.assigned[tid] = wanted
+                    set_priority(tid, priority)
+                    noise.assigned[tid] = priority
                 except ProcessLookupError:
                     continue
 
@@ -97,12 +97,12 @@ class Scheduling(Limit):
         new_processes = {process_key(process): process for process in members if process not in noise.originals}
         if not new_processes:
             return
-        taken = self._claims.acquire("priority", dict.fromkeys(new_processes, 1))
-        for where, each in taken.items():
+        claim_results = self._claims.acquire("priority", dict.fromkeys(new_processes, 1))
+        for key, each in claim_results.items():
             if each.why:
                 raise OSError(each.why)
-            noise.originals[new_processes[where]] = each.was
-            noise.initial_wait_ns[new_processes[where]] = waited_ns(new_processes[where].pid)
+            noise.originals[new_processes[key]] = each.was
+            noise.initial_wait_ns[new_processes[key]] = waited_ns(new_processes[key].pid)
 
     def maintain(self, node: str, members: list[Process], amounts: list[Any]) -> None:
         """Remember the node's current processes for the next samples."""
@@ -121,10 +121,10 @@ class Scheduling(Limit):
         noise = self._nodes.get(node)
         if noise is None:
             return {"exercised": False}
-        now = {tid: get_priority_or(tid, NO_THREAD) for tid in noise.assigned}
+        current = {tid: get_priority_or(tid, NO_THREAD) for tid in noise.assigned}
         # Count the threads that still have the priority we gave them. If another harness sets priorities too, count all
         # that still exist.
-        unchanged = sum(now[tid] != NO_THREAD if noise.shared else now[tid] == wanted for tid, wanted in noise.assigned.items())
+        unchanged = sum(current[tid] != NO_THREAD if noise.shared else current[tid] == priority for tid, priority in noise.assigned.items())
         waited = sum(max(0, waited_ns(process.pid) - before) for process, before in noise.initial_wait_ns.items() if process.is_alive())
         return {"exercised": unchanged > 0, "draws": noise.sample_count, "threads": unchanged, "waited_ms": round(waited / 1e6, 1)}
 
@@ -137,8 +137,8 @@ class Scheduling(Limit):
 class _Noise:
     """The state of one node's noise: original priorities (`originals`), current ones (`assigned`), and wait times at the start."""
 
-    def __init__(self, how: dict[str, Any], rng: random.Random) -> None:
-        self.rng, self.every_s, self.idle = rng, float(how.get("every_s", DEFAULT_INTERVAL_S)), float(how.get("idle", 0.3))
+    def __init__(self, request: dict[str, Any], rng: random.Random) -> None:
+        self.rng, self.every_s, self.idle = rng, float(request.get("every_s", DEFAULT_INTERVAL_S)), float(request.get("idle", 0.3))
         self.members: list[Process] = []
         self.originals: dict[Process, dict[str, Any]] = {}
         self.assigned: dict[int, Priority] = {}
@@ -165,17 +165,17 @@ def get_priority(tid: int) -> Priority:
     return os.sched_getscheduler(tid) & ~os.SCHED_RESET_ON_FORK, os.sched_getparam(tid).sched_priority, os.getpriority(os.PRIO_PROCESS, tid)
 
 
-def get_priority_or(tid: int, otherwise: Priority) -> Priority:
+def get_priority_or(tid: int, default: Priority) -> Priority:
     """Return a thread's priority, or `default` if the thread is gone."""
     try:
         return get_priority(tid)
     except ProcessLookupError:
-        return otherwise
+        return default
 
 
-def set_priority(tid: int, wanted: Priority) -> None:
+def set_priority(tid: int, priority: Priority) -> None:
     """Set a thread's priority."""
-    policy, real_time, nice = wanted
+    policy, real_time, nice = priority
     os.sched_setscheduler(tid, policy, os.sched_param(real_time))
     os.setpriority(os.PRIO_PROCESS, tid, nice)
 
@@ -192,19 +192,23 @@ def waited_ns(pid: int) -> int:
     return total
 
 
-def original_priority(tid: int, own: dict[str, Any]) -> Priority:
+def original_priority(tid: int, originals: dict[str, Any]) -> Priority:
     """Return a thread's original priority, or that of its process if the thread started later.
 
     `originals` is the value of ThreadPriorities from before the fault.
     """
-    policy, real_time, nice = own["threads"].get(str(tid), own["leader"])
+    policy, real_time, nice = originals["threads"].get(str(tid), originals["leader"])
     return policy, real_time, nice
 
 
-def cap_priority(drawn: Priority, own: Priority) -> Priority:
+def cap_priority(sampled: Priority, original: Priority) -> Priority:
     """Return the sampled priority, lowered where it would be higher than the thread's original one."""
     # Take the worse policy and the higher nice value. A real-time original is better than any sampled policy.
-    return max(drawn[0], own[0], key=POLICIES_BEST_FIRST.index) if own[0] in POLICIES_BEST_FIRST else drawn[0], 0, max(drawn[2], own[2])
+    return (
+        max(sampled[0], original[0], key=POLICIES_BEST_FIRST.index) if original[0] in POLICIES_BEST_FIRST else sampled[0],
+        0,
+        max(sampled[2], original[2]),
+    )
 
 
 class ThreadPriorities(ProcessValue):
@@ -216,26 +220,26 @@ class ThreadPriorities(ProcessValue):
     name = "priority"
     watched = False
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return the current priorities."""
-        pid = process_from_key(where).pid
+        pid = process_from_key(key).pid
         leader = list(get_priority(pid))
-        own = {str(tid): list(get_priority_or(tid, (leader[0], leader[1], leader[2]))) for tid in list_threads(pid)}
-        return {"leader": leader, "threads": {tid: each for tid, each in own.items() if each != leader}, "since": now_ticks()}
+        by_thread = {str(tid): list(get_priority_or(tid, (leader[0], leader[1], leader[2]))) for tid in list_threads(pid)}
+        return {"leader": leader, "threads": {tid: each for tid, each in by_thread.items() if each != leader}, "since": now_ticks()}
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Restore each thread's priority."""
-        for tid in list_threads(process_from_key(where).pid):
+        for tid in list_threads(process_from_key(key).pid):
             try:
                 set_priority(tid, original_priority(tid, value))
             except ProcessLookupError:
                 continue  # ended meanwhile
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return None, because each harness samples and sets priorities itself."""
         return None
 
-    def is_inherited(self, process: Process, now: Any, entry: Entry) -> bool:
+    def is_inherited(self, process: Process, current: Any, entry: Entry) -> bool:
         """Return True if the process started after the claim began, and so has inherited a sampled priority."""
         return bool(process.started >= entry["was"]["since"])
 

@@ -20,13 +20,13 @@ SSH_CONNECTION_VARIABLE = "SPLITBRAIN_SSH"  # environment variable with the agen
 
 
 def choose_at_receiver(
-    run: str, lease_s: float, ledger: Ledger, keep: Sequence[SshConnection]
+    run: str, lease_s: float, ledger: Ledger, protected: Sequence[SshConnection]
 ) -> tuple[InetTable | BlackholeRules | None, str]:
     """Return (the first mechanism that works on this host or None, why the better ones do not work or "").
 
     `protected` lists the harness's ssh connections, which must never be blocked.
     """
-    connections = [*keep, *([words] if (words := own_ssh_connection()) else [])]
+    connections = [*protected, *([own_connection] if (own_connection := own_ssh_connection()) else [])]
     try:
         table = InetTable(run, lease_s, connections)
         ledger.record_change("inet-table", run, None)
@@ -41,8 +41,8 @@ def choose_at_receiver(
 
 def own_ssh_connection() -> list[str]:
     """Return the agent's own ssh connection as [client address, port, server address, port], or [] if it has none."""
-    words = os.environ.get(SSH_CONNECTION_VARIABLE, "").split()
-    return words if len(words) == 4 else []
+    own_connection = os.environ.get(SSH_CONNECTION_VARIABLE, "").split()
+    return own_connection if len(own_connection) == 4 else []
 
 
 def _remove_table(run: str, how: object) -> None:

@@ -89,28 +89,28 @@ def _undo(netns: str, sources: list[str]) -> None:
 UNDO_FUNCTIONS[KIND] = _undo
 
 
-def remove_leftover_rules(netns: str, of_others: Iterable[AddressPair]) -> list[str]:
+def remove_leftover_rules(netns: str, blocked_by_others: Iterable[AddressPair]) -> list[str]:
     """Remove a dead run's rules from a namespace, except those that other runs need. Return their sources, or raise OSError.
 
     Rules do not carry a run id. Ours are recognised by their preference, and by the lookup of local addresses being behind them.
     """
     try:
         with in_netns(netns):
-            rules, own = list_rules(), list_addresses()
+            rules, local_addresses = list_rules(), list_addresses()
     except OSError:  # no such namespace, or no policy rules: then there are none of ours
         return []
-    moved = _reordered_families(rules)
-    found = {
+    reordered = _reordered_families(rules)
+    blocked_sources = {
         rule.source
         for rule in rules
-        if rule.priority == BLOCK_PREFERENCE and rule.action == BLACKHOLE and rule.source and rule.family in moved
+        if rule.priority == BLOCK_PREFERENCE and rule.action == BLACKHOLE and rule.source and rule.family in reordered
     }
-    needed = {source for source, destination in of_others if destination in own}
-    for source in found - needed:
+    needed = {source for source, destination in blocked_by_others if destination in local_addresses}
+    for source in blocked_sources - needed:
         remove_rule(netns, source)
-    if found and not found & needed:
+    if blocked_sources and not blocked_sources & needed:
         restore_order(netns)
-    return sorted(found - needed)
+    return sorted(blocked_sources - needed)
 
 
 def rules_unavailable_reason() -> str:
@@ -168,50 +168,50 @@ class BlackholeRules:
         """Return why this source cannot be blocked, or "" if it can."""
         return f"without nft, the controller's own connection with {source} would be cut too" if source in self._protected_peers else ""
 
-    def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str], of_others: Iterable[AddressPair] = ()) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str], blocked_by_others: Iterable[AddressPair] = ()) -> None:
         """Replace the set of blocked pairs. This is not atomic; each receiver takes about 1 ms.
 
         `netns_of` maps each address to the namespace of its node. Rules that other runs need for their own blocked pairs are kept.
         """
-        shared = {(netns_of.get(destination, ""), source) for source, destination in of_others}
-        wanted = {pair: netns_of.get(pair[1], "") for pair in pairs}
-        missing = [pair for pair, netns in wanted.items() if not netns and not self.on_host]
+        rules_of_others = {(netns_of.get(destination, ""), source) for source, destination in blocked_by_others}
+        netns_by_pair = {pair: netns_of.get(pair[1], "") for pair in pairs}
+        missing = [pair for pair, netns in netns_by_pair.items() if not netns and not self.on_host]
         if missing:
             raise OSError(errno.ENOENT, f"{missing[0][1]} has no network namespace to put a rule into")
         # A node that is down has no namespace. Its links are blocked again when it is back.
-        wanted = {pair: netns for pair, netns in wanted.items() if not netns or os.path.exists(netns)}
+        netns_by_pair = {pair: netns for pair, netns in netns_by_pair.items() if not netns or os.path.exists(netns)}
         # A rule covers one source in one namespace, so several pairs may share it. Remove it only when no pair of any run
         # needs it.
         for pair, netns in self._pairs.items():
-            still_needed = (netns, pair[0]) in shared or any(w[0] == pair[0] and n == netns for w, n in wanted.items())
-            if wanted.get(pair) != netns and not still_needed:
+            still_needed = (netns, pair[0]) in rules_of_others or any(w[0] == pair[0] and n == netns for w, n in netns_by_pair.items())
+            if netns_by_pair.get(pair) != netns and not still_needed:
                 with contextlib.suppress(FileNotFoundError):  # the namespace is gone, and the rule with it
                     remove_rule(netns, pair[0])
-        for netns, source in {(netns, source) for (source, _), netns in wanted.items()}:
+        for netns, source in {(netns, source) for (source, _), netns in netns_by_pair.items()}:
             _add_rule(netns, source)
         # Restore the original order in the namespaces that have no rule left.
-        for netns in set(self._pairs.values()) - set(wanted.values()) - {netns for netns, _ in shared}:
+        for netns in set(self._pairs.values()) - set(netns_by_pair.values()) - {netns for netns, _ in rules_of_others}:
             with contextlib.suppress(FileNotFoundError):
                 restore_order(netns)
-        if set(wanted) != set(self._pairs):
-            self._listen(wanted)
-        self._pairs = wanted
+        if set(netns_by_pair) != set(self._pairs):
+            self._listen(netns_by_pair)
+        self._pairs = netns_by_pair
 
-    def _listen(self, wanted: dict[AddressPair, str]) -> None:
+    def _listen(self, netns_by_pair: dict[AddressPair, str]) -> None:
         """Start new counters for the blocked pairs, one in each receiver's namespace."""
         for counter in self._counters.values():
             counter.close()
         by_netns: dict[str, set[AddressPair]] = {}
-        for pair, netns in wanted.items():
+        for pair, netns in netns_by_pair.items():
             by_netns.setdefault(netns, set()).add(pair)
         self._counters = {netns: ArrivalCounter(netns, pairs) for netns, pairs in by_netns.items()}
 
     def counts(self) -> dict[AddressPair, int]:
         """Return the number of frames for each blocked pair since the last change, counted before they are dropped."""
-        found = dict.fromkeys(self._pairs, 0)
+        counts = dict.fromkeys(self._pairs, 0)
         for counter in self._counters.values():
-            found.update(counter.drain())
-        return found
+            counts.update(counter.drain())
+        return counts
 
     def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
         """Return those of the pairs whose rules Linux has acknowledged."""

@@ -68,8 +68,8 @@ class BridgeTable:
         try:
             nft_elements.add_elements(self.name, wanted, self.lease_s, flush=True)
         except OSError:  # netlink failed: the nft program either succeeds or explains the problem
-            flushed = "".join(f"flush set bridge {self.name} {name}\n" for name in SETS)
-            run_nft(["-f", "-"], flushed + self._additions(wanted))
+            flush_commands = "".join(f"flush set bridge {self.name} {name}\n" for name in SETS)
+            run_nft(["-f", "-"], flush_commands + self._additions(wanted))
 
     def add(self, pairs: Iterable[AddressPair]) -> None:
         """Block more pairs in one transaction. Existing pairs keep their leases and counters."""
@@ -96,13 +96,13 @@ class BridgeTable:
             }
         except (OSError, KeyError):
             pass  # netlink failed: the nft program either succeeds or explains the problem
-        found: dict[AddressPair, int] = {}
+        counts: dict[AddressPair, int] = {}
         for item in json.loads(run_nft(["-j", "list", "table", "bridge", self.name]))["nftables"]:
             for element in item["set"].get("elem", ()) if item.get("set", {}).get("name", "").startswith("seen") else ():
                 inner = element["elem"]
                 source, destination = inner["val"]["concat"]
-                found[normalize_address(source), normalize_address(destination)] = inner.get("counter", {}).get("packets", 0)
-        return found
+                counts[normalize_address(source), normalize_address(destination)] = inner.get("counter", {}).get("packets", 0)
+        return counts
 
     def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
         """Return those of the pairs that are found when the table is read back."""

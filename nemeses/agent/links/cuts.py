@@ -70,28 +70,30 @@ class Cuts:
         """Block these directed pairs of nodes, and return the evidence (see `plane.py`)."""
         self._places.update(places)
         links = [self._build_link(source, destination, places) for source, destination in pairs]
-        possible = [link for link in links if not link.why_not]
-        already, theirs = self._desired_pairs(), self._others.blocked
+        blockable = [link for link in links if not link.why_not]
+        blocked_by_us, blocked_by_others = self._desired_pairs(), self._others.blocked
         # Probe first: a missing probe afterwards proves something only if the path was open before.
-        fresh = [path for link in possible for path in link.paths if (path.source, path.destination) not in already | theirs]
-        probe_result = probe(fresh, expect_arrival=True)
-        self._note_closed(fresh, probe_result)
+        unblocked_paths = [
+            path for link in blockable for path in link.paths if (path.source, path.destination) not in blocked_by_us | blocked_by_others
+        ]
+        probe_result = probe(unblocked_paths, expect_arrival=True)
+        self._note_closed(unblocked_paths, probe_result)
         open_before = probe_result.arrived | self._known_open
         start = time.monotonic()
         base = dict(self._totals)
-        if possible:
-            self._faults[token] = Cut(possible, start, base)
-            self._install(also=any(pair in already for link in possible for pair in link.addresses))
-        applied = time.monotonic_ns()
+        if blockable:
+            self._faults[token] = Cut(blockable, start, base)
+            self._install(also=any(pair in blocked_by_us for link in blockable for pair in link.addresses))
+        applied_ns = time.monotonic_ns()
         base.update(self._totals)  # exclude what older faults had dropped, which the renewal has just counted
         # Verify the cut: read the rules back, wait for other harnesses' forwarders to stop delivering, and probe again.
         installed_pairs = self._backend.installed(self._desired_pairs())
-        still_delivered = self._others.wait_until_dropped(pair for link in possible for pair in link.addresses)
-        paths = [path for link in possible for path in link.paths if (path.source, path.destination) not in theirs]
-        after = probe(paths, expect_arrival=False)
-        self.note_probes({(path.source, path.destination): number for path, number in after.sent.items()})
+        still_delivered = self._others.wait_until_dropped(pair for link in blockable for pair in link.addresses)
+        paths = [path for link in blockable for path in link.paths if (path.source, path.destination) not in blocked_by_others]
+        probes_after = probe(paths, expect_arrival=False)
+        self.note_probes({(path.source, path.destination): number for path, number in probes_after.sent.items()})
         self._known_open = open_before
-        results = [self._link_evidence(link, installed_pairs, open_before, after.arrived, still_delivered) for link in links]
+        results = [self._link_evidence(link, installed_pairs, open_before, probes_after.arrived, still_delivered) for link in links]
         reasons = [pair["why"] for pair in results if pair.get("why")] or [
             link.waits for link in links if not is_verified(results) and link.waits
         ]
@@ -99,8 +101,8 @@ class Cuts:
             "mechanism": self._backend.mechanism,
             "in_place": is_verified(results),
             "pairs": results,
-            "took_ms": round(applied / 1e6 - start * 1e3, 2),
-            "applied_ns": applied,
+            "took_ms": round(applied_ns / 1e6 - start * 1e3, 2),
+            "applied_ns": applied_ns,
         }
         return {**evidence, **({"why": "; ".join(dict.fromkeys(reasons))} if reasons else {})}
 
@@ -123,8 +125,8 @@ class Cuts:
         # Verify the recovery: probes must arrive again, unless something else explains their absence.
         unprovable = self._unprovable()
         paths = [path for link in cut.links for path in link.paths if (path.source, path.destination) not in unprovable]
-        arrived = probe(paths, expect_arrival=True)
-        unanswered = [path for path in paths if path not in arrived.arrived and path not in arrived.failed]
+        probe_result = probe(paths, expect_arrival=True)
+        unanswered = [path for path in paths if path not in probe_result.arrived and path not in probe_result.failed]
         idle = [[pair["src"], pair["dst"]] for pair in results if not pair["dropped"]]
         evidence: dict[str, Any] = {
             "exercised": len(idle) < len(results),
@@ -147,18 +149,18 @@ class Cuts:
         """Return the pairs on which a missing probe would currently prove nothing."""
         return self._desired_pairs() | self.degraded() | self._known_closed | self._others.blocked | self._others.degraded
 
-    def _note_closed(self, fresh: list[ProbePath], probe_result: ProbeResult) -> None:
+    def _note_closed(self, unblocked_paths: list[ProbePath], probe_result: ProbeResult) -> None:
         """Remember the pairs on which no probe arrived before the fault, say because of a firewall. None need arrive after it either."""
-        for path in fresh:
+        for path in unblocked_paths:
             pair = (path.source, path.destination)
             if path in probe_result.arrived:
                 self._known_closed.discard(pair)
             elif path in probe_result.sent and path not in probe_result.failed and pair not in self.degraded() | self._others.degraded:
                 self._known_closed.add(pair)
 
-    def suspend(self, token: str, off: bool) -> None:
+    def suspend(self, token: str, suspended: bool) -> None:
         """Unblock a fault's links temporarily if `suspended` is true, or block them again."""
-        (self._suspended.add if off else self._suspended.discard)(token)
+        (self._suspended.add if suspended else self._suspended.discard)(token)
         self._install()
 
     def paths(self, token: str) -> list[ProbePath]:
@@ -178,8 +180,8 @@ class Cuts:
 
     def reapply(self, places: dict[str, Any]) -> None:
         """Immediately block the new addresses and namespaces of restarted nodes."""
-        concerned = {node for cut in self._faults.values() for link in cut.links for node in (link.source, link.destination)}
-        if not concerned & set(places):
+        affected_nodes = {node for cut in self._faults.values() for link in cut.links for node in (link.source, link.destination)}
+        if not affected_nodes & set(places):
             return
         self._places.update(places)
         for token, cut in list(self._faults.items()):
@@ -189,16 +191,16 @@ class Cuts:
 
     def _updated(self, link: Link, cut: Cut) -> Link:
         """Return the link with its nodes' current addresses, carrying its drop count over. A node that is down keeps its old addresses."""
-        fresh = self._build_link(link.source, link.destination, self._places)
-        if fresh.why_not or not fresh.addresses:
+        new_link = self._build_link(link.source, link.destination, self._places)
+        if new_link.why_not or not new_link.addresses:
             return link
-        gone = set(link.addresses) - set(fresh.addresses)
+        gone = set(link.addresses) - set(new_link.addresses)
         # A pair's count is its total minus its base. Lower the base of one new pair by what the old addresses had dropped.
         carried = sum(self._totals.get(pair, 0) - cut.base.get(pair, 0) for pair in gone)
-        for pair in set(fresh.addresses) - set(link.addresses):
+        for pair in set(new_link.addresses) - set(link.addresses):
             cut.base[pair] = self._totals.get(pair, 0) - carried
             carried = 0
-        return fresh
+        return new_link
 
     @property
     def on_bridge(self) -> bool:
@@ -224,10 +226,14 @@ class Cuts:
 
     def _build_link(self, source: str, destination: str, places: dict[str, Place]) -> Link:
         """Return the link between two nodes, with its address pairs and probe paths, or with the reason why it cannot be blocked now."""
-        ours, theirs = places[source], places[destination]
-        networks = {network for network, _ in ours["addresses"]} & {network for network, _ in theirs["addresses"]}
+        source_place, destination_place = places[source], places[destination]
+        networks = {network for network, _ in source_place["addresses"]} & {network for network, _ in destination_place["addresses"]}
         if isinstance(self._backend, BridgeTable):  # packets of a network without a bridge here (macvlan, overlay) do not pass our rules
-            unbridged = [network for network in networks if not ours["bridges"].get(network) and not theirs["bridges"].get(network)]
+            unbridged = [
+                network
+                for network in networks
+                if not source_place["bridges"].get(network) and not destination_place["bridges"].get(network)
+            ]
             if unbridged:
                 return Link(
                     source, destination, (), (), f"{source} and {destination} share the network {unbridged[0]}, which has no bridge here"
@@ -236,19 +242,27 @@ class Cuts:
             return Link(source, destination, (), (), "", waits)
         if not networks:
             return Link(source, destination, (), (), f"{source} and {destination} share no network, or one of them has no address now")
-        if refused := self._refusal(ours):
+        if refused := self._refusal(source_place):
             return Link(source, destination, (), (), f"{source} and {destination}: {refused}")
-        for place in (ours, theirs):
+        for place in (source_place, destination_place):
             self._netns.update({normalize_address(address): place["netns"] for _, address in place["addresses"]})
-        mine = [(network, normalize_address(address)) for network, address in ours["addresses"]]
-        others = [(network, normalize_address(address)) for network, address in theirs["addresses"]]
+        source_addresses = [(network, normalize_address(address)) for network, address in source_place["addresses"]]
+        destination_addresses = [(network, normalize_address(address)) for network, address in destination_place["addresses"]]
         # Block every combination of addresses of one family, but probe only those on the same network.
-        address_pairs = [(a, b, m == n and m in networks) for m, a in mine for n, b in others if (":" in a) == (":" in b)]
+        address_pairs = [
+            (a, b, m == n and m in networks) for m, a in source_addresses for n, b in destination_addresses if (":" in a) == (":" in b)
+        ]
         paths = [
-            ProbePath(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)
+            ProbePath(a, b, source_place["netns"], destination_place["netns"])
+            for a, b, shared in address_pairs
+            if shared and can_probe(a) and can_probe(b)
         ]
         return Link(
-            source, destination, tuple((a, b) for a, b, _ in address_pairs), tuple(paths if ours["netns"] and theirs["netns"] else ()), ""
+            source,
+            destination,
+            tuple((a, b) for a, b, _ in address_pairs),
+            tuple(paths if source_place["netns"] and destination_place["netns"] else ()),
+            "",
         )
 
     def _refusal(self, source: Place) -> str:
@@ -285,9 +299,11 @@ class Cuts:
         wanted = self._desired_pairs()
         self._others.announce_blocked(wanted)
         self.on_change(wanted)
-        fresh = wanted - self._installed
-        if isinstance(self._backend, BridgeTable) and fresh and self._installed <= wanted and not also:  # older pairs keep their counters
-            self._backend.add(fresh)
+        new_pairs = wanted - self._installed
+        if (
+            isinstance(self._backend, BridgeTable) and new_pairs and self._installed <= wanted and not also
+        ):  # older pairs keep their counters
+            self._backend.add(new_pairs)
             self._installed = wanted
             return
         self._accumulate_counts()
@@ -299,17 +315,19 @@ class Cuts:
 
     def _install_rules(self, rules: BlackholeRules, wanted: set[AddressPair]) -> None:
         """Install policy rules. They have no lease, so they are recorded in the ledger for as long as they exist."""
-        known: dict[str, set[str]] = {key: set(how) for (kind, key), how in self._ledger.changes.items() if kind == BLACKHOLE}
+        recorded: dict[str, set[str]] = {
+            key: set(undo_data) for (kind, key), undo_data in self._ledger.changes.items() if kind == BLACKHOLE
+        }
         sources: dict[str, set[str]] = {}
         for source, destination in wanted:
             sources.setdefault(self._netns.get(destination, ""), set()).add(source)
         # The ledger must cover every rule that may exist. So record the old and the new sources before the change, and drop
         # the old ones only after it.
         for netns, new in sources.items():
-            if not new <= known.get(netns, set()):
-                self._ledger.record_change(BLACKHOLE, netns, sorted(new | known.get(netns, set())))
+            if not new <= recorded.get(netns, set()):
+                self._ledger.record_change(BLACKHOLE, netns, sorted(new | recorded.get(netns, set())))
         rules.set_blocked(wanted, self._netns, self._others.blocked)
-        for netns, old in known.items():
+        for netns, old in recorded.items():
             if netns not in sources:
                 self._ledger.record_undone(BLACKHOLE, netns)
             elif old - sources[netns]:
@@ -318,16 +336,16 @@ class Cuts:
     def _accumulate_counts(self) -> None:
         """Add the mechanism's counters to the totals, less our own probes. Call this before the counters are reset."""
         for pair, packets in self._backend.counts().items():
-            own = self._probes.get(pair, 0)
-            self._totals[pair] = self._totals.get(pair, 0) + max(0, packets - own)
+            probe_count = self._probes.get(pair, 0)
+            self._totals[pair] = self._totals.get(pair, 0) + max(0, packets - probe_count)
         self._probes.clear()
 
     def _link_evidence(
         self,
         link: Link,
         installed_pairs: set[AddressPair],
-        before: set[ProbePath],
-        after: set[ProbePath],
+        arrived_before: set[ProbePath],
+        arrived_after: set[ProbePath],
         still_delivered: dict[AddressPair, str],
     ) -> dict[str, Any]:
         """Return the evidence for one link.
@@ -344,9 +362,9 @@ class Cuts:
         runs = sorted({still_delivered[pair] for pair in link.addresses if pair in still_delivered})
         if not why and runs:
             why = f"{link.source} to {link.destination}: another harness (run {runs[0]}) degrades this link, and still delivers its packets"
-        if not why and any(path in after for path in link.paths):
+        if not why and any(path in arrived_after for path in link.paths):
             why = f"{link.source} to {link.destination}: the probes still got through"
-        proved = bool(link.paths) and all(path in before for path in link.paths)
+        proved = bool(link.paths) and all(path in arrived_before for path in link.paths)
         return {**pair, "in_place": not why, "proof": "probe" if proved else "rule", **({"why": why} if why else {})}
 
 
@@ -356,12 +374,14 @@ def down_node_message(places: dict[str, Place], source: str, destination: str) -
     return f"{gone[0]} is down: its links are affected when it is back" if gone else ""
 
 
-def is_verified(shown: list[dict[str, Any]]) -> bool:
+def is_verified(pair_evidence: list[dict[str, Any]]) -> bool:
     """Return True if the fault is verified on every pair that is not waiting for a node, and not all pairs are waiting."""
-    return all(pair["in_place"] or pair.get("waits") for pair in shown) and (not shown or any(pair["in_place"] for pair in shown))
+    return all(pair["in_place"] or pair.get("waits") for pair in pair_evidence) and (
+        not pair_evidence or any(pair["in_place"] for pair in pair_evidence)
+    )
 
 
-def _remove_table(run: str, how: object) -> None:
+def _remove_table(run: str, undo_data: object) -> None:
     try:
         BridgeTable(run, 0).remove()
     except NftError as error:
@@ -380,6 +400,6 @@ def choose_blocking_mechanism(run: str, lease_s: float, ledger: Ledger) -> tuple
         return table, ""
     except (NftError, OSError, ValueError) as error:
         ledger.record_undone("bridge-table", run)
-        refused = str(error)
-    other = rules_unavailable_reason()
-    return (BlackholeRules(), refused) if not other else (None, f"{refused}; {other}")
+        nft_error = str(error)
+    rules_error = rules_unavailable_reason()
+    return (BlackholeRules(), nft_error) if not rules_error else (None, f"{nft_error}; {rules_error}")

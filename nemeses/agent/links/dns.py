@@ -114,10 +114,10 @@ class Dns:
         if not netns and not self.own_host:
             return f"{node} has no network namespace now", "none"
         self._places[node] = place
-        known = self._blocked.get(node)
-        others = self._other_runs(netns)
-        if known is None or known.netns != netns:
-            answered = not others and _can_resolve(place, scale_timeout(ANSWER_TIMEOUT_S))
+        blocked = self._blocked.get(node)
+        other_runs = self._other_runs(netns)
+        if blocked is None or blocked.netns != netns:
+            answered = not other_runs and _can_resolve(place, scale_timeout(ANSWER_TIMEOUT_S))
             name = table_name(self._ledger.run)
             self._ledger.record_change("names", netns, name)
             try:
@@ -127,12 +127,12 @@ class Dns:
                 self._ledger.claims.announce(DNS_TOPIC, sorted({*self._blocked_namespaces(), _namespace_id(netns)}))
             except NftError as error:
                 return f"{node}: {error}", "none"
-            known = self._blocked[node] = _Blocked(netns, answered, 0)
+            blocked = self._blocked[node] = _Blocked(netns, answered, 0)
         # Verify with a query of our own, and keep its dropped answers out of the node's count.
-        before = self._count_dropped(netns)
-        silent = bool(others) or not _can_resolve(place, SILENCE_S)
-        self._blocked[node] = known._replace(base=known.base + self._count_dropped(netns) - before)
-        proof = "probe" if known.answered else "rule"
+        dropped_before = self._count_dropped(netns)
+        silent = bool(other_runs) or not _can_resolve(place, SILENCE_S)
+        self._blocked[node] = blocked._replace(base=blocked.base + self._count_dropped(netns) - dropped_before)
+        proof = "probe" if blocked.answered else "rule"
         return ("" if silent else f"{node}: its name server still answers"), proof
 
     def _blocked_namespaces(self) -> list[int]:
@@ -194,8 +194,8 @@ class Dns:
         """Drop answers in the new namespaces of restarted nodes too."""
         wanted = {node for nodes, _ in self._faults.values() for node in nodes}
         for node in wanted & set(places):
-            known = self._blocked.get(node)
-            if known is None or known.netns != places[node]["netns"]:
+            blocked = self._blocked.get(node)
+            if blocked is None or blocked.netns != places[node]["netns"]:
                 self._block(node, places[node])
 
     def tick(self) -> None:
@@ -222,7 +222,7 @@ def _namespace_id(netns: str) -> int:
         return 0
 
 
-def _can_resolve(place: dict[str, Any], limit_s: float) -> bool:
+def _can_resolve(place: dict[str, Any], timeout_s: float) -> bool:
     """Return True if one of the node's name servers answers a query from its namespace, even with "no such name"."""
     with contextlib.suppress(OSError):
         for server in _name_servers(place["pids"])[:2]:
@@ -230,10 +230,10 @@ def _can_resolve(place: dict[str, Any], limit_s: float) -> bool:
                 query_socket = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM)
             with query_socket:
                 query_socket.setblocking(False)
-                query_id, until = os.urandom(2), time.monotonic() + limit_s
+                query_id, deadline = os.urandom(2), time.monotonic() + timeout_s
                 query_socket.connect((server, DNS_PORT))
                 query_socket.send(_build_query(query_id, [address for _, address in place["addresses"]]))
-                while select.select([query_socket], [], [], max(0.0, until - time.monotonic()))[0]:
+                while select.select([query_socket], [], [], max(0.0, deadline - time.monotonic()))[0]:
                     if query_socket.recv(4096)[:2] == query_id:
                         return True
     return False
@@ -248,8 +248,8 @@ def _name_servers(pids: list[int]) -> list[str]:
 
 def _build_query(query_id: bytes, addresses: list[str]) -> bytes:
     """Build a reverse lookup of the node's own address, which Docker's resolver answers without asking another server."""
-    own = next((address for address in addresses if ":" not in address), "127.0.0.1")
-    labels = ipaddress.ip_address(own).reverse_pointer.split(".")
+    own_address = next((address for address in addresses if ":" not in address), "127.0.0.1")
+    labels = ipaddress.ip_address(own_address).reverse_pointer.split(".")
     name = b"".join(bytes((len(label),)) + label.encode() for label in labels) + b"\0"
     # The header asks for recursion (0x0100) and has one question, of type PTR (12) and class IN (1).
     return query_id + struct.pack(">HHHHH", 0x0100, 1, 0, 0, 0) + name + struct.pack(">HH", 12, 1)

@@ -40,16 +40,16 @@ class Flaps:
         self._cuts = cuts
         self._faults: dict[str, _Flap] = {}
 
-    def flap(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def flap(self, request: dict[str, Any]) -> dict[str, Any]:
         """Start blocking the pairs for "down_s" and unblocking them for "up_s" in turn. Return the evidence of the first block."""
-        down_s, up_s = float(ask["down_s"]), float(ask["up_s"])
+        down_s, up_s = float(request["down_s"]), float(request["up_s"])
         if min(down_s, up_s) < MIN_PHASE_S:
             return {"mechanism": "", "in_place": False, "why": f"a link must be down, and up, for at least {MIN_PHASE_S:g} s", "pairs": []}
         start = time.monotonic()
-        found = self._cuts.block(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"])
-        if ask["token"] in self._cuts.fault_ids:
-            self._faults[ask["token"]] = _Flap(down_s, up_s, start)
-        return {**found, "mechanism": f"{found['mechanism']}, on and off by the agent's clock"}
+        evidence = self._cuts.block(request["token"], [(a, b) for a, b in request["pairs"]], request["nodes"])
+        if request["token"] in self._cuts.fault_ids:
+            self._faults[request["token"]] = _Flap(down_s, up_s, start)
+        return {**evidence, "mechanism": f"{evidence['mechanism']}, on and off by the agent's clock"}
 
     @property
     def next_due(self) -> float:
@@ -90,8 +90,8 @@ class Flaps:
             "down_s": round(total_down_s, 3),
             "late_ms_max": round(flap.late_ms, 1),
         }
-        why = {"why": "no probes arrived while the link was up", "void": True} if flap.came_up is False else {}
-        return {"exercised": False, "in_place": True, **statistics, **why}
+        failure = {"why": "no probes arrived while the link was up", "void": True} if flap.came_up is False else {}
+        return {"exercised": False, "in_place": True, **statistics, **failure}
 
     def reapply(self, places: dict[str, Any]) -> None:
         """Do nothing: `Cuts` handles restarted nodes."""

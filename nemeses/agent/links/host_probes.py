@@ -48,8 +48,8 @@ class HostProbes:
     def send(self, nonce: str, paths: Sequence[Sequence[Any]]) -> dict[str, Any]:
         """Send a few datagrams on each path (own address, peer's address, port). Return {"sent": [[source, destination, count]]}."""
         sent = {(str(source), str(destination)): 0 for source, destination, _ in paths}
-        for number in range(ROUNDS):
-            if number:
+        for round_index in range(ROUNDS):
+            if round_index:
                 time.sleep(ROUND_INTERVAL_S)
             for source, destination, port in paths:
                 try:

@@ -26,9 +26,9 @@ from .resets import CONNECT_TIMEOUT_S, EMPTY_VNET_HEADER, ResetExchange, TcpConn
 class HostResetExchange(ResetExchange):
     """A reset exchange that resets only the remote end of each connection."""
 
-    def __init__(self, wanted: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
+    def __init__(self, connections: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
         super().__init__((), ports)
-        self.ends = {each.flipped for each in wanted}
+        self.ends = {each.flipped for each in connections}
         self._raw: dict[int, socket.socket] = {}
 
     def run(self) -> None:
@@ -55,37 +55,37 @@ class HostResetExchange(ResetExchange):
 class HostResets:
     """This host's commands for connection resets. `protected` lists the harness's ssh connections."""
 
-    def __init__(self, keep: Sequence[Any]) -> None:
-        self._protected = keep
+    def __init__(self, protected: Sequence[Any]) -> None:
+        self._protected = protected
         self._listeners: list[socket.socket] = []
         self.commands = {
-            "connections": lambda ask: {"connections": self.connections_between(ask["addresses"])},
-            "reset-far": lambda ask: self.reset([TcpConnection(*each) for each in ask["connections"]]),
-            "door": lambda ask: self.listen(ask["addresses"]),
-            "knock": lambda ask: self.try_connect(ask["paths"]),
+            "connections": lambda request: {"connections": self.connections_between(request["addresses"])},
+            "reset-far": lambda request: self.reset([TcpConnection(*each) for each in request["connections"]]),
+            "door": lambda request: self.listen(request["addresses"]),
+            "knock": lambda request: self.try_connect(request["paths"]),
         }
 
     def connections_between(self, addresses: Sequence[tuple[Sequence[str], Sequence[str]]]) -> list[TcpConnection]:
         """Return the established connections between each (our addresses, a peer's addresses), except the harness's."""
         established = established_connections("")
         protected = {TcpConnection(*parse_connection(each)) for each in self._protected}
-        found = []
+        connections = []
         for ours, theirs in addresses:
             mine, others = ({normalize_address(address) for address in each} for each in (ours, theirs))
-            found += [each for each in established if each.own in mine and each.peer in others]
-        return sorted(each for each in set(found) if each not in protected and each.flipped not in protected)
+            connections += [each for each in established if each.own in mine and each.peer in others]
+        return sorted(each for each in set(connections) if each not in protected and each.flipped not in protected)
 
-    def reset(self, wanted: Sequence[TcpConnection]) -> dict[str, Any]:
+    def reset(self, connections: Sequence[TcpConnection]) -> dict[str, Any]:
         """Reset the remote end of each connection. Raise OSError if a peer cannot be reached."""
         ports = {}
-        for peer in {each.peer for each in wanted}:
+        for peer in {each.peer for each in connections}:
             route = route_to(peer)
             if not route.ethernet:
                 raise OSError(f"packets to {peer} leave by {route.name}, whose frames are not Ethernet's")
             ports[peer] = Port(route.name, route.number, b"")
-        rounds = HostResetExchange(wanted, ports)
-        rounds.run()
-        return {"told": len(rounds.resets_sent)}
+        exchange = HostResetExchange(connections, ports)
+        exchange.run()
+        return {"told": len(exchange.resets_sent)}
 
     def listen(self, addresses: Sequence[str]) -> dict[str, Any]:
         """Listen for test connections at these addresses until the next call. Return {"ports": {address: port}}."""
@@ -95,30 +95,30 @@ class HostResets:
         ports = {}
         for address in addresses:
             with contextlib.suppress(OSError):
-                made = socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
-                made.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # its replies bypass degraded links
-                self._listeners.append(made)
-                ports[address] = made.getsockname()[1]
+                listener = socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
+                listener.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # its replies bypass degraded links
+                self._listeners.append(listener)
+                ports[address] = listener.getsockname()[1]
         return {"ports": ports}
 
     def try_connect(self, paths: Sequence[tuple[str, str, int]]) -> dict[str, Any]:
         """Try to connect on each path (own address, peer's address, port). Return {"made": [[own address, peer's address]]}."""
-        made, pending = [], {}
+        connected, pending = [], {}
         for source, destination, port in paths:
-            each = socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_STREAM)
-            each.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # bypass degraded links
-            each.setblocking(False)
-            pending[each] = [source, destination]
+            sock = socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_STREAM)
+            sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # bypass degraded links
+            sock.setblocking(False)
+            pending[sock] = [source, destination]
             with contextlib.suppress(OSError):
-                each.bind((source, 0))
-                each.connect_ex((destination, port))
+                sock.bind((source, 0))
+                sock.connect_ex((destination, port))
         deadline = time.monotonic() + CONNECT_TIMEOUT_S
-        while pending and (left := deadline - time.monotonic()) > 0:
-            for each in select.select([], list(pending), [], left)[1]:
-                ends = pending.pop(each)
-                if not each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                    made.append(ends)
-                each.close()
-        for each in pending:
-            each.close()
-        return {"made": made}
+        while pending and (remaining_s := deadline - time.monotonic()) > 0:
+            for sock in select.select([], list(pending), [], remaining_s)[1]:
+                ends = pending.pop(sock)
+                if not sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                    connected.append(ends)
+                sock.close()
+        for sock in pending:
+            sock.close()
+        return {"made": connected}

@@ -35,20 +35,20 @@ def _encode_attribute(kind: int, data: bytes) -> bytes:
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
-def _message(kind: int, flags: int, number: int, family: int, resource: int, body: bytes = b"") -> bytes:
+def _message(kind: int, flags: int, sequence_number: int, family: int, resource: int, body: bytes = b"") -> bytes:
     """Encode an nfnetlink message: the 16-byte netlink header, a struct nfgenmsg (family, version, resource id), and the body."""
     data = struct.pack(">BBH", family, 0, resource) + body
-    return struct.pack("=IHHII", 16 + len(data), kind, flags, number, 0) + data
+    return struct.pack("=IHHII", 16 + len(data), kind, flags, sequence_number, 0) + data
 
 
 def _parse_attributes(data: bytes) -> dict[int, bytes]:
     """Parse netlink attributes into a dict by type. The two flag bits of the type are dropped."""
-    found = {}
+    attributes = {}
     while len(data) >= 4:
         length, kind = struct.unpack_from("=HH", data)
-        found[kind & 0x3FFF] = data[4:length]
+        attributes[kind & 0x3FFF] = data[4:length]
         data = data[(max(length, 4) + 3) & ~3 :]
-    return found
+    return attributes
 
 
 def _payloads(data: bytes) -> Iterable[bytes]:
@@ -84,10 +84,10 @@ def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush
     wanted = list(pairs)
     # The batch is BEGIN, then for each address family the deletions and the additions, then END. A message's type is the
     # subsystem in the high byte and the command in the low one.
-    parts = [_message(BEGIN, REQUEST, 0, 0, NFTABLES)]
+    batch = [_message(BEGIN, REQUEST, 0, 0, NFTABLES)]
     for *names, family, _ in SETS:
         for name in names if flush else ():
-            parts.append(_message(NFTABLES << 8 | DELETE_ELEMENT, REQUEST | ACK, len(parts), BRIDGE, 0, _set_attributes(table, name)))
+            batch.append(_message(NFTABLES << 8 | DELETE_ELEMENT, REQUEST | ACK, len(batch), BRIDGE, 0, _set_attributes(table, name)))
         family_pairs = [pair for pair in wanted if (":" in pair[0]) == (family == socket.AF_INET6)]
         # Each element (NFTA_LIST_ELEM, 1) has a key (holding NFTA_DATA_VALUE, 1) and a timeout in milliseconds. The drop
         # set and the count set get the same elements.
@@ -100,14 +100,14 @@ def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush
             elements += _encode_attribute(1 | NESTED, body)
         for name in names if elements else ():
             body = _set_attributes(table, name) + _encode_attribute(ELEMENTS | NESTED, elements)
-            parts.append(_message(NFTABLES << 8 | NEW_ELEMENT, REQUEST | ACK | CREATE, len(parts), BRIDGE, 0, body))
+            batch.append(_message(NFTABLES << 8 | NEW_ELEMENT, REQUEST | ACK | CREATE, len(batch), BRIDGE, 0, body))
     # Every message but BEGIN has asked for an acknowledgement.
-    pending_acks = len(parts) - 1
+    pending_acks = len(batch) - 1
     if not pending_acks:
         return
-    parts.append(_message(END, REQUEST, len(parts), 0, NFTABLES))
+    batch.append(_message(END, REQUEST, len(batch), 0, NFTABLES))
     with _socket() as netlink:
-        netlink.send(b"".join(parts))
+        netlink.send(b"".join(batch))
         for kind, body in _messages(netlink):
             if kind == ERROR:  # with code 0, this is an acknowledgement
                 (code,) = struct.unpack_from("=i", body)
@@ -120,10 +120,10 @@ def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush
 
 def read_counts(table: str) -> dict[AddressPair, int]:
     """Return the packet count of each pair in the table's sets. Raise OSError on failure."""
-    found: dict[AddressPair, int] = {}
+    counts: dict[AddressPair, int] = {}
     with _socket() as netlink:
-        for number, (_, name, family, size) in enumerate(SETS, 1):
-            netlink.send(_message(NFTABLES << 8 | GET_ELEMENT, REQUEST | DUMP, number, BRIDGE, 0, _set_attributes(table, name)))
+        for sequence_number, (_, name, family, size) in enumerate(SETS, 1):
+            netlink.send(_message(NFTABLES << 8 | GET_ELEMENT, REQUEST | DUMP, sequence_number, BRIDGE, 0, _set_attributes(table, name)))
             for kind, body in _messages(netlink):
                 if kind == DONE:
                     break
@@ -132,11 +132,11 @@ def read_counts(table: str) -> dict[AddressPair, int]:
                     raise OSError(code, f"nf_tables: {os.strerror(code)}")
                 # The attributes begin after the 4-byte nfgenmsg.
                 for element in _payloads(_parse_attributes(body[4:]).get(ELEMENTS, b"")):
-                    parts = _parse_attributes(element)
-                    key = _parse_attributes(parts[KEY])[1]
+                    attributes = _parse_attributes(element)
+                    key = _parse_attributes(attributes[KEY])[1]
                     source, destination = (socket.inet_ntop(family, key[i : i + size]) for i in (0, size))
-                    found[source, destination] = _packet_count(parts)
-    return found
+                    counts[source, destination] = _packet_count(attributes)
+    return counts
 
 
 def _packet_count(element: dict[int, bytes]) -> int:
@@ -145,7 +145,7 @@ def _packet_count(element: dict[int, bytes]) -> int:
     # (1) and the packets (2).
     expressions = [element[EXPRESSION]] if EXPRESSION in element else list(_payloads(element.get(EXPRESSIONS, b"")))
     for expression in expressions:
-        parts = _parse_attributes(expression)
-        if parts.get(1, b"").rstrip(b"\0") == b"counter":
-            return int.from_bytes(_parse_attributes(parts[2]).get(2, b""), "big")
+        attributes = _parse_attributes(expression)
+        if attributes.get(1, b"").rstrip(b"\0") == b"counter":
+            return int.from_bytes(_parse_attributes(attributes[2]).get(2, b""), "big")
     return 0

@@ -41,13 +41,13 @@ class OtherHarnesses:
         """The pairs that other harnesses currently degrade."""
         return set(self._runs_by_pair(DEGRADED_TOPIC))
 
-    def _runs_by_pair(self, what: str) -> dict[AddressPair, str]:
-        return {(source, destination): run for run, pairs in self._claims.announced(what).items() for source, destination in pairs}
+    def _runs_by_pair(self, topic: str) -> dict[AddressPair, str]:
+        return {(source, destination): run for run, pairs in self._claims.announced(topic).items() for source, destination in pairs}
 
-    def runs_affecting(self, pairs: Iterable[AddressPair], *what: str) -> list[str]:
+    def runs_affecting(self, pairs: Iterable[AddressPair], *topics: str) -> list[str]:
         """Return the runs that have announced any of these pairs under one of the topics."""
-        found = [self._runs_by_pair(each) for each in what]
-        return sorted({by[pair] for pair in pairs for by in found if pair in by})
+        runs_by_topic = [self._runs_by_pair(each) for each in topics]
+        return sorted({run_by_pair[pair] for pair in pairs for run_by_pair in runs_by_topic if pair in run_by_pair})
 
     def announce_blocked(self, pairs: Iterable[AddressPair]) -> None:
         """Announce the full set of pairs that we block. Raise OSError on failure, unless pairs are only being removed."""
@@ -56,12 +56,12 @@ class OtherHarnesses:
         with contextlib.suppress(*([OSError] if only_removing else [])):
             self._claims.announce(BLOCKED_TOPIC, _as_json(wanted))
 
-    def announce_degraded(self, pairs: Iterable[AddressPair], alone: Iterable[AddressPair] = ()) -> str:
+    def announce_degraded(self, pairs: Iterable[AddressPair], exclusive: Iterable[AddressPair] = ()) -> str:
         """Announce the full set of pairs that we degrade, and return "".
 
         If other runs degrade one of the pairs in `exclusive`, announce nothing and return their ids instead.
         """
-        wanted = set(alone)
+        wanted = set(exclusive)
 
         def conflicting_runs(others: dict[str, Any]) -> str:
             runs = [run for run, theirs in others.items() if any((source, destination) in wanted for source, destination in theirs)]
@@ -75,7 +75,7 @@ class OtherHarnesses:
 
     def wait_until_dropped(self, pairs: Iterable[AddressPair]) -> dict[AddressPair, str]:
         """Wait until other runs' forwarders honour our block of these pairs. Return pair -> run for those that do not in time."""
-        wanted, until = set(pairs), time.monotonic() + scale_timeout(DROP_TIMEOUT_S)
+        wanted, deadline = set(pairs), time.monotonic() + scale_timeout(DROP_TIMEOUT_S)
         while True:
             dropped = self._claims.announced(DROPPED_TOPIC)
             pending = {
@@ -83,7 +83,7 @@ class OtherHarnesses:
                 for pair, run in self._runs_by_pair(DEGRADED_TOPIC).items()
                 if pair in wanted and list(pair) not in dropped.get(run, [])
             }
-            if not pending or time.monotonic() > until:
+            if not pending or time.monotonic() > deadline:
                 return pending
             time.sleep(POLL_INTERVAL_S)
 

@@ -128,5 +128,5 @@ def protect_commands(family: str, table: str, connections: Iterable[tuple[str, i
 def list_tables() -> list[str]:
     """Return the names of all runs' inet tables on this host. Raise NftError if nft is missing."""
     listed = json.loads(run_nft(["-j", "list", "tables"]))["nftables"]
-    found = (item["table"] for item in listed if "table" in item)
-    return [table["name"] for table in found if table["family"] == "inet" and table["name"].startswith("splitbrain_")]
+    tables = (item["table"] for item in listed if "table" in item)
+    return [table["name"] for table in tables if table["family"] == "inet" and table["name"].startswith("splitbrain_")]

@@ -55,15 +55,15 @@ class TcpConnection(NamedTuple):
 
 def established_connections(netns: str) -> set[TcpConnection]:
     """Return the established TCP connections in a network namespace. IPv4-mapped addresses are returned as IPv4."""
-    found = set()
+    connections = set()
     with in_netns(netns):
         for name in ("tcp", "tcp6"):
             with contextlib.suppress(FileNotFoundError), open(f"/proc/thread-self/net/{name}") as file:
                 for line in file.readlines()[1:]:
                     fields = line.split()
                     if fields[3] == ESTABLISHED:
-                        found.add(TcpConnection(*_parse_endpoint(fields[1]), *_parse_endpoint(fields[2])))
-    return found
+                        connections.add(TcpConnection(*_parse_endpoint(fields[1]), *_parse_endpoint(fields[2])))
+    return connections
 
 
 def _parse_endpoint(text: str) -> tuple[str, int]:
@@ -75,22 +75,22 @@ def _parse_endpoint(text: str) -> tuple[str, int]:
     return socket.inet_ntop(socket.AF_INET6 if len(raw) == 16 else socket.AF_INET, raw), int(port, 16)
 
 
-def build_segment(source: TcpConnection, macs: tuple[bytes, bytes], flags: int, number: int, acknowledged: int = 0) -> bytes:
+def build_segment(source: TcpConnection, macs: tuple[bytes, bytes], flags: int, sequence_number: int, acknowledged: int = 0) -> bytes:
     """Build a frame with an empty TCP segment from source.own to source.peer. `macs` is (source MAC, destination MAC)."""
     own, peer = pack_address(source.own), pack_address(source.peer)
     # The TCP header up to its checksum. Its length is 5 words (20 bytes), and the window is 0.
-    head = struct.pack(">HHIIBBH", source.own_port, source.peer_port, number, acknowledged, 5 << 4, flags, 0)
+    tcp_header = struct.pack(">HHIIBBH", source.own_port, source.peer_port, sequence_number, acknowledged, 5 << 4, flags, 0)
     # The IP header, and the pseudo-header that the TCP checksum covers. 6 is the protocol TCP, and 64 the hop limit.
     if len(own) == 16:
         pseudo = own + peer + struct.pack(">II", 20, 6)
-        network, kind = struct.pack(">IHBB", 6 << 28, 20, 6, 64) + own + peer, b"\x86\xdd"
+        ip_header, ether_type = struct.pack(">IHBB", 6 << 28, 20, 6, 64) + own + peer, b"\x86\xdd"
     else:
         pseudo = own + peer + struct.pack(">BBH", 0, 6, 20)
-        network, kind = struct.pack(">BBHHHBBH", 0x45, 0, 40, 0, 0x4000, 64, 6, 0) + own + peer, b"\x08\x00"
-        network = network[:10] + checksum(network).to_bytes(2, "big") + network[12:]
+        ip_header, ether_type = struct.pack(">BBHHHBBH", 0x45, 0, 40, 0, 0x4000, 64, 6, 0) + own + peer, b"\x08\x00"
+        ip_header = ip_header[:10] + checksum(ip_header).to_bytes(2, "big") + ip_header[12:]
     tail = struct.pack(">HH", 0, 0)  # the checksum and the urgent pointer, as zeros while the checksum is computed
-    head += (checksum(pseudo + head + tail) or 0xFFFF).to_bytes(2, "big") + b"\0\0"
-    return EMPTY_VNET_HEADER + macs[1] + macs[0] + kind + network + head
+    tcp_header += (checksum(pseudo + tcp_header + tail) or 0xFFFF).to_bytes(2, "big") + b"\0\0"
+    return EMPTY_VNET_HEADER + macs[1] + macs[0] + ether_type + ip_header + tcp_header
 
 
 class _Segment(NamedTuple):
@@ -111,9 +111,9 @@ def parse_segment(data: bytes) -> _Segment | None:
     start = ETHERNET_HEADER_SIZE + (40 if len(source) == 16 else (frame[ETHERNET_HEADER_SIZE] & 15) * 4 if source else 0)
     if not source or len(frame) < start + 20:
         return None
-    own_port, peer_port, number, acknowledged = struct.unpack_from(">HHII", frame, start)
+    own_port, peer_port, sequence_number, acknowledged = struct.unpack_from(">HHII", frame, start)
     own, peer = (socket.inet_ntop(socket.AF_INET6 if len(each) == 16 else socket.AF_INET, each) for each in (source, destination))
-    return _Segment(TcpConnection(own, own_port, peer, peer_port), frame[start + 13], number, acknowledged)
+    return _Segment(TcpConnection(own, own_port, peer, peer_port), frame[start + 13], sequence_number, acknowledged)
 
 
 class Resets:
@@ -124,33 +124,33 @@ class Resets:
     """
 
     def __init__(
-        self, degraded: Collection[AddressPair] = (), cutting: Callable[[Iterable[AddressPair]], list[str]] = lambda pairs: []
+        self, degraded: Collection[AddressPair] = (), blocking_runs: Callable[[Iterable[AddressPair]], list[str]] = lambda pairs: []
     ) -> None:
-        self._degraded, self._blocking_runs = degraded, cutting
+        self._degraded, self._blocking_runs = degraded, blocking_runs
 
     def reset(self, pairs: list[tuple[str, str]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Reset every established connection between these pairs of nodes at both ends, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
         ports = {node: ports_of(place["netns"]) for node, place in places.items()}
-        wanted = {tuple(sorted(pair)) for pair in pairs}
-        before = {(a, b): self._connections_between(places, ports, a, b) for a, b in wanted}
-        known = {address: port for by_address in ports.values() for address, port in by_address.items()}
-        all_connections = {each for found in before.values() for each in found}
+        node_pairs = {tuple(sorted(pair)) for pair in pairs}
+        before = {(a, b): self._connections_between(places, ports, a, b) for a, b in node_pairs}
+        port_by_address = {address: port for by_address in ports.values() for address, port in by_address.items()}
+        all_connections = {each for connections in before.values() for each in connections}
         after = before
         for _ in range(MAX_ATTEMPTS):  # on a busy connection, the sequence number may move on before the RST arrives
-            left = {each for found in after.values() for each in found}
-            if not left:
+            remaining = {each for connections in after.values() for each in connections}
+            if not remaining:
                 break
-            ResetExchange(left, known).run()
+            ResetExchange(remaining, port_by_address).run()
             after = self._wait_for_close(before, places, ports)
         # A pair is verified if its old connections are gone and a new one can be made.
         results = []
-        for (a, b), found in sorted(before.items()):
-            left = after[a, b]
+        for (a, b), connections in sorted(before.items()):
+            remaining = after[a, b]
             connect_error = self._connect_error(places, ports, a, b)
-            why = f"{len(left)} of {len(found)} connections between {a} and {b} are still there" if left else ""
+            why = f"{len(remaining)} of {len(connections)} connections between {a} and {b} are still there" if remaining else ""
             why = why or (f"a new connection from {a} to {b} fails: {connect_error}" if connect_error else "")
-            pair: dict[str, Any] = {"src": a, "dst": b, "before": len(found), "after": len(left), "in_place": not why}
+            pair: dict[str, Any] = {"src": a, "dst": b, "before": len(connections), "after": len(remaining), "in_place": not why}
             results.append({**pair, **({"why": why} if why else {})})
         reasons = [each["why"] for each in results if each.get("why")]
         evidence = {
@@ -167,17 +167,22 @@ class Resets:
         """Return the connections between nodes a and b, as seen from a. Only addresses on our veth pairs count."""
         if not places[a]["netns"] or not places[b]["netns"]:
             return set()
-        theirs = {normalize_address(address) for _, address in places[b]["addresses"]} & set(ports[b])
-        mine = {normalize_address(address) for _, address in places[a]["addresses"]} & set(ports[a])
-        seen = {each for each in established_connections(places[a]["netns"]) if each.own in mine and each.peer in theirs}
-        from_peer = {each.flipped for each in established_connections(places[b]["netns"]) if each.own in theirs and each.peer in mine}
-        return seen | from_peer
+        addresses_b = {normalize_address(address) for _, address in places[b]["addresses"]} & set(ports[b])
+        addresses_a = {normalize_address(address) for _, address in places[a]["addresses"]} & set(ports[a])
+        from_a = {each for each in established_connections(places[a]["netns"]) if each.own in addresses_a and each.peer in addresses_b}
+        from_b = {
+            each.flipped for each in established_connections(places[b]["netns"]) if each.own in addresses_b and each.peer in addresses_a
+        }
+        return from_a | from_b
 
     def _wait_for_close(self, before: dict[Any, set[TcpConnection]], places: dict[str, Any], ports: Any) -> dict[Any, set[TcpConnection]]:
         """Wait briefly for the connections to disappear, and return those that remain."""
         deadline = time.monotonic() + CLOSE_TIMEOUT_S
         while True:
-            after = {pair: self._connections_between(places, ports, *pair) & found if found else set() for pair, found in before.items()}
+            after = {
+                pair: self._connections_between(places, ports, *pair) & connections if connections else set()
+                for pair, connections in before.items()
+            }
             if time.monotonic() > deadline or not any(after.values()):
                 return after
             time.sleep(0.01)
@@ -217,8 +222,8 @@ class ResetExchange:
     An end is a TcpConnection as seen from the side that is to be reset. `ports` maps each address to the port that leads to it.
     """
 
-    def __init__(self, wanted: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
-        self.ends = {each for connection in wanted for each in (connection, connection.flipped)}
+    def __init__(self, connections: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
+        self.ends = {each for connection in connections for each in (connection, connection.flipped)}
         self.resets_sent: dict[TcpConnection, int] = {}  # end -> number of RSTs sent to it
         self.ports = ports
 
@@ -226,14 +231,14 @@ class ResetExchange:
         """Send a SYN to each end that has not answered yet, for up to ROUNDS rounds, and answer the replies with RSTs."""
         if not self.ends:
             return
-        numbers = {self.ports[end.own].number for end in self.ends}
-        readers = {number: packet_socket(listen=True) for number in numbers}
-        writers = {number: packet_socket(listen=False) for number in numbers}
+        port_indexes = {self.ports[end.own].number for end in self.ends}
+        readers = {port_index: packet_socket(listen=True) for port_index in port_indexes}
+        writers = {port_index: packet_socket(listen=False) for port_index in port_indexes}
         try:
-            for number, reader in readers.items():
+            for port_index, reader in readers.items():
                 attach_filter(reader, tcp_source_filter(sorted({pack_address(end.own) for end in self.ends})))
-                bind_to(reader, number, ETH_P_ALL)
-                bind_to(writers[number], number, 0)
+                bind_to(reader, port_index, ETH_P_ALL)
+                bind_to(writers[port_index], port_index, 0)
             for _ in range(ROUNDS):
                 unanswered = [end for end in self.ends if end not in self.resets_sent]
                 if not unanswered:
@@ -253,17 +258,17 @@ class ResetExchange:
         with contextlib.suppress(OSError):  # a node that is gone has no connections
             writers[self.ports[end.own].number].send(frame)
 
-    def _listen(self, readers: dict[int, socket.socket], writers: dict[int, socket.socket], until: float) -> None:
+    def _listen(self, readers: dict[int, socket.socket], writers: dict[int, socket.socket], deadline: float) -> None:
         """Answer every acknowledgement with an RST. On a busy connection, each acknowledgement carries a newer number."""
-        while (left := until - time.monotonic()) > 0:
-            quiet = QUIET_S if len(self.resets_sent) == len(self.ends) else left
-            ready = select.select(list(readers.values()), [], [], min(left, quiet))[0]
+        while (remaining_s := deadline - time.monotonic()) > 0:
+            quiet = QUIET_S if len(self.resets_sent) == len(self.ends) else remaining_s
+            ready = select.select(list(readers.values()), [], [], min(remaining_s, quiet))[0]
             if not ready and len(self.resets_sent) == len(self.ends):
                 return
             for reader in ready:
                 with contextlib.suppress(OSError):
-                    seen = parse_segment(reader.recv(2048))
-                    if seen is not None and seen.connection in self.ends and seen.flags & ACK and not seen.flags & (SYN | RST):
-                        end = seen.connection
-                        self._send(writers, end, build_segment(end.flipped, self._macs(end), RST, seen.acknowledged))
+                    segment = parse_segment(reader.recv(2048))
+                    if segment is not None and segment.connection in self.ends and segment.flags & ACK and not segment.flags & (SYN | RST):
+                        end = segment.connection
+                        self._send(writers, end, build_segment(end.flipped, self._macs(end), RST, segment.acknowledged))
                         self.resets_sent[end] = self.resets_sent.get(end, 0) + 1

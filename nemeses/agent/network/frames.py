@@ -32,55 +32,62 @@ def to_wire_frames(data: bytes) -> list[bytes]:
     """Split a packet socket's (header, frame) into network frames with checksums. Unknown segmentation types are returned unchanged."""
     # The fields are flags, gso_type, hdr_len, gso_size, csum_start and csum_offset. The top bit of the type is an ECN
     # flag.
-    flags, kind, _, size, start, offset = struct.unpack_from("=BBHHHH", data)
-    frame, kind = data[VNET_HEADER_SIZE:], kind & 0x7F
-    if kind in (TCP4, TCP6, UDP) and flags & NEEDS_CHECKSUM and size:
-        return [EMPTY_HEADER + part for part in _segments(frame, kind, size, start)]
-    if kind:
+    flags, segmentation, _, segment_size, transport_start, checksum_offset = struct.unpack_from("=BBHHHH", data)
+    frame, segmentation = data[VNET_HEADER_SIZE:], segmentation & 0x7F
+    if segmentation in (TCP4, TCP6, UDP) and flags & NEEDS_CHECKSUM and segment_size:
+        return [EMPTY_HEADER + part for part in _segments(frame, segmentation, segment_size, transport_start)]
+    if segmentation:
         return [data]
     # One frame that only lacks its checksum. Linux has put the sum of the pseudo-header into the checksum field, so
     # summing the transport part covers everything.
     if flags & NEEDS_CHECKSUM:
-        at = start + offset
-        value = checksum(frame[start:]) or 0xFFFF  # for UDP 0 would mean "none"; for TCP both are the same number
-        frame = frame[:at] + value.to_bytes(2, "big") + frame[at + 2 :]
+        checksum_position = transport_start + checksum_offset
+        value = checksum(frame[transport_start:]) or 0xFFFF  # for UDP 0 would mean "none"; for TCP both are the same number
+        frame = frame[:checksum_position] + value.to_bytes(2, "big") + frame[checksum_position + 2 :]
     return [EMPTY_HEADER + frame]
 
 
-def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
+def _segments(frame: bytes, segmentation: int, segment_size: int, transport_start: int) -> list[bytes]:
     """Split an oversized TCP or UDP frame into frames with at most `segment_size` bytes of payload, each with its own headers.
 
     `transport_start` is the offset of the TCP or UDP header.
     """
     # A TCP header gives its length in words, in the high four bits of byte 12.
-    length = 8 if kind == UDP else (frame[start + 12] >> 4) * 4
-    network, transport, payload = frame[:start], frame[start : start + length], frame[start + length :]
+    header_length = 8 if segmentation == UDP else (frame[transport_start + 12] >> 4) * 4
+    network, transport, payload = (
+        frame[:transport_start],
+        frame[transport_start : transport_start + header_length],
+        frame[transport_start + header_length :],
+    )
     parts = []
-    for number, at in enumerate(range(0, len(payload), size)):
-        piece = payload[at : at + size]
+    for index, payload_offset in enumerate(range(0, len(payload), segment_size)):
+        piece = payload[payload_offset : payload_offset + segment_size]
         header = bytearray(transport)
-        if kind == UDP:
+        if segmentation == UDP:
             # Set the datagram's length, and zero its checksum.
             header[4:6] = (8 + len(piece)).to_bytes(2, "big")
             header[6:8] = b"\0\0"
         else:
             # Advance the sequence number. FIN and PSH belong on the last segment only, and CWR on the first. Zero the
             # checksum.
-            header[4:8] = ((int.from_bytes(header[4:8], "big") + at) & 0xFFFFFFFF).to_bytes(4, "big")
-            if at + size < len(payload):
+            header[4:8] = ((int.from_bytes(header[4:8], "big") + payload_offset) & 0xFFFFFFFF).to_bytes(4, "big")
+            if payload_offset + segment_size < len(payload):
                 header[13] &= ~FIN_PSH & 0xFF
-            if at:
+            if payload_offset:
                 header[13] &= ~CWR & 0xFF
             header[16:18] = b"\0\0"
-        headers = _network_headers(network, number, length + len(piece))
-        field = 6 if kind == UDP else 16
-        value = checksum(_pseudo_header(headers, length + len(piece), 17 if kind == UDP else 6) + bytes(header) + piece) or 0xFFFF
-        header[field : field + 2] = value.to_bytes(2, "big")
+        headers = _network_headers(network, index, header_length + len(piece))
+        checksum_offset = 6 if segmentation == UDP else 16
+        value = (
+            checksum(_pseudo_header(headers, header_length + len(piece), 17 if segmentation == UDP else 6) + bytes(header) + piece)
+            or 0xFFFF
+        )
+        header[checksum_offset : checksum_offset + 2] = value.to_bytes(2, "big")
         parts.append(headers + bytes(header) + piece)
     return parts
 
 
-def _network_headers(network: bytes, number: int, length: int) -> bytes:
+def _network_headers(network: bytes, index: int, length: int) -> bytes:
     """Return the Ethernet and IP headers for the segment with this index, whose TCP or UDP part has `length` bytes."""
     headers = bytearray(network)
     # Offsets count from the start of the frame. IPv6 needs only its payload length.
@@ -89,7 +96,7 @@ def _network_headers(network: bytes, number: int, length: int) -> bytes:
         return bytes(headers)
     # IPv4 needs its total length, a new identification for each segment, and the header checksum.
     headers[16:18] = (len(headers) - ETHERNET_HEADER_SIZE + length).to_bytes(2, "big")
-    headers[18:20] = ((int.from_bytes(headers[18:20], "big") + number) & 0xFFFF).to_bytes(2, "big")
+    headers[18:20] = ((int.from_bytes(headers[18:20], "big") + index) & 0xFFFF).to_bytes(2, "big")
     headers[24:26] = b"\0\0"
     headers[24:26] = checksum(bytes(headers[ETHERNET_HEADER_SIZE:])).to_bytes(2, "big")
     return bytes(headers)
@@ -104,9 +111,9 @@ def _pseudo_header(network: bytes, length: int, protocol: int) -> bytes:
 
 def frame_addresses(frame: bytes) -> tuple[bytes, bytes]:
     """Return a frame's source and destination IP addresses as raw bytes, or empty bytes if it is not IP."""
-    kind = frame[12:14]
-    if kind == b"\x08\x00":
+    ether_type = frame[12:14]
+    if ether_type == b"\x08\x00":
         return frame[26:30], frame[30:34]
-    if kind == b"\x86\xdd":
+    if ether_type == b"\x86\xdd":
         return frame[22:38], frame[38:54]
     return b"", b""

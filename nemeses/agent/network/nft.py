@@ -25,21 +25,21 @@ class NftMissing(NftError):
 
 
 def _find_nft() -> str:
-    found = shutil.which("nft") or shutil.which("nft", path="/usr/sbin:/sbin:/usr/local/sbin")
-    if found is None:
+    path = shutil.which("nft") or shutil.which("nft", path="/usr/sbin:/sbin:/usr/local/sbin")
+    if path is None:
         raise NftMissing("the program nft is not there")
-    return found
+    return path
 
 
 def run_nft(arguments: list[str], text: str = "") -> str:
     """Run nft with `text` on stdin and return its output. Raise NftError on failure."""
     try:
-        done = subprocess.run([_find_nft(), *arguments], input=text, capture_output=True, text=True, timeout=scale_timeout(NFT_TIMEOUT_S))
+        result = subprocess.run([_find_nft(), *arguments], input=text, capture_output=True, text=True, timeout=scale_timeout(NFT_TIMEOUT_S))
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NftError(f"nft: {error}") from None
-    if done.returncode != 0:
-        raise NftError(f"nft: {_first_error(done.stderr)}")
-    return done.stdout
+    if result.returncode != 0:
+        raise NftError(f"nft: {_first_error(result.stderr)}")
+    return result.stdout
 
 
 def _first_error(stderr: str) -> str:

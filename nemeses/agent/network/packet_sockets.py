@@ -41,9 +41,9 @@ def packet_socket(listen: bool, outgoing: bool = False) -> socket.socket:
     return sock
 
 
-def bind_to(made: socket.socket, index: int, protocol: int) -> None:
+def bind_to(sock: socket.socket, index: int, protocol: int) -> None:
     """Bind to an interface by its index, which stays the same if it is renamed."""
-    made.bind((socket.if_indextoname(index), protocol))
+    sock.bind((socket.if_indextoname(index), protocol))
 
 
 def destination_filter(destinations: list[bytes]) -> bytes:
@@ -94,8 +94,8 @@ def tcp_source_filter(sources: list[bytes]) -> bytes:
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
 
-def attach_filter(made: socket.socket, program: bytes) -> None:
+def attach_filter(sock: socket.socket, program: bytes) -> None:
     """Attach a BPF program, so that the socket receives only the frames that it accepts."""
     buffer = ctypes.create_string_buffer(program, len(program))
     # struct sock_fprog: the number of 8-byte steps, and a pointer to them.
-    made.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(buffer)))
+    sock.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(buffer)))

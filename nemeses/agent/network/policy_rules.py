@@ -35,13 +35,13 @@ class Rule(NamedTuple):
 
 def list_rules() -> list[Rule]:
     """Return the IP rules of the current network namespace. Raise OSError on failure."""
-    found = []
+    rules = []
     # The header is a struct fib_rule_hdr, with the family in byte 0, the table in byte 4 and the action in byte 7.
     for header, attrs in netlink_dump(GETRULE, bytes(12)):
         if header[0] in (socket.AF_INET, socket.AF_INET6):
             source = normalize_address(socket.inet_ntop(header[0], attrs[SOURCE])) if SOURCE in attrs else ""
-            found.append(Rule(header[0], int.from_bytes(attrs.get(PRIORITY, b""), sys.byteorder), header[7], source, header[4]))
-    return found
+            rules.append(Rule(header[0], int.from_bytes(attrs.get(PRIORITY, b""), sys.byteorder), header[7], source, header[4]))
+    return rules
 
 
 class Rules:

@@ -38,16 +38,16 @@ class Interface(NamedTuple):
     mac: bytes
 
 
-def netlink_dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
+def netlink_dump(kind: int, request_header: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
     """Send a netlink dump request, and return (header, attributes) for each object. Raise OSError on failure.
 
     `request_header` is the fixed struct of this message type, such as ifinfomsg. Each object in the reply begins with the same struct.
     """
-    header = len(asked)
+    header_size = len(request_header)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
         netlink.settimeout(2.0)
-        netlink.send(struct.pack("=IHHII", 16 + header, kind, DUMP, 1, 0) + asked)
-        found: list[tuple[bytes, dict[int, bytes]]] = []
+        netlink.send(struct.pack("=IHHII", 16 + header_size, kind, DUMP, 1, 0) + request_header)
+        objects: list[tuple[bytes, dict[int, bytes]]] = []
         while True:
             data = netlink.recv(MAX_REPLY_BYTES)
             # One datagram holds several messages. Each begins with a 16-byte header, and is padded to a multiple of four
@@ -55,34 +55,34 @@ def netlink_dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]
             while len(data) >= 16:
                 length, message_type = struct.unpack_from("=IH", data)
                 if message_type == DONE:
-                    return found
+                    return objects
                 if message_type == ERROR:
                     code = -struct.unpack_from("=i", data, 16)[0]
                     raise OSError(code, os.strerror(code))
                 body = data[16:length]
-                found.append((body[:header], parse_attributes(body[header:])))
+                objects.append((body[:header_size], parse_attributes(body[header_size:])))
                 data = data[(length + 3) & ~3 :]
 
 
 def parse_attributes(data: bytes) -> dict[int, bytes]:
     """Parse netlink attributes into a dict by type."""
-    found = {}
+    attributes = {}
     while len(data) >= 4:
         length, kind = struct.unpack_from("=HH", data)
         # The length includes the 4-byte header but not the padding. The top two bits of the type are flags.
-        found[kind & 0x3FFF] = data[4:length]
+        attributes[kind & 0x3FFF] = data[4:length]
         data = data[(max(length, 4) + 3) & ~3 :]
-    return found
+    return attributes
 
 
 def list_interfaces() -> dict[int, Interface]:
     """Return the interfaces of the current network namespace, by index."""
-    found = {}
-    for fixed, attrs in netlink_dump(GET_LINK, bytes(16)):
-        (index,) = struct.unpack_from("=i", fixed, 4)
+    interfaces = {}
+    for header, attrs in netlink_dump(GET_LINK, bytes(16)):
+        (index,) = struct.unpack_from("=i", header, 4)
         peer = struct.unpack("=I", attrs[IFLA_LINK])[0] if IFLA_LINK in attrs else 0
-        found[index] = Interface(attrs[IFLA_NAME].rstrip(b"\0").decode(), peer, attrs.get(IFLA_ADDRESS, b""))
-    return found
+        interfaces[index] = Interface(attrs[IFLA_NAME].rstrip(b"\0").decode(), peer, attrs.get(IFLA_ADDRESS, b""))
+    return interfaces
 
 
 def list_addresses() -> set[str]:
@@ -99,18 +99,18 @@ def ports_of(netns: str) -> dict[str, Port]:
     """Return address -> port for the node with this namespace. Addresses that are not on a veth are omitted."""
     if not netns:
         return {}
-    outer = list_interfaces()
+    our_interfaces = list_interfaces()
     with in_netns(netns):
-        inner, address_entries = list_interfaces(), netlink_dump(GET_ADDRESS, bytes(8))
-    found = {}
-    for fixed, attrs in address_entries:
-        (index,) = struct.unpack_from("=I", fixed, 4)
-        address, node_end = _address(attrs), inner.get(index)
-        our_end = outer.get(node_end.peer) if node_end is not None else None
+        node_interfaces, address_entries = list_interfaces(), netlink_dump(GET_ADDRESS, bytes(8))
+    ports = {}
+    for header, attrs in address_entries:
+        (index,) = struct.unpack_from("=I", header, 4)
+        address, node_end = _address(attrs), node_interfaces.get(index)
+        our_end = our_interfaces.get(node_end.peer) if node_end is not None else None
         # Interface indexes are unique only within a namespace, so require that the two ends name each other.
         if address and node_end is not None and our_end is not None and our_end.peer == index and node_end.peer != index:
-            found[address] = Port(our_end.name, node_end.peer, node_end.mac)
-    return found
+            ports[address] = Port(our_end.name, node_end.peer, node_end.mac)
+    return ports
 
 
 def no_port_error(address: str) -> OSError:

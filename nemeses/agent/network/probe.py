@@ -46,17 +46,17 @@ def can_probe(address: str) -> bool:
 
 def probe(paths: Iterable[ProbePath], expect_arrival: bool) -> ProbeResult:
     """Probe all paths at once. Wait up to ARRIVAL_TIMEOUT_S if the probes are expected to arrive, otherwise ABSENCE_WAIT_S."""
-    wanted = list(dict.fromkeys(paths))
+    unique_paths = list(dict.fromkeys(paths))
     result = ProbeResult(set(), {}, {})
     sockets: dict[tuple[str, str], socket.socket] = {}
     try:
-        for path in wanted:
+        for path in unique_paths:
             try:
                 _open(sockets, path.source_netns, path.source)
                 _open(sockets, path.destination_netns, path.destination)
             except OSError as error:
                 result.failed[path] = f"{path.source} to {path.destination}: {error.strerror or error}"
-        _exchange([path for path in wanted if path not in result.failed], sockets, result, expect_arrival)
+        _exchange([path for path in unique_paths if path not in result.failed], sockets, result, expect_arrival)
     finally:
         for each in sockets.values():
             each.close()
@@ -80,10 +80,10 @@ def _open(sockets: dict[tuple[str, str], socket.socket], netns: str, address: st
 def _exchange(paths: list[ProbePath], sockets: dict[tuple[str, str], socket.socket], result: ProbeResult, expect_arrival: bool) -> None:
     """Send the probes and collect them. Each carries its path's index, and a nonce that distinguishes it from earlier calls' probes."""
     nonce = os.urandom(8)
-    limit = scale_timeout(ARRIVAL_TIMEOUT_S) if expect_arrival else ABSENCE_WAIT_S
+    wait_s = scale_timeout(ARRIVAL_TIMEOUT_S) if expect_arrival else ABSENCE_WAIT_S
     listening = {sockets[path.destination_netns, path.destination] for path in paths}
     start = time.monotonic()
-    for number in range(ROUNDS):
+    for round_index in range(ROUNDS):
         for index, path in enumerate(paths):
             if path in result.arrived:
                 continue
@@ -93,14 +93,16 @@ def _exchange(paths: list[ProbePath], sockets: dict[tuple[str, str], socket.sock
                 result.sent[path] = result.sent.get(path, 0) + 1
             except OSError as error:
                 result.failed.setdefault(path, f"{path.source} to {path.destination}: {error.strerror or error}")
-        _listen(paths, listening, nonce, result, start + limit * (number + 1) / ROUNDS)
+        _listen(paths, listening, nonce, result, start + wait_s * (round_index + 1) / ROUNDS)
         if len(result.arrived) == len(paths):
             return
 
 
-def _listen(paths: list[ProbePath], listening: set[socket.socket], nonce: bytes, result: ProbeResult, until: float) -> None:
+def _listen(paths: list[ProbePath], listening: set[socket.socket], nonce: bytes, result: ProbeResult, deadline: float) -> None:
     """Collect probes until the deadline. Read waiting ones even after it, because on a busy machine it may pass before the first read."""
-    while len(result.arrived) < len(paths) and (readable := select.select(list(listening), [], [], max(0.0, until - time.monotonic()))[0]):
+    while len(result.arrived) < len(paths) and (
+        readable := select.select(list(listening), [], [], max(0.0, deadline - time.monotonic()))[0]
+    ):
         for ready in readable:
             try:
                 data = ready.recv(64)

@@ -49,16 +49,16 @@ def route_to(address: str, source: str = "") -> Route:
         raise OSError(code, f"no route to {address}: {os.strerror(code)}")
     # The reply is a 16-byte netlink header, which begins with the total length; a 12-byte rtmsg, with the route's type in
     # byte 7; and the attributes.
-    kind, found = answer[16 + 7], parse_attributes(answer[28 : struct.unpack_from("=I", answer)[0]])
-    (number,) = struct.unpack("=I", found[OUT])
-    name, ethernet = _interface(number)
-    return Route(name, number, ethernet, kind == LOCAL)
+    kind, attributes = answer[16 + 7], parse_attributes(answer[28 : struct.unpack_from("=I", answer)[0]])
+    (interface_index,) = struct.unpack("=I", attributes[OUT])
+    name, ethernet = _interface(interface_index)
+    return Route(name, interface_index, ethernet, kind == LOCAL)
 
 
-def _interface(number: int) -> tuple[str, bool]:
+def _interface(interface_index: int) -> tuple[str, bool]:
     """Return an interface's name, and whether it is Ethernet."""
-    for fixed, attrs in netlink_dump(GET_LINK, bytes(16)):
-        kind, index = struct.unpack_from("=Hi", fixed, 2)  # ifi_type and ifi_index of struct ifinfomsg
-        if index == number:
+    for header, attrs in netlink_dump(GET_LINK, bytes(16)):
+        kind, index = struct.unpack_from("=Hi", header, 2)  # ifi_type and ifi_index of struct ifinfomsg
+        if index == interface_index:
             return attrs[IFLA_NAME].rstrip(b"\0").decode(), kind == ETHERNET
-    raise OSError(f"interface {number} is gone")
+    raise OSError(f"interface {interface_index} is gone")

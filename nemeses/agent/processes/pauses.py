@@ -35,23 +35,23 @@ class StoppedState(ProcessValue):
     name = "stop"
     watched = False
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return True if all of the process's threads are stopped by a signal."""
-        return is_stopped_by_signal(process_from_key(where).pid)
+        return is_stopped_by_signal(process_from_key(key).pid)
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Stop or continue the process."""
-        os.kill(process_from_key(where).pid, signal.SIGSTOP if value else signal.SIGCONT)
+        os.kill(process_from_key(key).pid, signal.SIGSTOP if value else signal.SIGCONT)
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return True: the process is stopped while anyone claims it."""
         return True
 
-    def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
+    def original(self, key: str, current: Any, entries: Mapping[str, Entry]) -> Any:
         """Return whether the process was stopped before the fault. A stop by a CPU throttle (`duty_cycle.py`) does not count."""
-        return now and f"turns {where}" not in entries
+        return current and f"turns {key}" not in entries
 
-    def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
+    def restore_children(self, released: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
         """Do nothing: a stopped process starts no children."""
         return {}
 
@@ -84,10 +84,10 @@ class Pauses:
         while (running or time.monotonic() - start < min_wait_s) and time.monotonic() - start < scale_timeout(STOP_TIMEOUT_S):
             running = False
             for node, place in places.items():
-                found = node_processes(place["pids"], place["netns"])
-                running = running or any(process not in paused[node] or not is_stopped(process.pid) for process in found)
-                self._stop(found, paused[node])  # a process may have forked meanwhile; the next pass finds the child
-                if any(self._claims.other_claimants("turns", process_key(process)) for process in found):
+                current_processes = node_processes(place["pids"], place["netns"])
+                running = running or any(process not in paused[node] or not is_stopped(process.pid) for process in current_processes)
+                self._stop(current_processes, paused[node])  # a process may have forked meanwhile; the next pass finds the child
+                if any(self._claims.other_claimants("turns", process_key(process)) for process in current_processes):
                     min_wait_s = (
                         FOREIGN_THROTTLE_WAIT_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
                     )
@@ -114,11 +114,11 @@ class Pauses:
         if not alive:
             return {"pids": [], "in_place": False, "why": f"{node} has no process to stop: its service is down"}
         still_running = [pid for pid in alive if not is_stopped(pid)]
-        proof: dict[str, Any] = {"pids": alive, "in_place": not still_running}
+        evidence: dict[str, Any] = {"pids": alive, "in_place": not still_running}
         return (
-            {**proof, "why": f"{node}: process {still_running[0]} still runs after {scale_timeout(STOP_TIMEOUT_S):g} s of SIGSTOP"}
+            {**evidence, "why": f"{node}: process {still_running[0]} still runs after {scale_timeout(STOP_TIMEOUT_S):g} s of SIGSTOP"}
             if still_running
-            else proof
+            else evidence
         )
 
     def undo(self, token: str) -> dict[str, Any]:
@@ -136,8 +136,8 @@ class Pauses:
             alive = [process for process in processes if process.is_alive()]
             unread = unread_bytes(alive[0].pid) if alive else 0
             results[node] = {"held": bool(processes) and node not in pause.broken, "stopped": len(processes), "unread_bytes": unread}
-        others = {process for other in self._faults.values() for processes in other.nodes.values() for process in processes}
-        failures, notes = self._continue({node: processes - others for node, processes in pause.nodes.items()})
+        still_paused = {process for other in self._faults.values() for processes in other.nodes.values() for process in processes}
+        failures, notes = self._continue({node: processes - still_paused for node, processes in pause.nodes.items()})
         for node, note in notes.items():
             results[node]["note"] = note
         evidence = {
@@ -152,26 +152,26 @@ class Pauses:
     def _continue(self, nodes: dict[str, set[Process]]) -> tuple[list[str], dict[str, str]]:
         """Release our claims on these processes. Return (failures, node -> why it is still stopped)."""
         by_key = {process_key(process): (node, process) for node, processes in nodes.items() for process in processes}
-        ended = self._claims.release("stop", by_key)
+        released = self._claims.release("stop", by_key)
         # Releasing the last claim sends SIGCONT. Wait until those processes really run.
-        resumed = {where: by_key[where][1] for where, each in ended.items() if each.value is False and not each.why}
+        resumed = {key: by_key[key][1] for key, each in released.items() if each.value is False and not each.why}
         deadline = time.monotonic() + scale_timeout(CONTINUE_TIMEOUT_S)
         while (
-            still_stopped := [where for where, process in resumed.items() if process.is_alive() and is_stopped(process.pid)]
+            still_stopped := [key for key, process in resumed.items() if process.is_alive() and is_stopped(process.pid)]
         ) and time.monotonic() < deadline:
             time.sleep(POLL_INTERVAL_S)
         for _, process in by_key.values():
             self.exempt(process, False)
         # Another harness may have stopped a process again just now.
-        pids = sorted(resumed[where].pid for where in still_stopped if not self._claims.other_claimants("stop", where))
+        pids = sorted(resumed[key].pid for key in still_stopped if not self._claims.other_claimants("stop", key))
         failures = [f"processes {pids} are still stopped"] if pids else []
         notes = {}
-        for where, each in ended.items():
+        for key, each in released.items():
             if each.others:
-                notes[by_key[where][0]] = f"it is still stopped: another harness (run {', '.join(each.others)}) pauses it too"
+                notes[by_key[key][0]] = f"it is still stopped: another harness (run {', '.join(each.others)}) pauses it too"
             elif each.value:
-                notes.setdefault(by_key[where][0], "processes that were stopped before the fault are still stopped")
-        return failures + [each.why for each in ended.values() if each.why], notes
+                notes.setdefault(by_key[key][0], "processes that were stopped before the fault are still stopped")
+        return failures + [each.why for each in released.values() if each.why], notes
 
     def reapply(self, places: dict[str, Any]) -> None:
         """Record that a paused node was restarted. It is left running, because whoever starts a node waits until it serves."""
@@ -200,7 +200,7 @@ class Pauses:
 
     def describe_active(self) -> list[str]:
         """Return a description of each process that this run keeps stopped."""
-        return [f"process {process_from_key(where).pid} is stopped" for _, where, _ in self._claims.own_claims("stop")]
+        return [f"process {process_from_key(key).pid} is stopped" for _, key, _ in self._claims.own_claims("stop")]
 
 
 def pause_mechanism() -> dict[str, Any]:

@@ -24,13 +24,13 @@ class Process(NamedTuple):
 
     def is_alive(self) -> bool:
         """Return True if this process exists and is not a zombie."""
-        found = read_stat(self.pid)
-        return found is not None and found.started == self.started and found.state not in "ZX"
+        stat = read_stat(self.pid)
+        return stat is not None and stat.started == self.started and stat.state not in "ZX"
 
     def is_dying(self) -> bool:
         """Return True if the process has been killed or is exiting, but still exists. Exiting needs a CPU, so it can take a while."""
-        found = read_stat(self.pid)
-        if found is None or not self.is_alive():
+        stat = read_stat(self.pid)
+        if stat is None or not self.is_alive():
             return False
         try:
             with open(f"/proc/{self.pid}/status") as file:
@@ -38,7 +38,7 @@ class Process(NamedTuple):
         except (FileNotFoundError, ProcessLookupError):
             return False
         # In a mask of pending signals, signal n is bit n - 1.
-        return bool(found.flags & PF_EXITING) or any(mask >> signal.SIGKILL - 1 & 1 for mask in pending)
+        return bool(stat.flags & PF_EXITING) or any(mask >> signal.SIGKILL - 1 & 1 for mask in pending)
 
 
 class Stat(NamedTuple):
@@ -65,8 +65,8 @@ def read_stat(pid: int, tid: int | None = None) -> Stat | None:
 
 def identify_process(pid: int) -> Process | None:
     """Return the live process that currently has this pid, or None."""
-    found = read_stat(pid)
-    return None if found is None or found.state in "ZX" else Process(pid, found.started)
+    stat = read_stat(pid)
+    return None if stat is None or stat.state in "ZX" else Process(pid, stat.started)
 
 
 def is_stopped(pid: int) -> bool:
@@ -120,8 +120,8 @@ def node_processes(seeds: Iterable[int], netns: str) -> list[Process]:
     excluded = {os.getpid(), os.getppid()}
     network = netns_of_path(netns)
     if network and network != namespace(os.getpid(), "net"):
-        own = namespace(os.getpid(), "pid")
-        pid_namespaces = {namespace(pid, "pid") for pid in seeds} - {own, ""}
+        own_pid_namespace = namespace(os.getpid(), "pid")
+        pid_namespaces = {namespace(pid, "pid") for pid in seeds} - {own_pid_namespace, ""}
         pids = {
             pid
             for pid in all_pids()
@@ -130,8 +130,8 @@ def node_processes(seeds: Iterable[int], netns: str) -> list[Process]:
         pids = _filter_by_cgroup(pids, seeds)
     else:
         pids = descendants(seeds)
-    found = (identify_process(pid) for pid in sorted((pids | set(seeds)) - excluded))
-    return [process for process in found if process is not None]
+    processes = (identify_process(pid) for pid in sorted((pids | set(seeds)) - excluded))
+    return [process for process in processes if process is not None]
 
 
 def _filter_by_cgroup(pids: set[int], seeds: list[int]) -> set[int]:
@@ -157,15 +157,15 @@ def _cgroups_of(pid: int) -> frozenset[str]:
 
 def descendants(seeds: Iterable[int]) -> set[int]:
     """Return the pids of all descendants of the seeds."""
-    wanted = set(seeds)
-    if not wanted:
+    roots = set(seeds)
+    if not roots:
         return set()
     children: dict[int, list[int]] = {}
     for pid in all_pids():
-        found = read_stat(pid)
-        if found is not None:
-            children.setdefault(found.parent, []).append(pid)
-    pending, result = list(wanted), set()
+        stat = read_stat(pid)
+        if stat is not None:
+            children.setdefault(stat.parent, []).append(pid)
+    pending, result = list(roots), set()
     while pending:
         for child in children.get(pending.pop(), ()):
             if child not in result:

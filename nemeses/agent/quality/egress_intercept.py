@@ -56,7 +56,7 @@ def table_name(run: str) -> str:
     return f"splitbrain_{run}_out"
 
 
-def remove_table(name: str, how: Any = None) -> None:
+def remove_table(name: str, undo_data: Any = None) -> None:
     """Delete our table if it exists. Raise OSError if it cannot be deleted."""
     try:
         run_nft(["delete", "table", "netdev", name])
@@ -74,8 +74,8 @@ class NftEgressInterceptor:
     name = "nft where they leave"
     kind, verdict = "bridge", 'fwd to "{sink}"'  # the sink's interface type, and the nft statement that sends packets there
 
-    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]) -> None:
-        self.table, self.lease_s, self._ledger, self._protected = table_name(run), lease_s, ledger, keep
+    def __init__(self, run: str, lease_s: float, ledger: Ledger, protected: list[SshConnection]) -> None:
+        self.table, self.lease_s, self._ledger, self._protected = table_name(run), lease_s, ledger, protected
         self._sink, self.sink = sink_name(run), 0
         self._ports: set[int] = set()
 
@@ -89,22 +89,22 @@ class NftEgressInterceptor:
         if not pairs:
             self._remove()
             return
-        text = ""
+        script = ""
         if not self.sink:
-            for kind, key, how in (("sink", self._sink, None), ("egress", self.table, None)):
-                self._ledger.record_change(kind, key, how)
+            for kind, key, undo_data in (("sink", self._sink, None), ("egress", self.table, None)):
+                self._ledger.record_change(kind, key, undo_data)
             self.sink = make_sink(self._sink, self.kind)
-            text = SETS.format(name=self.table)
+            script = SETS.format(name=self.table)
         verdict = self.verdict.format(sink=self._sink)
         for port in {port.number: port for port in pairs.values() if port.number not in self._ports}.values():
-            text += CHAIN.format(name=self.table, number=port.number, interface=port.name, mark=BYPASS_MARK, verdict=verdict)
-        text += "".join(f"flush set netdev {self.table} {name}\n" for name in ("keep4", "keep6", "held4", "held6"))
-        text += protect_commands("netdev", self.table, [parse_connection(each) for each in self._protected])
-        for name, size in (("held4", 4), ("held6", 6)):
-            items = [f"{a} . {b} timeout {self.lease_s:g}s" for a, b in sorted(pairs) if (":" in a) == (size == 6)]
-            text += f"add element netdev {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
+            script += CHAIN.format(name=self.table, number=port.number, interface=port.name, mark=BYPASS_MARK, verdict=verdict)
+        script += "".join(f"flush set netdev {self.table} {name}\n" for name in ("keep4", "keep6", "held4", "held6"))
+        script += protect_commands("netdev", self.table, [parse_connection(each) for each in self._protected])
+        for name, ip_version in (("held4", 4), ("held6", 6)):
+            items = [f"{a} . {b} timeout {self.lease_s:g}s" for a, b in sorted(pairs) if (":" in a) == (ip_version == 6)]
+            script += f"add element netdev {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
         try:
-            run_nft(["-f", "-"], text)
+            run_nft(["-f", "-"], script)
         except NftError as error:
             with contextlib.suppress(OSError):
                 self._remove()
@@ -112,8 +112,8 @@ class NftEgressInterceptor:
         self._ports |= {port.number for port in pairs.values()}
 
     def _remove(self) -> None:
-        for kind, key, how in reversed(self.changes):
-            UNDO_FUNCTIONS[kind](key, how)
+        for kind, key, undo_data in reversed(self.changes):
+            UNDO_FUNCTIONS[kind](key, undo_data)
             self._ledger.record_undone(kind, key)
         self.sink, self._ports = 0, set()
 
@@ -123,9 +123,9 @@ class TcEgressInterceptor(TcInterceptor):
 
     name = "tc filters where they leave"
 
-    def __init__(self, run: str, ledger: Ledger, keep: list[SshConnection]) -> None:
+    def __init__(self, run: str, ledger: Ledger, protected: list[SshConnection]) -> None:
         super().__init__(run, ledger)
-        self._protected = keep
+        self._protected = protected
 
     @property
     def sink(self) -> int:  # type: ignore[override]
@@ -139,19 +139,19 @@ class TcEgressInterceptor(TcInterceptor):
         add_redirect_filter("bpf", options, BPF_ACTIONS, index, preference, len(source), self._sink_index)
 
 
-def pair_filter(source: bytes, destination: bytes, keep: Iterable[tuple[str, int, str, int]]) -> bytes:
+def pair_filter(source: bytes, destination: bytes, protected: Iterable[tuple[str, int, str, int]]) -> bytes:
     """Return a classic BPF program that matches packets from `source` to `destination`, except those of the protected connections."""
     is_ipv6 = len(source) == 16
-    ends = [((pack_address(a), m), (pack_address(b), n)) for a, m, b, n in keep]
+    ends = [((pack_address(a), m), (pack_address(b), n)) for a, m, b, n in protected]
     # For each protected connection in this direction, the first word of its TCP header: source port, then destination
     # port.
-    ports = [m << 16 | n for one, other in ends for (a, m), (b, n) in ((one, other), (other, one)) if (a, b) == (source, destination)]
+    port_words = [m << 16 | n for one, other in ends for (a, m), (b, n) in ((one, other), (other, one)) if (a, b) == (source, destination)]
     # A step is (opcode, label to jump to if true, label if false, operand); "" means the next step. First exclude marked packets.
     steps: list[tuple[int, str, str, int]] = [(BPF_LD_WORD, "", "", SKB_MARK), (BPF_JEQ, "no", "", BYPASS_MARK)]
     # Compare both addresses word by word. Offsets count from the start of the Ethernet frame.
-    for at, address in ((22 if is_ipv6 else 26, source), (38 if is_ipv6 else 30, destination)):
+    for offset, address in ((22 if is_ipv6 else 26, source), (38 if is_ipv6 else 30, destination)):
         for i in range(0, len(address), 4):
-            steps += [(BPF_LD_WORD, "", "", at + i), (BPF_JEQ, "", "no", int.from_bytes(address[i : i + 4], "big"))]
+            steps += [(BPF_LD_WORD, "", "", offset + i), (BPF_JEQ, "", "no", int.from_bytes(address[i : i + 4], "big"))]
     if is_ipv6:  # do not match ICMPv6 (58) neighbour solicitations (135) and advertisements (136)
         steps += [
             (BPF_LD_BYTE, "", "", 20),
@@ -161,32 +161,32 @@ def pair_filter(source: bytes, destination: bytes, keep: Iterable[tuple[str, int
             (BPF_JEQ, "no", "yes", 136),
         ]
     # Anything but TCP (protocol 6) matches. For TCP, load the ports, which in IPv4 follow a header of variable length.
-    tcp = len(steps)
+    tcp_step = len(steps)
     steps += [(BPF_LD_BYTE, "", "", 20 if is_ipv6 else 23), (BPF_JEQ, "", "yes", 6)]
     steps += [(BPF_LD_WORD, "", "", 54)] if is_ipv6 else [(BPF_LD_HEADER_LENGTH, "", "", 14), (BPF_LD_WORD_INDEXED, "", "", 14)]
-    steps += [(BPF_JEQ, "no", "", each) for each in ports]
-    labels = {"tcp": tcp, "yes": len(steps), "no": len(steps) + 1}
+    steps += [(BPF_JEQ, "no", "", each) for each in port_words]
+    labels = {"tcp": tcp_step, "yes": len(steps), "no": len(steps) + 1}
     steps += [(BPF_RET, "", "", 0xFFFFFFFF), (BPF_RET, "", "", 0)]
     # Turn each label into the number of steps to skip, counted from the step after the jump.
     return b"".join(
-        struct.pack("HBBI", code, *(labels[label] - number if label else 0 for label in (yes, no)), value)
-        for number, (code, yes, no, value) in enumerate(steps, 1)
+        struct.pack("HBBI", code, *(labels[label] - next_step if label else 0 for label in (yes, no)), value)
+        for next_step, (code, yes, no, value) in enumerate(steps, 1)
     )
 
 
 def choose_interceptor(
-    run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]
+    run: str, lease_s: float, ledger: Ledger, protected: list[SshConnection]
 ) -> tuple[NftEgressInterceptor | TcEgressInterceptor | None, str]:
     """Return (the first interceptor that works on this host or None, why the better ones do not work or "")."""
-    refused: list[str] = []
-    interceptors = (NftEgressInterceptor(run, lease_s, ledger, keep), TcEgressInterceptor(run, ledger, keep))
+    errors: list[str] = []
+    interceptors = (NftEgressInterceptor(run, lease_s, ledger, protected), TcEgressInterceptor(run, ledger, protected))
     for interceptor in interceptors:
         try:
             interceptor.set_intercepted({TRIAL_PAIR: LOOPBACK})
             interceptor.set_intercepted({})
-            return interceptor, "; ".join(refused)
+            return interceptor, "; ".join(errors)
         except OSError as error:
-            refused.append(f"{interceptor.name}: {error.strerror or error}")
+            errors.append(f"{interceptor.name}: {error.strerror or error}")
             with contextlib.suppress(OSError):
                 interceptor.set_intercepted({})
-    return None, "; ".join(refused)
+    return None, "; ".join(errors)

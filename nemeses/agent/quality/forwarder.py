@@ -49,7 +49,7 @@ class Forwarder:
         self.sink = 0  # the interface to which originals are redirected; 0: they are read on the senders' ports
         self.changes: list[Any] = []  # [kind, key, undo data] for removing the interception
 
-    def configure(self, ask: dict[str, Any]) -> None:
+    def configure(self, request: dict[str, Any]) -> None:
         """Replace the set of links. Remaining links keep their counters, and the queued frames of removed links are delivered at once.
 
         The request has these keys:
@@ -59,71 +59,71 @@ class Forwarder:
             changes   the ledger records with which the interception is removed when we exit
             sink      the interface to which the originals are redirected, or 0
         """
-        self.changes, self.sink = ask["changes"], ask["sink"]
-        self.blocked = {(pack_address(source), pack_address(destination)) for source, destination in ask["cut"]}
-        wanted: dict[LinkKey, tuple[LinkModel, int]] = {}
-        for each in ask["lines"]:
+        self.changes, self.sink = request["changes"], request["sink"]
+        self.blocked = {(pack_address(source), pack_address(destination)) for source, destination in request["cut"]}
+        new_links: dict[LinkKey, tuple[LinkModel, int]] = {}
+        for each in request["lines"]:
             key = (each["from"], pack_address(each["source"]), pack_address(each["destination"]))
-            quality, known = parse_quality(each["quality"]), self.links.get(key)
-            line = known[0] if known is not None and known[0].quality == quality else None
-            if line is None:
-                line = LinkModel(quality, Random(f"{each['source']} {each['destination']}"))
-                if known is not None:
-                    line.counts = known[0].counts
-            wanted[key] = (line, each["to"])
+            quality, old_link = parse_quality(each["quality"]), self.links.get(key)
+            model = old_link[0] if old_link is not None and old_link[0].quality == quality else None
+            if model is None:
+                model = LinkModel(quality, Random(f"{each['source']} {each['destination']}"))
+                if old_link is not None:
+                    model.counts = old_link[0].counts
+            new_links[key] = (model, each["to"])
             self.names[key] = (each["source"], each["destination"])
-        ended = [item for item in self.queue if item[3] not in wanted]
+        ended = [item for item in self.queue if item[3] not in new_links]
         for item in sorted(ended):
             self._inject(item[2], item[3])
-        self.queue = [item for item in self.queue if item[3] in wanted]
+        self.queue = [item for item in self.queue if item[3] in new_links]
         heapq.heapify(self.queue)
-        self.links = wanted
+        self.links = new_links
         self._update_sockets()
 
     def _update_sockets(self) -> None:
         """Keep one reader for each port that links are read on, and one writer for each port that they are delivered on."""
         by_port: dict[int, list[bytes]] = {}
-        for index, _, destination in self.links:
-            by_port.setdefault(index, []).append(destination)
-        for index in set(self.readers) - set(by_port):
-            self.readers.pop(index).close()
-        for index, destinations in by_port.items():
-            if index not in self.readers:
-                reader = packet_socket(listen=True, outgoing=index == self.sink)
+        for port_index, _, destination in self.links:
+            by_port.setdefault(port_index, []).append(destination)
+        for port_index in set(self.readers) - set(by_port):
+            self.readers.pop(port_index).close()
+        for port_index, destinations in by_port.items():
+            if port_index not in self.readers:
+                reader = packet_socket(listen=True, outgoing=port_index == self.sink)
                 attach_filter(reader, destination_filter(sorted(destinations)))
-                bind_to(reader, index, ETH_P_ALL)
-                self.readers[index] = reader
+                bind_to(reader, port_index, ETH_P_ALL)
+                self.readers[port_index] = reader
             else:
-                attach_filter(self.readers[index], destination_filter(sorted(destinations)))
+                attach_filter(self.readers[port_index], destination_filter(sorted(destinations)))
         output_ports = {to for _, to in self.links.values()}
-        for index in set(self.writers) - output_ports:
-            self.writers.pop(index).close()
-        for index in output_ports - set(self.writers):
+        for port_index in set(self.writers) - output_ports:
+            self.writers.pop(port_index).close()
+        for port_index in output_ports - set(self.writers):
             writer = packet_socket(listen=False)
-            bind_to(writer, index, 0)
-            self.writers[index] = writer
+            bind_to(writer, port_index, 0)
+            self.writers[port_index] = writer
 
-    def receive(self, index: int) -> None:
+    def receive(self, port_index: int) -> None:
         """Read the frames that have arrived on a port, and deliver or queue them."""
-        reader = self.readers[index]
+        reader = self.readers[port_index]
         for _ in range(MAX_READ_BATCH):
             try:
                 data = reader.recv(FRAME_BYTES)
             except OSError:  # nothing more, or the port is gone with its node
                 return
             source, destination = frame_addresses(data[VNET_HEADER_SIZE : VNET_HEADER_SIZE + 54])
-            found = self.links.get((index, source, destination))
-            if found is None or (source, destination) in self.blocked:
+            link = self.links.get((port_index, source, destination))
+            if link is None or (source, destination) in self.blocked:
                 continue
             now = time.monotonic()
             for frame in to_wire_frames(data):
-                for due, degraded_frame in found[0].process(frame, now, VNET_HEADER_SIZE):
+                for due, degraded_frame in link[0].process(frame, now, VNET_HEADER_SIZE):
                     # Skip the queue only if it is empty. Otherwise this frame could overtake one that is due.
                     if due <= now and not self.queue:
-                        self._inject(degraded_frame, (index, source, destination))
+                        self._inject(degraded_frame, (port_index, source, destination))
                     elif len(self.queue) < MAX_QUEUED_FRAMES:
                         self.sequence += 1
-                        heapq.heappush(self.queue, (due, self.sequence, degraded_frame, (index, source, destination)))
+                        heapq.heappush(self.queue, (due, self.sequence, degraded_frame, (port_index, source, destination)))
 
     def deliver(self) -> float:
         """Deliver the frames that are due, and return the seconds until the next one."""
@@ -136,15 +136,15 @@ class Forwarder:
     def _inject(self, frame: bytes, key: LinkKey) -> None:
         if key[1:] in self.blocked:  # blocking a link also drops its queued frames
             return
-        found = self.links.get(key)
-        writer = self.writers.get(found[1]) if found is not None else None
+        link = self.links.get(key)
+        writer = self.writers.get(link[1]) if link is not None else None
         if writer is not None:
             with contextlib.suppress(OSError):  # the queue is full, or the port is gone: the frame is lost
                 writer.send(frame)
 
     def counts(self) -> list[Any]:
         """Return [source, destination, counters] for each link."""
-        return [[*self.names[key], line.counts] for key, (line, _) in self.links.items()]
+        return [[*self.names[key], model.counts] for key, (model, _) in self.links.items()]
 
 
 def run_forwarder(pipe: socket.socket) -> None:
@@ -156,9 +156,9 @@ def run_forwarder(pipe: socket.socket) -> None:
     try:
         _serve(forwarder, pipe)
     finally:
-        for kind, key, how in reversed(forwarder.changes):
+        for kind, key, undo_data in reversed(forwarder.changes):
             with contextlib.suppress(OSError):
-                UNDO_FUNCTIONS[kind](key, how)
+                UNDO_FUNCTIONS[kind](key, undo_data)
 
 
 def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
@@ -166,9 +166,9 @@ def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
     while True:
         wait = forwarder.deliver()
         ready = select.select([pipe, *forwarder.readers.values()], [], [], max(0.0, wait))[0]
-        for index, reader in list(forwarder.readers.items()):
+        for port_index, reader in list(forwarder.readers.items()):
             if reader in ready:
-                forwarder.receive(index)
+                forwarder.receive(port_index)
         if pipe not in ready:
             continue
         data = pipe.recv(1 << 16)
@@ -179,11 +179,11 @@ def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
             pipe.sendall(json.dumps(_handle_command(forwarder, json.loads(line))).encode() + b"\n")
 
 
-def _handle_command(forwarder: Forwarder, ask: dict[str, Any]) -> Any:
-    if "counts" in ask:
+def _handle_command(forwarder: Forwarder, request: dict[str, Any]) -> Any:
+    if "counts" in request:
         return forwarder.counts()
     try:
-        forwarder.configure(ask)
+        forwarder.configure(request)
     except OSError as error:
         return {"error": f"a packet socket on a node's port: {error}"}
     return {}

@@ -55,9 +55,9 @@ class HostBursts:
         self._readers: dict[str, tuple[float, dict[str, socket.socket]]] = {}  # nonce -> (start time, address -> socket)
         self._received: dict[str, dict[int, list[ReceivedProbe]]] = {}  # nonce -> path index -> its probes
         self.commands = {
-            "train-listen": lambda ask: self.listen(ask["nonce"], ask["addresses"]),
-            "train-send": lambda ask: self.send(bytes.fromhex(ask["nonce"]), ask["paths"]),
-            "train-heard": lambda ask: self.collect(ask["nonce"], ask["paths"], ask["whole"], ask["last"]),
+            "train-listen": lambda request: self.listen(request["nonce"], request["addresses"]),
+            "train-send": lambda request: self.send(bytes.fromhex(request["nonce"]), request["paths"]),
+            "train-heard": lambda request: self.collect(request["nonce"], request["paths"], request["whole"], request["last"]),
         }
 
     def listen(self, nonce: str, addresses: Sequence[str]) -> dict[str, Any]:
@@ -100,57 +100,57 @@ class HostBursts:
         longest = max((q.delay_ms + q.jitter_ms) / 1e3 + transmission_time_s(burst_for(q), q) for q in qualities)
         return {"sent": [[index, number] for index, number in sent.items()], "within_s": longest + GRACE_S}
 
-    def collect(self, nonce: str, paths: Sequence[Sequence[Any]], whole: bool, last: bool) -> dict[str, Any]:
+    def collect(self, nonce: str, paths: Sequence[Sequence[Any]], expect_healthy: bool, is_last_attempt: bool) -> dict[str, Any]:
         """Check the arrivals on each path (index, quality, count sent, description). Return {"paths": [[index, result of `check_burst`]]}.
 
         With `expect_healthy`, check that the links are healthy again instead of degraded. Unless this is the last attempt, return no paths
         while probes may still arrive.
         """
-        came = self._received.get(nonce, {})
+        received = self._received.get(nonce, {})
         for reader in self._readers.get(nonce, (0.0, {}))[1].values():
-            _receive(reader, bytes.fromhex(nonce), came)
+            _receive(reader, bytes.fromhex(nonce), received)
         requests = [(index, parse_quality(quality), sent, description) for index, quality, sent, description in paths]
-        if not last and not all(_is_complete(came.get(index, ()), quality, sent) for index, quality, sent, _ in requests):
+        if not is_last_attempt and not all(_is_complete(received.get(index, ()), quality, sent) for index, quality, sent, _ in requests):
             return {"paths": []}
         self._close(nonce)
         return {
             "paths": [
-                [index, check_burst(description, quality, sent, came.get(index, ()), whole)]
+                [index, check_burst(description, quality, sent, received.get(index, ()), expect_healthy)]
                 for index, quality, sent, description in requests
             ]
         }
 
 
-def _send_probe(sock: socket.socket, to: tuple[str, int], nonce: bytes, index: int, number: int, burst: Burst) -> bool:
+def _send_probe(sock: socket.socket, address: tuple[str, int], nonce: bytes, index: int, number: int, burst: Burst) -> bool:
     """Send one probe, sometimes preceded by a baseline probe. Return False if it could not be sent."""
     if number < INITIAL_BASELINES or not number % BASELINE_INTERVAL:
         sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)
-        _send_datagram(sock, to, PROBE_HEADER.pack(nonce, index, number | BASELINE_FLAG, time.monotonic()))
+        _send_datagram(sock, address, PROBE_HEADER.pack(nonce, index, number | BASELINE_FLAG, time.monotonic()))
         sock.setsockopt(socket.SOL_SOCKET, SO_MARK, 0)
-    return _send_datagram(sock, to, PROBE_HEADER.pack(nonce, index, number, time.monotonic()).ljust(burst.size, b"\x55"))
+    return _send_datagram(sock, address, PROBE_HEADER.pack(nonce, index, number, time.monotonic()).ljust(burst.size, b"\x55"))
 
 
-def _send_datagram(sock: socket.socket, to: tuple[str, int], data: bytes) -> bool:
+def _send_datagram(sock: socket.socket, address: tuple[str, int], data: bytes) -> bool:
     try:
-        sock.sendto(data, to)
+        sock.sendto(data, address)
     except OSError:  # the queue is full: it counts as not sent
         return False
     return True
 
 
-def _receive(ready: socket.socket, nonce: bytes, received: dict[int, list[ReceivedProbe]]) -> None:
+def _receive(sock: socket.socket, nonce: bytes, received: dict[int, list[ReceivedProbe]]) -> None:
     while True:
         try:
-            data, extra, _, _ = ready.recvmsg(2048, 64)
+            data, ancillary, _, _ = sock.recvmsg(2048, 64)
         except OSError:  # nothing more, or an ICMP error for an earlier datagram
             return
-        at = next((struct.unpack("=qq", value) for _, kind, value in extra if kind == TIMESTAMP), None)
-        if at is None or len(data) < PROBE_HEADER.size:
+        timestamp = next((struct.unpack("=qq", value) for _, kind, value in ancillary if kind == TIMESTAMP), None)
+        if timestamp is None or len(data) < PROBE_HEADER.size:
             continue
-        mark, index, number, sent_at = PROBE_HEADER.unpack_from(data)
-        if mark == nonce:
+        probe_nonce, index, number, sent_at = PROBE_HEADER.unpack_from(data)
+        if probe_nonce == nonce:
             received.setdefault(index, []).append(
-                ReceivedProbe(number, sent_at, at[0] + at[1] / 1e9, not data[PROBE_HEADER.size :].strip(b"\x55"))
+                ReceivedProbe(number, sent_at, timestamp[0] + timestamp[1] / 1e9, not data[PROBE_HEADER.size :].strip(b"\x55"))
             )
 
 
@@ -159,23 +159,23 @@ def _is_complete(received: Sequence[ReceivedProbe], quality: Quality, sent: int)
     return not quality.duplicate and not quality.corrupt and len({each.number for each in received if each.number < BASELINE_FLAG}) >= sent
 
 
-def check_burst(between: str, quality: Quality, sent: int, came: Sequence[ReceivedProbe], whole: bool) -> dict[str, Any]:
+def check_burst(link_name: str, quality: Quality, sent: int, received: Sequence[ReceivedProbe], expect_healthy: bool) -> dict[str, Any]:
     """Check a burst against the quality. Return {"reached": baseline probes arrived, "why": the mismatch or "", "proof", "measured"}."""
-    baseline_delays = [each.at - each.sent_at for each in came if each.number >= BASELINE_FLAG]
+    baseline_delays = [each.at - each.sent_at for each in received if each.number >= BASELINE_FLAG]
     if not baseline_delays:
         return {"reached": False, "why": "", "proof": "rule"}
     burst: Burst = burst_for(quality)
-    found, baseline = Arrivals(burst), min(baseline_delays)  # the difference of the clocks, plus the delay without the fault
-    found.sent = sent
-    for each in came:
-        now = each.at - baseline  # the arrival on the sender's clock, less the normal delay
+    arrivals, baseline = Arrivals(burst), min(baseline_delays)  # the difference of the clocks, plus the delay without the fault
+    arrivals.sent = sent
+    for each in received:
+        arrived_at = each.at - baseline  # the arrival on the sender's clock, less the normal delay
         if each.number >= BASELINE_FLAG:
             continue
         # An impossible number or send time means that the probe's header was corrupted.
-        if not each.whole or each.number >= burst.number or not now - 60 < each.sent_at < now + SLACK_S:
-            found.broken += 1
+        if not each.whole or each.number >= burst.number or not arrived_at - 60 < each.sent_at < arrived_at + SLACK_S:
+            arrivals.broken += 1
         else:
-            found.add(each.number, each.sent_at, now)
-    measurement = found.measurement()
-    why = describe_unhealthy(between, measurement) if whole else describe_mismatch(quality, burst, measurement)
+            arrivals.add(each.number, each.sent_at, arrived_at)
+    measurement = arrivals.measurement()
+    why = describe_unhealthy(link_name, measurement) if expect_healthy else describe_mismatch(quality, burst, measurement)
     return {"reached": True, "why": why, "proof": "probe" if is_conclusive(burst, quality) else "rule", "measured": measurement.summary()}

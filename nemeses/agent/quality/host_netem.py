@@ -32,23 +32,23 @@ class IfbRedirector(NftEgressInterceptor):
 
     kind, verdict = "ifb", f"meta mark set {IFB_MARK}"
 
-    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]) -> None:
-        super().__init__(run, lease_s, ledger, keep)
+    def __init__(self, run: str, lease_s: float, ledger: Ledger, protected: list[SshConnection]) -> None:
+        super().__init__(run, lease_s, ledger, protected)
         self._filters: dict[int, dict[str, Any]] = {}  # interface index -> the undo data for our filter there
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
         """The ledger records (kind, key, undo data) of what is installed, to be undone in reverse order."""
-        return [*super().changes, *(("tc", str(index), how) for index, how in self._filters.items())]
+        return [*super().changes, *(("tc", str(index), undo_data) for index, undo_data in self._filters.items())]
 
     def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of redirected pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         super().set_intercepted(pairs)
         try:
             for index in sorted({port.number for port in pairs.values()} - set(self._filters)):
-                self._filters[index] = how = open_port(index, self._ledger)
-                how["filters"] = [[FIRST_PREFERENCE, 0]]
-                self._ledger.record_change("tc", str(index), how)
+                self._filters[index] = undo_data = open_port(index, self._ledger)
+                undo_data["filters"] = [[FIRST_PREFERENCE, 0]]
+                self._ledger.record_change("tc", str(index), undo_data)
                 # A BPF program that matches the packets with our mark.
                 steps = [(BPF_LD_WORD, 0, 0, SKB_MARK), (BPF_JEQ, 0, 1, IFB_MARK), (BPF_RET, 0, 0, 0xFFFFFFFF), (BPF_RET, 0, 0, 0)]
                 program = b"".join(struct.pack("HBBI", *step) for step in steps)
@@ -69,9 +69,9 @@ class HostNetem(Netem):
 
     mechanism = "netem where they leave"
 
-    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]) -> None:
+    def __init__(self, run: str, lease_s: float, ledger: Ledger, protected: list[SshConnection]) -> None:
         super().__init__(run, ledger)
-        self._redirector, self._ifb_name = IfbRedirector(run, lease_s, ledger, keep), sink_name(run)
+        self._redirector, self._ifb_name = IfbRedirector(run, lease_s, ledger, protected), sink_name(run)
         self._redirected: dict[AddressPair, Port] = {}
 
     def set_degraded(self, degraded: dict[AddressPair, DegradedLink]) -> None:

@@ -28,47 +28,55 @@ from .userspace import UserspaceShaper
 class HostLinks(Shapes):
     """The degraded links that begin at this host. The key "prove" in the evidence tells the harness what to measure."""
 
-    def __init__(self, way: ShapingMechanism, run: str, others: OtherHarnesses) -> None:
-        super().__init__(way, set, others)  # `set`: no blocked pairs here, because links are blocked at the receiver
+    def __init__(self, backend: ShapingMechanism, run: str, foreign_sinks: OtherHarnesses) -> None:
+        super().__init__(backend, set, foreign_sinks)  # `set`: no blocked pairs here, because links are blocked at the receiver
         self._sink = sink_name(run)
         self._routes: dict[str, Route | str] = {}  # address -> how this host reaches it, or why it cannot
 
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
         """Degrade these directed pairs of nodes, which all begin at this host. Raise OSError if another run degrades links here."""
-        others = [each.name for each in list_interfaces().values() if each.name.startswith(SINK_PREFIX) and each.name != self._sink]
-        if others:  # each run would degrade the other's packets again, so neither would know its links' quality
-            raise OSError(f"another run degrades links of this host (by {others[0]}); if it has died, `splitbrain heal` removes that")
-        found = super().shape(token, pairs, given, places)
-        wanted = self._desired_state()
+        foreign_sinks = [each.name for each in list_interfaces().values() if each.name.startswith(SINK_PREFIX) and each.name != self._sink]
+        if foreign_sinks:  # each run would degrade the other's packets again, so neither would know its links' quality
+            raise OSError(
+                f"another run degrades links of this host (by {foreign_sinks[0]}); if it has died, `splitbrain heal` removes that"
+            )
+        evidence = super().shape(token, pairs, given, places)
+        desired = self._desired_state()
         return {
-            **found,
-            "prove": [[*pair, *ends, wanted[ends].quality._asdict()] for pair in pairs for ends in self._pairs_to_measure(*pair, wanted)],
+            **evidence,
+            "prove": [
+                [*pair, *address_pair, desired[address_pair].quality._asdict()]
+                for pair in pairs
+                for address_pair in self._pairs_to_measure(*pair, desired)
+            ],
         }
 
-    def _pairs_to_measure(self, source: str, destination: str, wanted: Any) -> list[AddressPair]:
+    def _pairs_to_measure(self, source: str, destination: str, desired: Any) -> list[AddressPair]:
         """Return the address pairs to measure with probe bursts: those that the nodes use to reach each other."""
-        return [(a, b) for a, b in self._shared_network_pairs(source, destination) if (a, b) in wanted]
+        return [(a, b) for a, b in self._shared_network_pairs(source, destination) if (a, b) in desired]
 
     def start_counting(self, token: str) -> dict[str, Any]:
         """Start counting the nodes' own packets, now that the harness has finished measuring."""
         counts = self._counts()
         if token in self._faults:
             self._faults[token].base.update(counts)
-        return {"seen": [[*pair, found["seen"]] for pair, found in counts.items()]}
+        return {"seen": [[*pair, counters["seen"]] for pair, counters in counts.items()]}
 
     def _update_nodes(self, places: dict[str, Any]) -> None:
         self._places.update(places)
-        every = {
+        addresses_by_node = {
             node: [normalize_address(address) for _, address in place["addresses"] if can_probe(address)] for node, place in places.items()
         }
-        routes = {address: _route(address) for addresses in every.values() for address in addresses}
-        own = [address for address, route in routes.items() if isinstance(route, Route) and route.own]
-        for address in routes.keys() - set(own):  # the interface may depend on the source address: use the one that peers use
-            routes[address] = _route(address, next((mine for mine in own if (":" in mine) == (":" in address)), ""))
+        routes = {address: _route(address) for addresses in addresses_by_node.values() for address in addresses}
+        own_addresses = [address for address, route in routes.items() if isinstance(route, Route) and route.own]
+        for address in routes.keys() - set(own_addresses):  # the interface may depend on the source address: use the one that peers use
+            routes[address] = _route(address, next((mine for mine in own_addresses if (":" in mine) == (":" in address)), ""))
         self._routes.update(routes)
-        for node, addresses in every.items():
-            found = {address: routes[address] for address in addresses}
-            usable = {address: route for address, route in found.items() if isinstance(route, Route) and (route.own or route.ethernet)}
+        for node, addresses in addresses_by_node.items():
+            node_routes = {address: routes[address] for address in addresses}
+            usable = {
+                address: route for address, route in node_routes.items() if isinstance(route, Route) and (route.own or route.ethernet)
+            }
             self._ports[node] = {address: Port(route.name, route.number, b"") for address, route in usable.items()}
 
     def _shared_network_pairs(self, source: str, destination: str) -> list[AddressPair]:
@@ -109,17 +117,17 @@ def _route(address: str, source: str = "") -> Route | str:
 
 
 def choose_host_links(
-    run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]
+    run: str, lease_s: float, ledger: Ledger, protected: list[SshConnection]
 ) -> tuple[HostLinks | None, dict[str, dict[str, Any]]]:
     """Return (the manager, or None if no mechanism works; effect -> mechanism). `protected` lists the harness's ssh connections."""
     netem_error = netem_preflight.netem_unavailable_reason(HostNetem("try", lease_s, Ledger(), []))
     socket_error = packet_socket_error()
-    interceptor, why = (None, socket_error) if socket_error else choose_interceptor(run, lease_s, ledger, keep)
+    interceptor, why = (None, socket_error) if socket_error else choose_interceptor(run, lease_s, ledger, protected)
     fallback = UserspaceShaper(interceptor) if interceptor is not None else None
     if not netem_error:
-        way = NetemWithFallback(HostNetem(run, lease_s, ledger, keep), fallback, why)
-        return HostLinks(way, run, OtherHarnesses(ledger.claims)), for_all_effects(
-            netem_mechanism(way.mechanism, "" if fallback is not None else why)
+        backend = NetemWithFallback(HostNetem(run, lease_s, ledger, protected), fallback, why)
+        return HostLinks(backend, run, OtherHarnesses(ledger.claims)), for_all_effects(
+            netem_mechanism(backend.mechanism, "" if fallback is not None else why)
         )
     why = "; ".join(each for each in (netem_error, why) if each)
     if fallback is None:

@@ -43,9 +43,9 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
         sink = socket.if_nametoindex(sink_name(run))
     except OSError:
         sink = 0
-    for number, interface in list_interfaces().items():
+    for interface_index, interface in list_interfaces().items():
         try:
-            done += [f"a filter on {interface.name}" for _ in range(_drop_filters(number, sink) if sink else 0)]
+            done += [f"a filter on {interface.name}" for _ in range(_drop_filters(interface_index, sink) if sink else 0)]
             if netem.is_installed(interface.name, run):
                 netem.remove_qdisc(interface.name, netem.root_handle(run))
                 done.append(f"netem on {interface.name}")
@@ -57,24 +57,24 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     return done, failures
 
 
-def _drop_filters(number: int, sink: int) -> int:
+def _drop_filters(interface_index: int, sink: int) -> int:
     """Remove the filters on this interface that redirect to the sink, and return their number."""
     try:
-        found = netlink_dump(GET_FILTER, struct.pack("=BBHiIII", 0, 0, 0, number, 0, EGRESS, 0))
+        filters = netlink_dump(GET_FILTER, struct.pack("=BBHiIII", 0, 0, 0, interface_index, 0, EGRESS, 0))
     except OSError as error:
         if error.errno in (errno.EINVAL, errno.ENODEV, errno.ENOENT):  # it has no qdisc for filters
             return 0
         raise
-    ours = set()
-    for header, attrs in found:
+    our_filters = set()
+    for header, attrs in filters:
         # Decode what `add_redirect_filter` encoded: the filter's options (2), its first action (1), that action's options
         # (2), and the mirred parameters (2). Their last field is the interface to which the filter redirects.
         (info,) = struct.unpack_from("=I", header, 16)
-        actions = egress_intercept.BPF_ACTIONS if attrs.get(1, b"") == b"bpf\0" else U32_ACTIONS
-        action = parse_attributes(parse_attributes(attrs.get(2, b"")).get(actions, b"")).get(1, b"")
+        actions_attribute = egress_intercept.BPF_ACTIONS if attrs.get(1, b"") == b"bpf\0" else U32_ACTIONS
+        action = parse_attributes(parse_attributes(attrs.get(2, b"")).get(actions_attribute, b"")).get(1, b"")
         mirred = parse_attributes(parse_attributes(action).get(2, b"")).get(2, b"")
         if len(mirred) >= 28 and struct.unpack_from("=I", mirred, 24)[0] == sink:
-            ours.add((info >> 16, socket.ntohs(info & 0xFFFF)))
-    for preference, protocol in ours:
-        drop_filter(number, preference, next(size for size, value in PROTOCOL.items() if value == protocol))
-    return len(ours)
+            our_filters.add((info >> 16, socket.ntohs(info & 0xFFFF)))
+    for preference, protocol in our_filters:
+        drop_filter(interface_index, preference, next(size for size, value in PROTOCOL.items() if value == protocol))
+    return len(our_filters)

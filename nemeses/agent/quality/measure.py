@@ -58,8 +58,8 @@ class Measurement(NamedTuple):
     def summary(self) -> dict[str, object]:
         """Return the measurements for the evidence, with the median delay."""
         median = sorted(self.delays_ms)[len(self.delays_ms) // 2] if self.delays_ms else None
-        shown = {"sent": self.sent, "arrived": self.arrived, "copies": self.copies, "broken": self.broken, "overtaken": self.overtaken}
-        return {**shown, "delay_ms": None if median is None else round(median, 2), "span_ms": round(self.span_s * 1e3, 1)}
+        counts = {"sent": self.sent, "arrived": self.arrived, "copies": self.copies, "broken": self.broken, "overtaken": self.overtaken}
+        return {**counts, "delay_ms": None if median is None else round(median, 2), "span_ms": round(self.span_s * 1e3, 1)}
 
 
 def burst_for(quality: Quality) -> Burst:
@@ -80,57 +80,60 @@ def burst_for(quality: Quality) -> Burst:
     return Burst(max(2, min(max(count, 40), int(bits / 8 / (LARGE_PROBE_BYTES + 42)))), LARGE_PROBE_BYTES)
 
 
-def transmission_time_s(train: Burst, quality: Quality) -> float:
+def transmission_time_s(burst: Burst, quality: Quality) -> float:
     """Return the seconds that a link with this rate needs for the burst. Each packet has 42 bytes of Ethernet, IP and UDP headers."""
-    return train.number * (train.size + 42) * 8 / (quality.rate_kbit * 1e3) if quality.rate_kbit else 0.0
+    return burst.number * (burst.size + 42) * 8 / (quality.rate_kbit * 1e3) if quality.rate_kbit else 0.0
 
 
-def is_conclusive(train: Burst, quality: Quality) -> bool:
+def is_conclusive(burst: Burst, quality: Quality) -> bool:
     """Return True if the burst would miss an effect by chance at most once in a million times."""
     unlimited_count = burst_for(quality._replace(rate_kbit=0.0)).number
-    return train.number >= unlimited_count and unlimited_count < MAX_BURST_PACKETS
+    return burst.number >= unlimited_count and unlimited_count < MAX_BURST_PACKETS
 
 
-def describe_mismatch(quality: Quality, train: Burst, seen: Measurement) -> str:
+def describe_mismatch(quality: Quality, burst: Burst, measurement: Measurement) -> str:
     """Return why the measurement does not match this quality, or "" if it does."""
-    missing = seen.sent - seen.arrived
+    missing = measurement.sent - measurement.arrived
     if quality.loss >= 1:
-        return f"{seen.arrived} of {seen.sent} probes arrived over a link that loses all" if seen.arrived else ""
-    if not seen.arrived:
-        return f"none of {seen.sent} probes arrived"
-    ordered = sorted(seen.delays_ms)
+        return f"{measurement.arrived} of {measurement.sent} probes arrived over a link that loses all" if measurement.arrived else ""
+    if not measurement.arrived:
+        return f"none of {measurement.sent} probes arrived"
+    ordered = sorted(measurement.delays_ms)
     # Compare the median delay. With reordering, many probes skip the delay, so use the longest.
     delay_ms = ordered[-1] if quality.reorder else ordered[len(ordered) // 2]
     if delay_ms < quality.delay_ms - quality.jitter_ms - SLACK_MS:
         return f"probes took {delay_ms:.1f} ms, a delay of {quality.delay_ms:g} ms was asked for"
-    if quality.rate_kbit and quality.loss < 0.5 and seen.arrived > 1:
+    if quality.rate_kbit and quality.loss < 0.5 and measurement.arrived > 1:
         # A rate limit spreads the arrivals out. From the first to the last, all probes but one must have been transmitted.
-        needed = transmission_time_s(train, quality) * (seen.arrived - 1) / train.number
-        if needed > 0.02 and seen.span_s < 0.6 * needed:
-            return f"{seen.arrived} probes came within {seen.span_s * 1e3:.0f} ms, {quality.rate_kbit:g} kbit/s needs {needed * 1e3:.0f} ms"
-    if not is_conclusive(train, quality):
+        needed_s = transmission_time_s(burst, quality) * (measurement.arrived - 1) / burst.number
+        if needed_s > 0.02 and measurement.span_s < 0.6 * needed_s:
+            return (
+                f"{measurement.arrived} probes came within {measurement.span_s * 1e3:.0f} ms, {quality.rate_kbit:g} kbit/s needs "
+                f"{needed_s * 1e3:.0f} ms"
+            )
+    if not is_conclusive(burst, quality):
         return ""
     # Each random effect must have shown at least once. A corrupted probe may be discarded on the way, so a missing one
     # counts too. Reordering cannot be seen with a very short delay.
     effects = {
         "loss": missing,
-        "duplicate": seen.copies,
-        "corrupt": seen.broken + missing,
-        "reorder": seen.overtaken if quality.delay_ms > 2 else 1,
+        "duplicate": measurement.copies,
+        "corrupt": measurement.broken + missing,
+        "reorder": measurement.overtaken if quality.delay_ms > 2 else 1,
     }
     for name, number in effects.items():
         if getattr(quality, name) and not number:
-            return f"{seen.sent} probes showed no {name} at a chance of {getattr(quality, name):g}"
+            return f"{measurement.sent} probes showed no {name} at a chance of {getattr(quality, name):g}"
     return ""
 
 
-def describe_unhealthy(between: str, seen: Measurement) -> str:
+def describe_unhealthy(link_name: str, measurement: Measurement) -> str:
     """Return why a link that should be healthy again is not, or "" if it is. `link_name` names the link."""
-    if seen.arrived < seen.sent:
-        return f"{between}: {seen.sent - seen.arrived} of {seen.sent} probes are still missing"
-    if seen.delays_ms and min(seen.delays_ms) > MAX_HEALTHY_DELAY_MS:
-        return f"{between}: probes still take {min(seen.delays_ms):.1f} ms"
-    return f"{between}: probes still come broken or twice" if seen.copies or seen.broken else ""
+    if measurement.arrived < measurement.sent:
+        return f"{link_name}: {measurement.sent - measurement.arrived} of {measurement.sent} probes are still missing"
+    if measurement.delays_ms and min(measurement.delays_ms) > MAX_HEALTHY_DELAY_MS:
+        return f"{link_name}: probes still take {min(measurement.delays_ms):.1f} ms"
+    return f"{link_name}: probes still come broken or twice" if measurement.copies or measurement.broken else ""
 
 
 def open_probe_socket(netns: str, address: str) -> socket.socket:
@@ -155,8 +158,8 @@ def open_probe_socket(netns: str, address: str) -> socket.socket:
 class Arrivals:
     """Accumulates the probes that arrive on one path."""
 
-    def __init__(self, train: Burst) -> None:
-        self.burst = train
+    def __init__(self, burst: Burst) -> None:
+        self.burst = burst
         self.times: dict[int, float] = {}  # probe number -> its first arrival
         self.delays: list[float] = []
         self.sent = self.copies = self.broken = self.overtaken = 0
@@ -178,22 +181,22 @@ class Arrivals:
         return Measurement(self.sent, len(self.times), self.copies, self.broken, self.overtaken, tuple(self.delays), span)
 
 
-def measure(wanted: dict[ProbePath, Quality]) -> tuple[dict[ProbePath, Measurement], dict[ProbePath, str]]:
+def measure(qualities: dict[ProbePath, Quality]) -> tuple[dict[ProbePath, Measurement], dict[ProbePath, str]]:
     """Send a burst on all paths at once. Return (the measurements, why some paths could not be tried)."""
-    bursts = {path: burst_for(quality) for path, quality in wanted.items()}
+    bursts = {path: burst_for(quality) for path, quality in qualities.items()}
     failed: dict[ProbePath, str] = {}
     sockets: dict[tuple[str, str], socket.socket] = {}
     try:
-        for path in wanted:
+        for path in qualities:
             try:
                 for key in ((path.source_netns, path.source), (path.destination_netns, path.destination)):
                     if key not in sockets:
                         sockets[key] = open_probe_socket(*key)
             except OSError as error:
                 failed[path] = f"{path.source} to {path.destination}: {error.strerror or error}"
-        paths = [path for path in wanted if path not in failed]
+        paths = [path for path in qualities if path not in failed]
         arrivals = {path: Arrivals(bursts[path]) for path in paths}
-        _exchange(paths, sockets, arrivals, wanted)
+        _exchange(paths, sockets, arrivals, qualities)
     finally:
         for each in sockets.values():
             each.close()
@@ -204,7 +207,7 @@ def _exchange(
     paths: list[ProbePath],
     sockets: dict[tuple[str, str], socket.socket],
     arrivals: dict[ProbePath, Arrivals],
-    wanted: dict[ProbePath, Quality],
+    qualities: dict[ProbePath, Quality],
 ) -> None:
     """Send the bursts, one probe per path in each round, and collect the probes until none can still arrive."""
     if not paths:
@@ -212,44 +215,46 @@ def _exchange(
     nonce = os.urandom(8)
     listening = {sockets[path.destination_netns, path.destination] for path in paths}
 
-    def listen(until: float) -> None:
+    def listen(deadline: float) -> None:
         while True:
-            left = until - time.monotonic()
-            for ready in select.select(list(listening), [], [], max(0.0, left))[0]:
-                _receive(ready, nonce, paths, arrivals)
-            if left <= 0:
+            remaining_s = deadline - time.monotonic()
+            for sock in select.select(list(listening), [], [], max(0.0, remaining_s))[0]:
+                _receive(sock, nonce, paths, arrivals)
+            if remaining_s <= 0:
                 return
 
-    latest = 0.0
+    latest_arrival = 0.0
     for number in range(max(each.burst.number for each in arrivals.values())):
         for index, path in enumerate(paths):
-            train = arrivals[path].burst
-            if number >= train.number:
+            burst = arrivals[path].burst
+            if number >= burst.number:
                 continue
             now = time.monotonic()
-            data = PROBE_HEADER.pack(nonce, index, number, now).ljust(train.size, b"\x55")
+            data = PROBE_HEADER.pack(nonce, index, number, now).ljust(burst.size, b"\x55")
             target = sockets[path.destination_netns, path.destination].getsockname()
             with contextlib.suppress(OSError):  # the queue is full: it counts as not sent
                 sockets[path.source_netns, path.source].sendto(data, target)
                 arrivals[path].sent += 1
-            quality = wanted[path]
-            latest = max(latest, now + (quality.delay_ms + quality.jitter_ms) / 1e3 + transmission_time_s(train, quality))
+            quality = qualities[path]
+            latest_arrival = max(latest_arrival, now + (quality.delay_ms + quality.jitter_ms) / 1e3 + transmission_time_s(burst, quality))
         listen(time.monotonic() + PROBE_INTERVAL_S)
-    end = latest + GRACE_S
-    while time.monotonic() < end and not _is_complete(arrivals, wanted):
+    end = latest_arrival + GRACE_S
+    while time.monotonic() < end and not _is_complete(arrivals, qualities):
         listen(min(end, time.monotonic() + 0.01))
 
 
-def _is_complete(arrivals: dict[ProbePath, Arrivals], wanted: dict[ProbePath, Quality]) -> bool:
+def _is_complete(arrivals: dict[ProbePath, Arrivals], qualities: dict[ProbePath, Quality]) -> bool:
     """Return True if all probes have arrived, and neither duplicates nor corrupted ones are expected."""
-    return all(len(each.times) == each.sent and not wanted[path].duplicate and not wanted[path].corrupt for path, each in arrivals.items())
+    return all(
+        len(each.times) == each.sent and not qualities[path].duplicate and not qualities[path].corrupt for path, each in arrivals.items()
+    )
 
 
-def _receive(ready: socket.socket, nonce: bytes, paths: list[ProbePath], arrivals: dict[ProbePath, Arrivals]) -> None:
+def _receive(sock: socket.socket, nonce: bytes, paths: list[ProbePath], arrivals: dict[ProbePath, Arrivals]) -> None:
     """Read the waiting probes from a socket, and add each to the arrivals of its path."""
     while True:
         try:
-            data = ready.recv(2048)
+            data = sock.recv(2048)
         except OSError:  # nothing more, or an ICMP error for an earlier send
             return
         now = time.monotonic()
@@ -258,9 +263,9 @@ def _receive(ready: socket.socket, nonce: bytes, paths: list[ProbePath], arrival
         probe_nonce, index, number, sent_at = PROBE_HEADER.unpack_from(data)
         if probe_nonce != nonce or index >= len(paths):
             continue
-        found = arrivals[paths[index]]
+        path_arrivals = arrivals[paths[index]]
         # A probe is corrupted if its padding has changed, or if its number or send time is impossible.
-        if data[PROBE_HEADER.size :].strip(b"\x55") or number >= found.burst.number or not now - 60 < sent_at <= now:
-            found.broken += 1
+        if data[PROBE_HEADER.size :].strip(b"\x55") or number >= path_arrivals.burst.number or not now - 60 < sent_at <= now:
+            path_arrivals.broken += 1
         else:
-            found.add(number, sent_at, now)
+            path_arrivals.add(number, sent_at, now)

@@ -26,37 +26,37 @@ SHAPE_EFFECTS = tuple(f"shape:{kind}" for kind in KINDS)
 
 
 def choose_shapes(
-    run: str, lease_s: float, ledger: Ledger, bridge_table: bool, cut_now: Callable[[], set[AddressPair]]
+    run: str, lease_s: float, ledger: Ledger, has_bridge_table: bool, blocked_by_us: Callable[[], set[AddressPair]]
 ) -> tuple[Shapes | None, dict[str, dict[str, Any]]]:
     """Return (the manager of degraded links, or None if no mechanism works; effect -> mechanism).
 
     `has_bridge_table` says that nft works on the bridge. `blocked_by_us` returns the address pairs that this run currently blocks.
     """
     netem_error = netem_preflight.netem_unavailable_reason(Netem("try", Ledger()))
-    fallback, why, hint = _userspace(run, lease_s, ledger, bridge_table)
+    fallback, why, hint = _userspace(run, lease_s, ledger, has_bridge_table)
     if not netem_error:
-        return Shapes(NetemWithFallback(Netem(run, ledger), fallback, why), cut_now, OtherHarnesses(ledger.claims)), for_all_effects(
+        return Shapes(NetemWithFallback(Netem(run, ledger), fallback, why), blocked_by_us, OtherHarnesses(ledger.claims)), for_all_effects(
             netem_mechanism(Netem.mechanism, why)
         )
     if fallback is None:
         return None, for_all_effects({"works": False, "why": f"{netem_error}; {why}", "mend": hint})
-    return Shapes(fallback, cut_now, OtherHarnesses(ledger.claims)), for_all_effects(
+    return Shapes(fallback, blocked_by_us, OtherHarnesses(ledger.claims)), for_all_effects(
         {"name": fallback.mechanism, "works": True, "why": netem_error}
     )
 
 
-def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> tuple[UserspaceShaper | None, str, str]:
+def _userspace(run: str, lease_s: float, ledger: Ledger, has_bridge_table: bool) -> tuple[UserspaceShaper | None, str, str]:
     """Return (the userspace mechanism, "", ""), or (None, why it is unavailable, a hint)."""
     if socket_error := packet_socket_error():
         return None, socket_error, PERMISSION_HINT
-    if not bridge_table and (tc_error := tc_intercept.tc_unavailable_reason()):
+    if not has_bridge_table and (tc_error := tc_intercept.tc_unavailable_reason()):
         return None, tc_error, "install nftables, or a kernel with netem"
-    return UserspaceShaper(NftInterceptor(run, lease_s, ledger) if bridge_table else tc_intercept.TcInterceptor(run, ledger)), "", ""
+    return UserspaceShaper(NftInterceptor(run, lease_s, ledger) if has_bridge_table else tc_intercept.TcInterceptor(run, ledger)), "", ""
 
 
-def netem_mechanism(name: str, no_second: str) -> dict[str, Any]:
+def netem_mechanism(name: str, no_fallback_reason: str) -> dict[str, Any]:
     """Describe a working netem for the `open` command. `no_fallback_reason` is "" if there is a fallback."""
-    return {"name": name, "works": True, **({"why": f"what it refuses cannot be made: {no_second}"} if no_second else {})}
+    return {"name": name, "works": True, **({"why": f"what it refuses cannot be made: {no_fallback_reason}"} if no_fallback_reason else {})}
 
 
 def reset_mechanism() -> dict[str, Any]:
@@ -75,6 +75,6 @@ def packet_socket_error() -> str:
     return ""
 
 
-def for_all_effects(found: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def for_all_effects(mechanism: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """Return a dict that maps each effect on link quality to this mechanism."""
-    return dict.fromkeys(SHAPE_EFFECTS, found)
+    return dict.fromkeys(SHAPE_EFFECTS, mechanism)

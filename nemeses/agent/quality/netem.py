@@ -38,25 +38,25 @@ def _run_tc(lines: list[str]) -> None:
     if program is None:
         raise OSError("the program tc is not there")
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "-batch", "-"], input="\n".join(lines) + "\n", capture_output=True, text=True, timeout=scale_timeout(TC_TIMEOUT_S)
         )
     except subprocess.TimeoutExpired:
         raise OSError(f"tc did not end within {scale_timeout(TC_TIMEOUT_S):g} s") from None
-    if done.returncode:
-        raise OSError(f"tc: {' '.join(done.stderr.split())[:300]}")
+    if result.returncode:
+        raise OSError(f"tc: {' '.join(result.stderr.split())[:300]}")
 
 
 def _list_qdiscs(port: str) -> list[dict[str, Any]]:
     program = shutil.which("tc") or shutil.which("tc", path="/usr/sbin:/sbin") or "tc"
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "-s", "-j", "qdisc", "show", "dev", port], capture_output=True, text=True, timeout=scale_timeout(TC_TIMEOUT_S)
         )
     except subprocess.TimeoutExpired:
         raise OSError(f"tc did not end within {scale_timeout(TC_TIMEOUT_S):g} s") from None
-    found: list[dict[str, Any]] = json.loads(done.stdout or "[]") if not done.returncode else []
-    return found
+    qdiscs: list[dict[str, Any]] = json.loads(result.stdout or "[]") if not result.returncode else []
+    return qdiscs
 
 
 def root_handle(run: str) -> str:
@@ -88,16 +88,16 @@ def netem_arguments(quality: Quality) -> str:
     return arguments + (f" rate {quality.rate_kbit:g}kbit" if quality.rate_kbit else "")
 
 
-def pair_commands(port: str, root: str, number: int, pair: AddressPair, quality: Quality) -> list[str]:
+def pair_commands(port: str, root: str, class_number: int, pair: AddressPair, quality: Quality) -> list[str]:
     """Return the tc commands that create one pair's class, queue and filter on a port."""
     source, destination = pair
-    protocol, match, size = ("ipv6", "ip6", 128) if ":" in source else ("ip", "ip", 32)
-    class_id = f"{root}{number:x}"
+    protocol, match, prefix_length = ("ipv6", "ip6", 128) if ":" in source else ("ip", "ip", 32)
+    class_id = f"{root}{class_number:x}"
     return [
         f"class add dev {port} parent {root} classid {class_id} htb rate {UNLIMITED} quantum 60000",
         f"qdisc add dev {port} parent {class_id} netem {netem_arguments(quality)}",
-        f"filter add dev {port} parent {root} protocol {protocol} prio {number} u32"
-        f" match {match} src {source}/{size} match {match} dst {destination}/{size} flowid {class_id}",
+        f"filter add dev {port} parent {root} protocol {protocol} prio {class_number} u32"
+        f" match {match} src {source}/{prefix_length} match {match} dst {destination}/{prefix_length} flowid {class_id}",
     ]
 
 
@@ -172,16 +172,16 @@ class Netem:
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
         """Return netem's packet counters for each pair. Those of corrupted, duplicated and reordered packets are estimates."""
-        found = dict(self._earlier_counts)
+        counts_by_pair = dict(self._earlier_counts)
         for (port, _), pairs in self._ports.items():
-            qdiscs = {each.get("parent"): each for each in _list_qdiscs(port) if each.get("kind") == "netem"}
+            qdiscs = {qdisc.get("parent"): qdisc for qdisc in _list_qdiscs(port) if qdisc.get("kind") == "netem"}
             # `_install_port` numbered the classes in this same order.
             for number, (pair, quality) in enumerate(sorted(pairs.items()), 1):
-                each = qdiscs.get(f"{self._root}{number:x}", {})
-                passed, lost = int(each.get("packets", 0)), int(each.get("drops", 0))
+                qdisc = qdiscs.get(f"{self._root}{number:x}", {})
+                passed, lost = int(qdisc.get("packets", 0)), int(qdisc.get("drops", 0))
                 counts = {"seen": passed + lost, "lost": lost, "delayed": passed if quality.delay_ms or quality.jitter_ms else 0}
                 counts["limited"] = passed if quality.rate_kbit else 0
                 for name, chance in (("duplicated", "duplicate"), ("corrupted", "corrupt"), ("reordered", "reorder")):
                     counts[name] = int(passed * getattr(quality, chance))
-                found[pair] = {name: number + self._earlier_counts.get(pair, {}).get(name, 0) for name, number in counts.items()}
-        return found
+                counts_by_pair[pair] = {name: number + self._earlier_counts.get(pair, {}).get(name, 0) for name, number in counts.items()}
+        return counts_by_pair

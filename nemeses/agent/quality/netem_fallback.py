@@ -24,8 +24,8 @@ class NetemWithFallback:
 
     by_port = True
 
-    def __init__(self, netem: Netem, second: UserspaceShaper | None, why_no_second: str) -> None:
-        self._netem, self._fallback, self._no_fallback_reason = netem, second, why_no_second
+    def __init__(self, netem: Netem, fallback: UserspaceShaper | None, no_fallback_reason: str) -> None:
+        self._netem, self._fallback, self._no_fallback_reason = netem, fallback, no_fallback_reason
         self._active: Netem | UserspaceShaper = netem
         self._earlier_counts: Counts = {}  # netem's packet counts from before the fallback took over
 
@@ -49,18 +49,18 @@ class NetemWithFallback:
                 self._active = self._netem
         self._earlier_counts = {pair: counts for pair, counts in self._earlier_counts.items() if pair in degraded}
 
-    def _switch_to_fallback(self, degraded: dict[AddressPair, DegradedLink], refused: str) -> None:
+    def _switch_to_fallback(self, degraded: dict[AddressPair, DegradedLink], netem_error: str) -> None:
         self._netem.set_degraded({})
         if self._fallback is None:
             raise OSError(
-                f"the kernel's netem refuses these links together ({refused}), and there is no other way: {self._no_fallback_reason}"
+                f"the kernel's netem refuses these links together ({netem_error}), and there is no other way: {self._no_fallback_reason}"
             )
         try:
             self._fallback.set_degraded(degraded)
         except OSError as error:
             with contextlib.suppress(OSError):
                 self._fallback.set_degraded({})
-            raise OSError(f"{refused}; {error}") from None
+            raise OSError(f"{netem_error}; {error}") from None
         self._active = self._fallback
 
     def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
@@ -70,11 +70,11 @@ class NetemWithFallback:
 
     def counts(self) -> Counts:
         """Return the packet counters of each pair, summed over both mechanisms."""
-        found = self._active.counts()
+        counts_by_pair = self._active.counts()
         for pair, before in self._earlier_counts.items():
-            totals = found.setdefault(pair, {})
+            totals = counts_by_pair.setdefault(pair, {})
             totals.update({name: number + totals.get(name, 0) for name, number in before.items()})
-        return found
+        return counts_by_pair
 
     def tick(self) -> None:
         """Renew leases. Raise OSError if the mechanism has stopped working."""

@@ -37,7 +37,7 @@ TRIAL_QUALITIES = (  # each group is tried at once on one port; duplication is s
 )
 
 
-def netem_unavailable_reason(way: Netem) -> str:
+def netem_unavailable_reason(netem: Netem) -> str:
     """Try out an unused Netem instance in a child process. Return "" if all effects work, otherwise the reason."""
     read_end, write_end = os.pipe()
     child = os.fork()
@@ -45,7 +45,7 @@ def netem_unavailable_reason(way: Netem) -> str:
         os.close(read_end)
         reason = "it was not tried to the end"
         try:
-            reason = _try_effects(way)
+            reason = _try_effects(netem)
         except OSError as error:
             reason = error.strerror or str(error)
         finally:
@@ -58,14 +58,14 @@ def netem_unavailable_reason(way: Netem) -> str:
     return reason and f"netem: {reason}"
 
 
-def _try_effects(way: Netem) -> str:
+def _try_effects(netem: Netem) -> str:
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, SIFFLAGS, struct.pack("16sh14x", b"lo", UP))  # in a new namespace, the loopback interface is down
     for qualities in TRIAL_QUALITIES:
         paths = {ProbePath(f"127.0.1.{number}", f"127.0.2.{number}", "", ""): quality for number, quality in enumerate(qualities, 1)}
-        way.set_degraded({(path.source, path.destination): DegradedLink(quality, LOOPBACK, LOOPBACK) for path, quality in paths.items()})
+        netem.set_degraded({(path.source, path.destination): DegradedLink(quality, LOOPBACK, LOOPBACK) for path, quality in paths.items()})
         measurements, failed = measure(paths)
         for path, quality in paths.items():
             if why := failed.get(path) or describe_mismatch(quality, burst_for(quality), measurements[path]):

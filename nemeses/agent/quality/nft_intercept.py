@@ -59,19 +59,19 @@ class NftInterceptor:
         """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         if not pairs and not self._created:
             return
-        text = ""
+        script = ""
         if not self._created:
             self._ledger.record_change("held", self.table, None)
             self._created = True
-            text = TABLE.format(name=self.table)
+            script = TABLE.format(name=self.table)
         by_family: dict[str, list[str]] = {"held4": [], "held6": []}
         for source, destination in sorted(pairs):
             by_family["held6" if ":" in source else "held4"].append(f"{source} . {destination} timeout {self.lease_s:g}s")
-        text += "\n".join(f"flush set bridge {self.table} {name}" for name in by_family) + "\n"
+        script += "\n".join(f"flush set bridge {self.table} {name}" for name in by_family) + "\n"
         for name, items in by_family.items():
-            text += f"add element bridge {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
+            script += f"add element bridge {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
         try:
-            run_nft(["-f", "-"], text)
+            run_nft(["-f", "-"], script)
             if not pairs:
                 remove_table(self.table)
                 self._created = False

@@ -37,9 +37,9 @@ class Quality(NamedTuple):
 PROBABILITY_FIELDS = ("loss", "duplicate", "reorder", "corrupt")
 
 
-def parse_quality(given: dict[str, Any]) -> Quality:
+def parse_quality(fields: dict[str, Any]) -> Quality:
     """Build a Quality from JSON data. Raise ValueError for an invalid number."""
-    quality = Quality(**{key: float(value) for key, value in given.items()})
+    quality = Quality(**{key: float(value) for key, value in fields.items()})
     if not all(0 <= getattr(quality, name) <= 1 for name in (*PROBABILITY_FIELDS, "correlation")):
         raise ValueError("a chance lies between 0 and 1")
     if min(quality.delay_ms, quality.jitter_ms, quality.rate_kbit) < 0:
@@ -89,7 +89,7 @@ class LinkModel:
         self._link_free_at = self._last_delivery = 0.0
         self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
 
-    def process(self, frame: bytes, now: float, head: int = 0) -> list[tuple[float, bytes]]:
+    def process(self, frame: bytes, now: float, header_size: int = 0) -> list[tuple[float, bytes]]:
         """Return (delivery time, frame) for each copy of this frame to deliver.
 
         The first `header_size` bytes are the packet socket's header, not part of the frame itself.
@@ -100,16 +100,16 @@ class LinkModel:
             counts["lost"] += 1
             return []
         if self._should_corrupt():
-            frame = self._flip_bit(frame, head)
+            frame = self._flip_bit(frame, header_size)
             counts["corrupted"] += 1
         due = self._delivery_time(now)
         if quality.rate_kbit:
-            sent = self._transmit(len(frame) - head, now)
-            if sent is None:
+            transmitted_at = self._transmit(len(frame) - header_size, now)
+            if transmitted_at is None:
                 counts["overflowed"] += 1
                 return []
             # The wait for the link and the transmission come on top of the delay.
-            due += sent - now
+            due += transmitted_at - now
         copies = 1 + self._should_duplicate()
         counts["duplicated"] += copies - 1
         return [(due, frame)] * copies
@@ -136,6 +136,6 @@ class LinkModel:
         self._link_free_at = begin + size * 8 / (self.quality.rate_kbit * 1e3)
         return self._link_free_at
 
-    def _flip_bit(self, frame: bytes, head: int) -> bytes:
-        at = self._rng.randrange(head + MAC_BYTES, len(frame))
-        return frame[:at] + bytes((frame[at] ^ 1 << self._rng.randrange(8),)) + frame[at + 1 :]
+    def _flip_bit(self, frame: bytes, header_size: int) -> bytes:
+        position = self._rng.randrange(header_size + MAC_BYTES, len(frame))
+        return frame[:position] + bytes((frame[position] ^ 1 << self._rng.randrange(8),)) + frame[position + 1 :]

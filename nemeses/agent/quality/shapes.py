@@ -71,8 +71,8 @@ class Shape(NamedTuple):
 class Shapes:
     """Manages the degraded links of one run."""
 
-    def __init__(self, way: ShapingMechanism, cut_now: Callable[[], set[AddressPair]], others: OtherHarnesses) -> None:
-        self._backend, self._blocked_by_us, self._others = way, cut_now, others
+    def __init__(self, backend: ShapingMechanism, blocked_by_us: Callable[[], set[AddressPair]], others: OtherHarnesses) -> None:
+        self._backend, self._blocked_by_us, self._others = backend, blocked_by_us, others
         self._dropped: set[AddressPair] = set()  # pairs that we do not deliver because other harnesses block them
         self._faults: dict[str, Shape] = {}
         self._places: dict[str, dict[str, Any]] = {}
@@ -90,12 +90,12 @@ class Shapes:
             return {"mechanism": self._backend.mechanism, "in_place": False, "why": str(error), "pairs": []}
         self._update_nodes(places)
         # A pair that cannot be degraded only because a node is down stays part of the fault, and waits for the restart.
-        why_not = {pair: self._unavailable_reason(*pair) for pair in pairs}
-        waits = {pair: wait_reason for pair, why in why_not.items() if why and (wait_reason := down_node_message(places, *pair))}
-        possible = tuple(pair for pair in pairs if not why_not[pair] or pair in waits)
+        obstacles = {pair: self._unavailable_reason(*pair) for pair in pairs}
+        waiting = {pair: wait_reason for pair, why in obstacles.items() if why and (wait_reason := down_node_message(places, *pair))}
+        possible = tuple(pair for pair in pairs if not obstacles[pair] or pair in waiting)
         start = time.monotonic()
         # Install the fault only if at least one pair can be degraded now.
-        if len(possible) > len(waits):
+        if len(possible) > len(waiting):
             self._faults[token] = Shape(possible, quality, start, {})
             try:
                 self._claim(token)
@@ -105,13 +105,13 @@ class Shapes:
                 self._reinstall()
                 raise
         took_ms = (time.monotonic() - start) * 1e3
-        results = self._verify(pairs, {**why_not, **waits})
+        results = self._verify(pairs, {**obstacles, **waiting})
         for pair in results:  # a link to a node that is down cannot be verified yet; `reapply` degrades it after the restart
-            if (pair["src"], pair["dst"]) in waits:
+            if (pair["src"], pair["dst"]) in waiting:
                 pair["waits"] = pair.pop("why")
         if token in self._faults:
             self._faults[token].base.update(self._backend.counts())  # so that our own probes are not counted
-        reasons = [pair["why"] for pair in results if pair.get("why")] or ([] if is_verified(results) else list(waits.values()))
+        reasons = [pair["why"] for pair in results if pair.get("why")] or ([] if is_verified(results) else list(waiting.values()))
         evidence = {
             "mechanism": self._backend.mechanism,
             "in_place": is_verified(results),
@@ -141,7 +141,7 @@ class Shapes:
         measurements, _ = measure(
             dict.fromkeys([path for path in paths if (path.source, path.destination) not in self._all_blocked()], Quality())
         )
-        reasons = [describe_unhealthy(f"{path.source} to {path.destination}", found) for path, found in measurements.items()]
+        reasons = [describe_unhealthy(f"{path.source} to {path.destination}", measurement) for path, measurement in measurements.items()]
         expected_counters = {
             COUNTER_BY_EFFECT[name] for name, value in shape.quality._asdict().items() if value and name in COUNTER_BY_EFFECT
         }
@@ -158,8 +158,8 @@ class Shapes:
 
     def reapply(self, places: dict[str, Any]) -> None:
         """Degrade the links of restarted nodes, which have a new namespace, a new port and possibly a new address."""
-        concerned = {node for shape in self._faults.values() for pair in shape.pairs for node in pair}
-        if concerned & set(places):
+        affected_nodes = {node for shape in self._faults.values() for pair in shape.pairs for node in pair}
+        if affected_nodes & set(places):
             self._update_nodes(places)
             self._install()
 
@@ -205,30 +205,30 @@ class Shapes:
 
     def _claim(self, token: str) -> None:
         """Announce this fault's links. Raise OSError if another harness degrades them, because both would deliver each packet."""
-        wanted = self._desired_state()
-        mine = {pair for ends in self._faults[token].pairs for pair in self._address_pairs(*ends)}
+        desired = self._desired_state()
+        fault_pairs = {pair for node_pair in self._faults[token].pairs for pair in self._address_pairs(*node_pair)}
         # A mechanism that takes over a whole port also conflicts with other links to the same destination.
         same_port = {
-            pair for pair in self._others.degraded if self._backend.by_port and pair[1] in {destination for _, destination in mine}
+            pair for pair in self._others.degraded if self._backend.by_port and pair[1] in {destination for _, destination in fault_pairs}
         }
-        runs = self._others.announce_degraded(wanted, mine | same_port)
+        runs = self._others.announce_degraded(desired, fault_pairs | same_port)
         if runs:
             raise OSError(f"another harness (run {runs}) degrades these links: try again when that has ended")
 
     def _install(self) -> None:
-        wanted = self._desired_state()
-        self._backend.set_degraded(wanted)
-        if not self._others.announce_degraded(wanted):
+        desired = self._desired_state()
+        self._backend.set_degraded(desired)
+        if not self._others.announce_degraded(desired):
             self.sync_foreign_blocks()
 
     def sync_foreign_blocks(self) -> None:
         """Stop delivering on links that other harnesses block. Called on every sweep."""
-        found = self._others.blocked & set(self._desired_state())
-        if found != self._dropped:
+        blocked_by_others = self._others.blocked & set(self._desired_state())
+        if blocked_by_others != self._dropped:
             with contextlib.suppress(OSError):  # `tick` will notice the failure
-                self._backend.set_blocked(self._blocked_by_us() | found)
-                self._others.announce_dropped(found)
-                self._dropped = found
+                self._backend.set_blocked(self._blocked_by_us() | blocked_by_others)
+                self._others.announce_dropped(blocked_by_others)
+                self._dropped = blocked_by_others
 
     def _all_blocked(self) -> set[AddressPair]:
         return self._blocked_by_us() | self._others.blocked
@@ -249,10 +249,10 @@ class Shapes:
 
     def _address_pairs(self, source: str, destination: str) -> list[AddressPair]:
         """Return the address pairs of two nodes on the networks that they share."""
-        ours, theirs = self._places[source]["addresses"], self._places[destination]["addresses"]
+        at_source, at_destination = self._places[source]["addresses"], self._places[destination]["addresses"]
         # Pair the addresses by network name, then keep the pairs of one family (IPv6 addresses contain a colon).
-        every = [(normalize_address(a), normalize_address(b)) for m, a in ours for n, b in theirs if m == n]
-        return [(a, b) for a, b in every if (":" in a) == (":" in b)]
+        candidates = [(normalize_address(a), normalize_address(b)) for m, a in at_source for n, b in at_destination if m == n]
+        return [(a, b) for a, b in candidates if (":" in a) == (":" in b)]
 
     def _unavailable_reason(self, source: str, destination: str) -> str:
         for node in (source, destination):
@@ -269,41 +269,47 @@ class Shapes:
 
     def _desired_state(self) -> dict[AddressPair, DegradedLink]:
         """Return the combined quality and the bridge ports of each address pair that an active fault degrades."""
-        found: dict[AddressPair, list[Quality]] = {}
-        ends: dict[AddressPair, tuple[Port, Port]] = {}
+        qualities_by_pair: dict[AddressPair, list[Quality]] = {}
+        ports: dict[AddressPair, tuple[Port, Port]] = {}
         for shape in self._faults.values():
             for source, destination in shape.pairs:
                 for a, b in self._address_pairs(source, destination):
-                    mine, other = self._ports[source].get(a), self._ports[destination].get(b)
-                    if mine is not None and other is not None:  # a node that is down has no port; `reapply` is called after its restart
-                        found.setdefault((a, b), []).append(shape.quality)
-                        ends[a, b] = (mine, other)
-        return {pair: DegradedLink(combine_qualities(qualities), *ends[pair]) for pair, qualities in found.items()}
+                    source_port, destination_port = self._ports[source].get(a), self._ports[destination].get(b)
+                    if (
+                        source_port is not None and destination_port is not None
+                    ):  # a node that is down has no port; `reapply` is called after its restart
+                        qualities_by_pair.setdefault((a, b), []).append(shape.quality)
+                        ports[a, b] = (source_port, destination_port)
+        return {pair: DegradedLink(combine_qualities(qualities), *ports[pair]) for pair, qualities in qualities_by_pair.items()}
 
     def _paths(self, source: str, destination: str) -> list[ProbePath]:
-        ours, theirs = self._places[source]["netns"], self._places[destination]["netns"]
-        return [ProbePath(a, b, ours, theirs) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)]
+        at_source, at_destination = self._places[source]["netns"], self._places[destination]["netns"]
+        return [
+            ProbePath(a, b, at_source, at_destination) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)
+        ]
 
-    def _verify(self, pairs: list[tuple[str, str]], why_not: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
+    def _verify(self, pairs: list[tuple[str, str]], obstacles: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
         """Send probe bursts over the links and return the evidence for each pair of nodes.
 
         `obstacles` says for each pair why it could not be degraded, or has "". Blocked links are not probed. A pair's "proof" is "probe" if
         the measurement was conclusive, and "rule" if we only know that the effect was installed.
         """
-        wanted, cut = self._desired_state(), self._all_blocked()
-        paths = {pair: [] if why_not[pair] else [p for p in self._paths(*pair) if (p.source, p.destination) not in cut] for pair in pairs}
-        qualities = {path: wanted[path.source, path.destination].quality for each in paths.values() for path in each}
+        desired, blocked = self._desired_state(), self._all_blocked()
+        paths = {
+            pair: [] if obstacles[pair] else [p for p in self._paths(*pair) if (p.source, p.destination) not in blocked] for pair in pairs
+        }
+        qualities = {path: desired[path.source, path.destination].quality for each in paths.values() for path in each}
         measurements, failed = measure(qualities)
         results = []
         for source, destination in pairs:
             pair: dict[str, Any] = {"src": source, "dst": destination}
-            why = why_not[source, destination]
-            mine = [path for path in paths[source, destination] if path in measurements]
-            for path in mine:
+            why = obstacles[source, destination]
+            measured_paths = [path for path in paths[source, destination] if path in measurements]
+            for path in measured_paths:
                 why = why or describe_mismatch(qualities[path], burst_for(qualities[path]), measurements[path])
             why = why or next((failed[path] for path in paths[source, destination] if path in failed), "")
-            is_probed = all(is_conclusive(burst_for(qualities[path]), qualities[path]) for path in mine) and bool(mine)
-            measured = {"measured": measurements[mine[0]].summary()} if mine else {}
+            is_probed = all(is_conclusive(burst_for(qualities[path]), qualities[path]) for path in measured_paths) and bool(measured_paths)
+            measured = {"measured": measurements[measured_paths[0]].summary()} if measured_paths else {}
             results.append(
                 {**pair, "in_place": not why, "proof": "probe" if is_probed else "rule", **measured, **({"why": why} if why else {})}
             )

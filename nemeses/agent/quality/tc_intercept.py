@@ -60,12 +60,14 @@ def _tc_message(index: int, handle: int, parent: int, info: int) -> bytes:
     return struct.pack("=BBHiIII", 0, 0, 0, index, handle, parent, info)
 
 
-def _filter_info(preference: int, size: int) -> int:
+def _filter_info(preference: int, address_size: int) -> int:
     """Return the tcm_info field that identifies a filter: its preference in the high 16 bits, and its EtherType in the low ones."""
-    return preference << 16 | socket.htons(PROTOCOL[size])
+    return preference << 16 | socket.htons(PROTOCOL[address_size])
 
 
-def add_redirect_filter(kind: str, options: bytes, at: int, index: int, preference: int, size: int, sink: int) -> None:
+def add_redirect_filter(
+    kind: str, options: bytes, actions_attribute: int, index: int, preference: int, address_size: int, sink: int
+) -> None:
     """Add an egress filter of the type `kind` to an interface. The filter redirects its matches to the interface `sink`.
 
     `options` are the filter's encoded attributes, and `actions_attribute` is the type of the attribute that holds its actions.
@@ -75,38 +77,40 @@ def add_redirect_filter(kind: str, options: bytes, at: int, index: int, preferen
     mirred = struct.pack("=IIiiiiI", 0, 0, STOLEN, 0, 0, EGRESS_REDIRECT, sink)
     # TCA_ACT_KIND; TCA_ACT_OPTIONS holding TCA_MIRRED_PARMS
     action = attribute(1, b"mirred\0") + attribute(2 | NESTED, attribute(2, mirred))
-    options += attribute(at | NESTED, attribute(1 | NESTED, action))  # a list of actions, numbered from 1
+    options += attribute(actions_attribute | NESTED, attribute(1 | NESTED, action))  # a list of actions, numbered from 1
     # Attribute 1 is TCA_KIND, and 2 is TCA_OPTIONS.
     body = (
-        _tc_message(index, 0, EGRESS, _filter_info(preference, size)) + attribute(1, kind.encode() + b"\0") + attribute(2 | NESTED, options)
+        _tc_message(index, 0, EGRESS, _filter_info(preference, address_size))
+        + attribute(1, kind.encode() + b"\0")
+        + attribute(2 | NESTED, options)
     )
     _send_request(NEW_FILTER, CREATE | EXCLUSIVE, body)
 
 
 def _add_u32_filter(index: int, preference: int, source: bytes, destination: bytes, sink: int) -> None:
     """Add a u32 filter that redirects packets from `source` to `destination` to the sink."""
-    first = 12 if len(source) == 4 else 8  # offset of the source address in the IP header; the destination follows it
-    words = source + destination
+    source_offset = 12 if len(source) == 4 else 8  # offset of the source address in the IP header; the destination follows it
+    addresses = source + destination
     # One struct tc_u32_key (mask, value, offset, offset mask) for each 32-bit word of the two addresses. All must match.
-    keys = b"".join(struct.pack("=4s4sii", b"\xff" * 4, words[i : i + 4], first + i, 0) for i in range(0, len(words), 4))
-    select = struct.pack("=BBBxHHhhI", TERMINAL, 0, len(words) // 4, 0, 0, 0, 0, 0) + keys  # struct tc_u32_sel, attribute 5 below
-    add_redirect_filter("u32", attribute(5, select), U32_ACTIONS, index, preference, len(source), sink)
+    keys = b"".join(struct.pack("=4s4sii", b"\xff" * 4, addresses[i : i + 4], source_offset + i, 0) for i in range(0, len(addresses), 4))
+    selector = struct.pack("=BBBxHHhhI", TERMINAL, 0, len(addresses) // 4, 0, 0, 0, 0, 0) + keys  # struct tc_u32_sel, attribute 5 below
+    add_redirect_filter("u32", attribute(5, selector), U32_ACTIONS, index, preference, len(source), sink)
 
 
-def drop_filter(index: int, preference: int, size: int) -> None:
+def drop_filter(index: int, preference: int, address_size: int) -> None:
     """Remove one filter, if it still exists."""
-    gone = (errno.ENOENT, errno.ENODEV, errno.EINVAL)
-    _send_request(DEL_FILTER, 0, _tc_message(index, 0, EGRESS, _filter_info(preference, size)), gone)
+    gone_errors = (errno.ENOENT, errno.ENODEV, errno.EINVAL)
+    _send_request(DEL_FILTER, 0, _tc_message(index, 0, EGRESS, _filter_info(preference, address_size)), gone_errors)
 
 
-def undo_port(index: str, how: dict[str, Any]) -> None:
+def undo_port(index: str, undo_data: dict[str, Any]) -> None:
     """Remove our filters from a port, and also its clsact qdisc if we created that and it is now empty.
 
     `undo_data` has "filters", a list of [preference, address size], and "made", which is true if we created the qdisc.
     """
-    for preference, size in how["filters"]:
-        drop_filter(int(index), preference, size)
-    if how["made"] and not _has_filters(int(index)):
+    for preference, address_size in undo_data["filters"]:
+        drop_filter(int(index), preference, address_size)
+    if undo_data["made"] and not _has_filters(int(index)):
         body = _tc_message(int(index), CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
         _send_request(DEL_QDISC, 0, body, (errno.ENOENT, errno.ENODEV, errno.EINVAL))
 
@@ -127,12 +131,12 @@ def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
     ledger.record_change("tc", str(index), {"made": False, "filters": []})
     body = _tc_message(index, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
     already_exists = _send_request(NEW_QDISC, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
-    how = {"made": not already_exists, "filters": []}
-    ledger.record_change("tc", str(index), how)
-    return how
+    undo_data = {"made": not already_exists, "filters": []}
+    ledger.record_change("tc", str(index), undo_data)
+    return undo_data
 
 
-def remove_sink(name: str, how: Any = None) -> None:
+def remove_sink(name: str, undo_data: Any = None) -> None:
     """Remove the sink interface, if it exists."""
     body = struct.pack("=BxHiII", 0, 0, 0, 0, 0) + attribute(3, name.encode() + b"\0")  # struct ifinfomsg and IFLA_IFNAME
     _send_request(DEL_LINK, 0, body, (errno.ENODEV,))
@@ -172,7 +176,7 @@ class TcInterceptor:
     def changes(self) -> list[tuple[str, str, Any]]:
         """The ledger records (kind, key, undo data) of what is currently installed."""
         sink = [("sink", self._sink, None)] if self._sink_index else []
-        return sink + [("tc", str(index), how) for index, how in self._ports.items()]
+        return sink + [("tc", str(index), undo_data) for index, undo_data in self._ports.items()]
 
     def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of intercepted pairs, filter by filter. Raise OSError on failure."""
@@ -198,12 +202,12 @@ class TcInterceptor:
         source, destination = (socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address) for address in pair)
         if index not in self._ports:
             self._ports[index] = open_port(index, self._ledger)
-        how = self._ports[index]
+        undo_data = self._ports[index]
         # Each filter gets a preference of its own, by which it can be deleted alone.
-        taken = {preference for preference, _ in how["filters"]}
-        preference = next(number for number in range(FIRST_PREFERENCE, 0xFFFF) if number not in taken)
-        how["filters"] = [*how["filters"], [preference, len(source)]]
-        self._ledger.record_change("tc", str(index), how)
+        used_preferences = {preference for preference, _ in undo_data["filters"]}
+        preference = next(number for number in range(FIRST_PREFERENCE, 0xFFFF) if number not in used_preferences)
+        undo_data["filters"] = [*undo_data["filters"], [preference, len(source)]]
+        self._ledger.record_change("tc", str(index), undo_data)
         self._redirect(index, preference, source, destination)
         self._filters[pair] = (index, preference)
 
@@ -212,11 +216,11 @@ class TcInterceptor:
 
     def _release(self, pair: AddressPair) -> None:
         index, preference = self._filters.pop(pair)
-        size = 16 if ":" in pair[0] else 4
+        address_size = 16 if ":" in pair[0] else 4
         with contextlib.suppress(OSError):  # at the latest, the filter disappears with its port
-            drop_filter(index, preference, size)
-        how = self._ports[index]
-        how["filters"] = [each for each in how["filters"] if each[0] != preference]
+            drop_filter(index, preference, address_size)
+        undo_data = self._ports[index]
+        undo_data["filters"] = [each for each in undo_data["filters"] if each[0] != preference]
 
 
 def tc_unavailable_reason() -> str:

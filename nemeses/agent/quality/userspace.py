@@ -56,9 +56,9 @@ class UserspaceShaper:
 
     by_port = False
 
-    def __init__(self, hold: Interceptor) -> None:
-        self._interceptor = hold
-        self.mechanism = f"userspace netem (packet sockets; originals held by {hold.name})"
+    def __init__(self, interceptor: Interceptor) -> None:
+        self._interceptor = interceptor
+        self.mechanism = f"userspace netem (packet sockets; originals held by {interceptor.name})"
         self._pipe: socket.socket | None = None
         self._pid = 0
         self._buffer = b""
@@ -71,7 +71,7 @@ class UserspaceShaper:
             self._start()
         if self._pipe is None:
             return
-        ending, before = set(self._degraded) - set(degraded), self._degraded
+        ending, previous = set(self._degraded) - set(degraded), self._degraded
         self._degraded = degraded
         if ending:  # deliver the queued frames before letting the originals through again
             self._send_config()
@@ -80,7 +80,7 @@ class UserspaceShaper:
             if not ending:
                 self._send_config()
         except BaseException:
-            self._degraded = before
+            self._degraded = previous
             raise
 
     def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
@@ -108,7 +108,7 @@ class UserspaceShaper:
 
     def _send_config(self) -> None:
         sink = self._interceptor.sink
-        lines = [
+        links = [
             {
                 "source": source,
                 "destination": destination,
@@ -118,8 +118,8 @@ class UserspaceShaper:
             }
             for (source, destination), each in self._degraded.items()
         ]
-        cut = [list(pair) for pair in self._blocked if pair in self._degraded]
-        answer = self._request({"lines": lines, "cut": cut, "changes": self._interceptor.changes, "sink": sink})
+        blocked = [list(pair) for pair in self._blocked if pair in self._degraded]
+        answer = self._request({"lines": links, "cut": blocked, "changes": self._interceptor.changes, "sink": sink})
         if "error" in answer:
             raise OSError(answer["error"])
 

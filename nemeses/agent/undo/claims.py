@@ -79,72 +79,76 @@ class Claims:
         self._prune_threshold = 100  # stale entries are pruned when the record has more than twice this many
         self.configure("", 8.0)
 
-    def configure(self, run: str, lease_s: float, place: str = "") -> None:
+    def configure(self, run: str, lease_s: float, record_folder: str = "") -> None:
         """Set the run id, the duration of its lease, and the record's folder ("" for the default, shared one)."""
-        self.run, self.lease_s, self.record = run, lease_s, SharedRecord(place)
+        self.run, self.lease_s, self.record = run, lease_s, SharedRecord(record_folder)
 
-    def acquire(self, kind: str, wants: Mapping[str, Any]) -> dict[str, ClaimResult]:
+    def acquire(self, kind: str, requests: Mapping[str, Any]) -> dict[str, ClaimResult]:
         """Claim values of one kind and apply the combined claims. `requests` maps each key to what this run requests.
 
         Return the results by key, omitting values that no longer exist.
         """
         value_kind = KINDS[kind]
         # Callers repeat their claims many times a second. If all are still in force, skip the lock and the write.
-        results = self._claims_in_force(value_kind, wants)
-        if len(results) == len(wants):
+        results = self._claims_in_force(value_kind, requests)
+        if len(results) == len(requests):
             return results
         results = {}
         with self.record.transaction() as content:
             self._extend_lease(content)
-            entries, values = content["things"], {}
+            entries, planned_values = content["things"], {}
             # First add the claims and plan the new values, without writing any.
-            for where, want in wants.items():
+            for value_key, request in requests.items():
                 try:
-                    entry, changed = _refresh_entry(value_kind, where, entries)
+                    entry, must_recompute = _refresh_entry(value_kind, value_key, entries)
                 except Exception as error:
-                    results[where] = ClaimResult(None, None, (), format_error(error))
+                    results[value_key] = ClaimResult(None, None, (), format_error(error))
                     continue
                 if entry is not None:
-                    changed = changed or entry["by"].get(self.run) != want
-                    entry["by"][self.run] = want
-                    values[where] = _plan_value(value_kind, entry, changed)
+                    must_recompute = must_recompute or entry["by"].get(self.run) != request
+                    entry["by"][self.run] = request
+                    planned_values[value_key] = _plan_value(value_kind, entry, must_recompute)
             # Write-ahead: the originals and the planned values are in the record before any value changes.
             self.record.save(content)
-            for where, value in values.items():
-                entry = entries[f"{kind} {where}"]
+            for value_key, value in planned_values.items():
+                entry = entries[f"{kind} {value_key}"]
                 others = tuple(sorted(set(entry["by"]) - {self.run}))
-                why = _write_value(value_kind, where, entries, value)
+                why = _write_value(value_kind, value_key, entries, value)
                 if why is not None:
-                    results[where] = ClaimResult(entry["was"], value, others, why)
+                    results[value_key] = ClaimResult(entry["was"], value, others, why)
         return results
 
-    def _claims_in_force(self, value_kind: ValueKind, wants: Mapping[str, Any]) -> dict[str, ClaimResult]:
+    def _claims_in_force(self, value_kind: ValueKind, requests: Mapping[str, Any]) -> dict[str, ClaimResult]:
         """Return the requested claims that are already in force, stopping at the first one that is not."""
-        entries, found = self.record.read()["things"], dict[str, ClaimResult]()
-        for where, want in wants.items():
-            entry = entries.get(f"{value_kind.name} {where}")
+        entries, results = self.record.read()["things"], dict[str, ClaimResult]()
+        for value_key, request in requests.items():
+            entry = entries.get(f"{value_kind.name} {value_key}")
             # Two values in "ours" mean that a write failed or was interrupted.
-            if entry is None or entry["by"].get(self.run) != want or len(entry["ours"]) != 1:
+            if entry is None or entry["by"].get(self.run) != request or len(entry["ours"]) != 1:
                 break
             try:
-                if entry["ours"][0] not in (None, value_kind.read(where)):  # None: a kind that claimants write themselves
+                if entry["ours"][0] not in (None, value_kind.read(value_key)):  # None: a kind that claimants write themselves
                     break
             except Exception:
                 break
-            found[where] = ClaimResult(entry["was"], entry["ours"][0], tuple(sorted(set(entry["by"]) - {self.run})))
-        return found
+            results[value_key] = ClaimResult(entry["was"], entry["ours"][0], tuple(sorted(set(entry["by"]) - {self.run})))
+        return results
 
-    def release(self, kind: str, places: Iterable[str]) -> dict[str, ReleaseResult]:
+    def release(self, kind: str, keys: Iterable[str]) -> dict[str, ReleaseResult]:
         """Release this run's claims on these keys, leaving other runs' claims in force.
 
         Return the results by key, omitting values that no longer exist.
         """
-        wanted = [where for where in places if self.run in self.record.read()["things"].get(f"{kind} {where}", {"by": ()})["by"]]
-        if not wanted:
+        claimed_keys = [
+            value_key for value_key in keys if self.run in self.record.read()["things"].get(f"{kind} {value_key}", {"by": ()})["by"]
+        ]
+        if not claimed_keys:
             return {}
         with self.record.transaction() as content:
-            wanted = [where for where in wanted if f"{kind} {where}" in content["things"]]  # another run may have removed some meanwhile
-            results = self._release(content, self.run, kind, wanted)
+            claimed_keys = [
+                value_key for value_key in claimed_keys if f"{kind} {value_key}" in content["things"]
+            ]  # another run may have removed some meanwhile
+            results = self._release(content, self.run, kind, claimed_keys)
             self._drop_unused_lease(content)
         return results
 
@@ -158,17 +162,17 @@ class Claims:
         with self.record.transaction() as content:
             # Collect the keys to release, by kind.
             by_kind: dict[str, list[str]] = {}
-            for key, entry in content["things"].items():
+            for entry_name, entry in content["things"].items():
                 if run in entry["by"] or not entry["by"]:  # an entry without claims is left from an interrupted restore
-                    kind, _, where = key.partition(" ")
-                    by_kind.setdefault(kind, []).append(where)
-            for kind, places in by_kind.items():
+                    kind, _, value_key = entry_name.partition(" ")
+                    by_kind.setdefault(kind, []).append(value_key)
+            for kind, keys in by_kind.items():
                 if kind not in KINDS:
-                    failures += [f"{kind} {where}: only the version of Splitbrain that changed it can restore it" for where in places]
+                    failures += [f"{kind} {value_key}: only the version of Splitbrain that changed it can restore it" for value_key in keys]
                     continue
-                for where, dropped in self._release(content, run, kind, places).items():
-                    (failures if dropped.why else restored).append(
-                        f"{KINDS[kind].describe(where)}" + (f": {dropped.why}" if dropped.why else "")
+                for value_key, result in self._release(content, run, kind, keys).items():
+                    (failures if result.why else restored).append(
+                        f"{KINDS[kind].describe(value_key)}" + (f": {result.why}" if result.why else "")
                     )
             # After a failure the run stays in the record, so that another harness retries once its lease has expired.
             if not failures:
@@ -184,7 +188,7 @@ class Claims:
         content, now = self.record.read(), time.monotonic()
         if self._has_lease and self.run not in content["runs"]:
             raise LeaseLost
-        dead = [run for run, run_info in content["runs"].items() if run_info["until"] + GRACE_S < now and run != self.run]
+        dead_runs = [run for run, run_info in content["runs"].items() if run_info["until"] + GRACE_S < now and run != self.run]
         if self._has_lease:
             with self.record.transaction() as content:
                 self._extend_lease(content)
@@ -192,58 +196,60 @@ class Claims:
                     _prune_entries(content["things"])
                     self._prune_threshold = max(100, len(content["things"]))
         # This takes the lock itself, so it comes after the transaction above.
-        for run in dead:
+        for run in dead_runs:
             self.release_all(run)
 
-    def other_claimants(self, kind: str, where: str) -> list[str]:
+    def other_claimants(self, kind: str, value_key: str) -> list[str]:
         """Return the other runs that claim this value."""
-        entry = self.record.read()["things"].get(f"{kind} {where}", {"by": ()})
+        entry = self.record.read()["things"].get(f"{kind} {value_key}", {"by": ()})
         return sorted(set(entry["by"]) - {self.run})
 
-    def value(self, kind: str, where: str) -> Any:
+    def value(self, kind: str, value_key: str) -> Any:
         """Return the value that the claimants set last, or None if nobody claims it."""
-        return (self.record.read()["things"].get(f"{kind} {where}", {"ours": ()})["ours"] or [None])[-1]
+        return (self.record.read()["things"].get(f"{kind} {value_key}", {"ours": ()})["ours"] or [None])[-1]
 
     def own_claims(self, *kinds: str) -> list[tuple[str, str, Any]]:
         """Return (kind, key, request) for each of this run's claims of these kinds whose value still exists."""
         # `[::2]` drops the separator, leaving (kind, key).
-        found = [(*key.partition(" ")[::2], entry["by"][self.run]) for key, entry in self._entries() if self.run in entry["by"]]
-        return [each for each in found if each[0] in kinds and _exists(KINDS[each[0]], each[1])]
+        claims = [
+            (*entry_name.partition(" ")[::2], entry["by"][self.run]) for entry_name, entry in self._entries() if self.run in entry["by"]
+        ]
+        return [each for each in claims if each[0] in kinds and _exists(KINDS[each[0]], each[1])]
 
     def foreign_claims(self) -> list[tuple[str, str, list[str]]]:
         """Return (kind, key, run ids) for each value that other runs claim."""
-        found = [(*key.partition(" ")[::2], sorted(set(entry["by"]) - {self.run})) for key, entry in self._entries()]
-        return [(kind, where, runs) for kind, where, runs in found if runs]
+        claims = [(*entry_name.partition(" ")[::2], sorted(set(entry["by"]) - {self.run})) for entry_name, entry in self._entries()]
+        return [(kind, value_key, runs) for kind, value_key, runs in claims if runs]
 
     def _entries(self) -> list[tuple[str, Entry]]:
         return list(self.record.read()["things"].items())
 
-    def announce(self, what: str, value: Any, unless: Callable[[dict[str, Any]], str] = lambda others: "") -> str:
+    def announce(self, topic: str, value: Any, unless: Callable[[dict[str, Any]], str] = lambda others: "") -> str:
         """Publish `value` under a topic, to tell other harnesses of a fault that needs no restoring.
 
         An empty value withdraws the announcement. `unless` is called with the other runs' announcements while the record is locked. If it
         returns an objection, nothing is published and the objection is returned. Otherwise the result is "".
         """
-        if self.record.read()["runs"].get(self.run, {}).get(what) == (value or None):
+        if self.record.read()["runs"].get(self.run, {}).get(topic) == (value or None):
             return ""
         with self.record.transaction() as content:
-            if objection := unless(self._announced(content, what)):
+            if objection := unless(self._announced(content, topic)):
                 return objection
             self._extend_lease(content)
-            content["runs"][self.run][what] = value
+            content["runs"][self.run][topic] = value
             if not value:
-                del content["runs"][self.run][what]
+                del content["runs"][self.run][topic]
             self._drop_unused_lease(content)
         return ""
 
-    def announced(self, what: str) -> dict[str, Any]:
+    def announced(self, topic: str) -> dict[str, Any]:
         """Return what other live runs have announced under a topic, by run id."""
-        return self._announced(self.record.read(), what)
+        return self._announced(self.record.read(), topic)
 
-    def _announced(self, content: RecordContent, what: str) -> dict[str, Any]:
+    def _announced(self, content: RecordContent, topic: str) -> dict[str, Any]:
         now = time.monotonic()
-        found = {run: run_info for run, run_info in content["runs"].items() if what in run_info and run != self.run}
-        return {run: run_info[what] for run, run_info in found.items() if run_info["until"] + GRACE_S > now}
+        announcing_runs = {run: run_info for run, run_info in content["runs"].items() if topic in run_info and run != self.run}
+        return {run: run_info[topic] for run, run_info in announcing_runs.items() if run_info["until"] + GRACE_S > now}
 
     def _extend_lease(self, content: RecordContent) -> None:
         self._has_lease = True
@@ -256,45 +262,45 @@ class Claims:
             content["runs"].pop(self.run, None)
             self._has_lease = False
 
-    def _release(self, content: RecordContent, run: str, kind: str, places: Iterable[str]) -> dict[str, ReleaseResult]:
+    def _release(self, content: RecordContent, run: str, kind: str, keys: Iterable[str]) -> dict[str, ReleaseResult]:
         """Release a run's claims on these keys, and write the values that result. The caller holds the record's lock."""
         value_kind, entries = KINDS[kind], content["things"]
-        values: dict[str, Any] = {}
-        wanted: dict[str, Any] = {}
+        planned_values: dict[str, Any] = {}
+        removed_requests: dict[str, Any] = {}
         ended: dict[str, Entry] = {}
         # First remove the claims and plan the new values, without writing any.
-        for where in places:
-            known = entries[f"{kind} {where}"]
-            wanted[where] = known["by"].pop(run, None)
+        for value_key in keys:
+            old_entry = entries[f"{kind} {value_key}"]
+            removed_requests[value_key] = old_entry["by"].pop(run, None)
             try:
-                entry, _ = _refresh_entry(value_kind, where, entries)
+                entry, _ = _refresh_entry(value_kind, value_key, entries)
             except Exception:  # the value is unreadable; the attempt to write it reports why
-                entry = known
+                entry = old_entry
             if entry is None:
-                ended[where] = known  # the process is gone, but its children may have inherited the value
+                ended[value_key] = old_entry  # the process is gone, but its children may have inherited the value
             else:
-                values[where] = _plan_value(value_kind, entry, True)
+                planned_values[value_key] = _plan_value(value_kind, entry, True)
         # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish
         # restoring.
         self.record.save(content)
         # Then write the values. `why` is "" on success, the reason on failure, and None if the value has ceased to exist.
         results = {}
-        for where, value in values.items():
-            entry = entries[f"{kind} {where}"]
+        for value_key, value in planned_values.items():
+            entry = entries[f"{kind} {value_key}"]
             others, previous_values = tuple(sorted(entry["by"])), list(entry["ours"])
-            why = _write_value(value_kind, where, entries, value)
+            why = _write_value(value_kind, value_key, entries, value)
             if why:
-                if wanted[where] is not None:  # otherwise the entry has no claims, which also causes a retry
-                    entry["by"][run] = wanted[where]  # put the claim back, so that the next cleanup retries
+                if removed_requests[value_key] is not None:  # otherwise the entry has no claims, which also causes a retry
+                    entry["by"][run] = removed_requests[value_key]  # put the claim back, so that the next cleanup retries
             elif not others:
                 # The last claim has ended. Keep the values that we had set: they identify the children that inherited them.
-                ended[where] = {**entry, "ours": previous_values}
-                entries.pop(f"{kind} {where}", None)
+                ended[value_key] = {**entry, "ours": previous_values}
+                entries.pop(f"{kind} {value_key}", None)
             if why is not None:
-                results[where] = ReleaseResult(value, others, bool(entry.get("owners")), why)
+                results[value_key] = ReleaseResult(value, others, bool(entry.get("owners")), why)
         # Finally restore the children that inherited a value on which no claim is left.
-        for where, why in value_kind.restore_children(ended, entries).items() if ended else ():
-            results[where] = ReleaseResult(None, (), False, why)
+        for value_key, why in value_kind.restore_children(ended, entries).items() if ended else ():
+            results[value_key] = ReleaseResult(None, (), False, why)
         return results
 
 
@@ -303,60 +309,60 @@ def _needs_cleanup(content: RecordContent, run: str) -> bool:
     return run in content["runs"] or any(run in entry["by"] or not entry["by"] for entry in content["things"].values())
 
 
-def _refresh_entry(value_kind: ValueKind, where: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
+def _refresh_entry(value_kind: ValueKind, value_key: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
     """Create or update the entry for a value. Return (the entry, whether the value must be recomputed).
 
     The entry is None if the value no longer exists.
     """
-    key = f"{value_kind.name} {where}"
-    entry = entries.get(key)
+    entry_name = f"{value_kind.name} {value_key}"
+    entry = entries.get(entry_name)
     try:
-        now = value_kind.read(where)
+        current = value_kind.read(value_key)
         if entry is None:
-            entry = entries[key] = {"was": value_kind.original(where, now, entries), "ours": [], "by": {}}
-        elif value_kind.watched and entry["ours"] and now not in (entry["was"], *entry["ours"]):
+            entry = entries[entry_name] = {"was": value_kind.original(value_key, current, entries), "ours": [], "by": {}}
+        elif value_kind.watched and entry["ours"] and current not in (entry["was"], *entry["ours"]):
             # No harness set this value, so its owner did. Wait in case the owner is about to write a second file of the same
             # control group, then adopt the result as the new original.
             time.sleep(OWNER_SETTLE_S)
-            entry["was"], entry["owners"] = value_kind.read(where), True
+            entry["was"], entry["owners"] = value_kind.read(value_key), True
             return entry, True
     except GONE_ERRORS:
-        entries.pop(key, None)
+        entries.pop(entry_name, None)
         return None, False
     return entry, not entry["ours"]
 
 
-def _plan_value(value_kind: ValueKind, entry: Entry, changed: bool) -> Any:
+def _plan_value(value_kind: ValueKind, entry: Entry, must_recompute: bool) -> Any:
     """Return the value to set, and add it to the entry's "ours". Without claims, that is the original.
 
     The claims are combined again only if `must_recompute` is true. Otherwise the value that was planned last is kept.
     """
     value = entry["was"]
     if entry["by"]:
-        value = value_kind.combine(value, list(entry["by"].values())) if changed else entry["ours"][-1]
+        value = value_kind.combine(value, list(entry["by"].values())) if must_recompute else entry["ours"][-1]
     # Keep the previous value too: until the write has happened, either may be in force.
     entry["ours"] = [*entry["ours"][-1:], value]
     return value
 
 
-def _write_value(value_kind: ValueKind, where: str, entries: dict[str, Entry], value: Any) -> str | None:
+def _write_value(value_kind: ValueKind, value_key: str, entries: dict[str, Entry], value: Any) -> str | None:
     """Write a value unless it is already set. Return "" on success, the reason on failure, or None if it no longer exists."""
-    key = f"{value_kind.name} {where}"
+    entry_name = f"{value_kind.name} {value_key}"
     try:
-        if value is not None and value_kind.read(where) != value:
-            value_kind.write(where, value)
-        entries[key]["ours"] = [value]  # the write is complete, so the previous value can no longer be in force
+        if value is not None and value_kind.read(value_key) != value:
+            value_kind.write(value_key, value)
+        entries[entry_name]["ours"] = [value]  # the write is complete, so the previous value can no longer be in force
     except GONE_ERRORS:
-        entries.pop(key, None)
+        entries.pop(entry_name, None)
         return None
     except Exception as error:
         return format_error(error)
     return ""
 
 
-def _exists(value_kind: ValueKind, where: str) -> bool:
+def _exists(value_kind: ValueKind, value_key: str) -> bool:
     try:
-        value_kind.read(where)
+        value_kind.read(value_key)
     except GONE_ERRORS:
         return False
     except OSError:
@@ -366,10 +372,10 @@ def _exists(value_kind: ValueKind, where: str) -> bool:
 
 def _prune_entries(entries: dict[str, Entry]) -> None:
     """Remove the entries of values that no longer exist."""
-    for key in list(entries):
-        kind, _, where = key.partition(" ")
-        if kind in KINDS and not _exists(KINDS[kind], where):
-            del entries[key]
+    for entry_name in list(entries):
+        kind, _, value_key = entry_name.partition(" ")
+        if kind in KINDS and not _exists(KINDS[kind], value_key):
+            del entries[entry_name]
 
 
 class ReleaseSummary(NamedTuple):
@@ -379,12 +385,12 @@ class ReleaseSummary(NamedTuple):
     notes: list[str]
 
 
-def summarize_release(node: str, *ended: Mapping[str, ReleaseResult], still: str = "limits it") -> ReleaseSummary:
+def summarize_release(node: str, *results: Mapping[str, ReleaseResult], still: str = "limits it") -> ReleaseSummary:
     """Summarize the results of releasing a node's claims. `still` completes the note "another harness still ..."."""
-    all_results = [dropped for each in ended for dropped in each.values()]
-    failures = [f"{node}: {dropped.why}" for dropped in all_results if dropped.why]
-    others = sorted({run for dropped in all_results for run in dropped.others})
+    all_results = [result for each in results for result in each.values()]
+    failures = [f"{node}: {result.why}" for result in all_results if result.why]
+    others = sorted({run for result in all_results for run in result.others})
     notes = [f"another harness (run {', '.join(others)}) still {still}"] if others else []
-    if any(dropped.owners for dropped in all_results):
+    if any(result.owners for result in all_results):
         notes.append("its owner set another limit meanwhile" + ("" if others else ", which is in force now"))
     return ReleaseSummary(failures, notes)

@@ -22,25 +22,25 @@ class ValueKind:
     name = ""
     watched = True  # whether a value that no harness set is taken as the owner's change, and so as the new original
 
-    def read(self, where: str) -> Any:
+    def read(self, key: str) -> Any:
         """Return the current value in a form that JSON can store."""
         raise NotImplementedError
 
-    def write(self, where: str, value: Any) -> None:
+    def write(self, key: str, value: Any) -> None:
         """Set the value. Raise OSError on failure."""
         raise NotImplementedError
 
-    def combine(self, was: Any, wants: list[Any]) -> Any:
+    def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return the value to set, given the original and the claimants' requests, or None if the claimants write it themselves."""
         raise NotImplementedError
 
-    def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
+    def original(self, key: str, current: Any, entries: Mapping[str, Entry]) -> Any:
         """Return the value to restore later, for a value that nobody claims yet.
 
         By default that is the current value. A kind overrides this if a process may have inherited the value from one that we changed.
         `entries` has all entries of the shared record.
         """
-        return now
+        return current
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
         """Restore processes that inherited a value whose claims have all ended. Return the reasons for failures, by key.
@@ -49,9 +49,9 @@ class ValueKind:
         """
         return {}
 
-    def describe(self, where: str) -> str:
+    def describe(self, key: str) -> str:
         """Return the value's name for messages."""
-        return f"{self.name} of {where}"
+        return f"{self.name} of {key}"
 
 
 KINDS: dict[str, ValueKind] = {}

@@ -35,14 +35,14 @@ class Ledger:
         self.group_users: dict[str, set[tuple[str, str]]] = {}  # control group that we made -> its users (controller, node)
         self._pipe = pipe
 
-    def record(self, what: str, *details: Any) -> None:
+    def record(self, record_type: str, *details: Any) -> None:
         """Apply a record to this ledger and send it to the watchdog. `apply_record` lists the types and their details."""
-        self.apply_record({"note": what, "details": list(details)})
-        self.send({"note": what, "details": list(details)})
+        self.apply_record({"note": record_type, "details": list(details)})
+        self.send({"note": record_type, "details": list(details)})
 
-    def record_change(self, kind: str, key: str, how: Any) -> None:
+    def record_change(self, kind: str, key: str, undo_data: Any) -> None:
         """Record a change that is about to be made. The undo function of `kind` gets `key` and `undo_data`, which must be JSON data."""
-        self.record("did", kind, key, how)
+        self.record("did", kind, key, undo_data)
 
     def record_undone(self, kind: str, key: str) -> None:
         """Record that a change has been undone."""
@@ -52,15 +52,15 @@ class Ledger:
         """Send a heartbeat to the watchdog."""
         self.send({"beat": 1})
 
-    def send(self, line: dict[str, Any]) -> None:
+    def send(self, message: dict[str, Any]) -> None:
         """Send one line to the watchdog. Errors are ignored: the agent notices a dead watchdog through their other pipe."""
         if self._pipe is not None:
             try:
-                os.write(self._pipe, json.dumps(line).encode() + b"\n")
+                os.write(self._pipe, json.dumps(message).encode() + b"\n")
             except OSError:
                 pass
 
-    def apply_record(self, line: dict[str, Any]) -> None:
+    def apply_record(self, message: dict[str, Any]) -> None:
         """Apply one record, {"note": its type, "details": [...]}, to this ledger.
 
         The types and their details:
@@ -69,13 +69,13 @@ class Ledger:
             did     the kind, key and undo data of a change that is about to be made
             undid   the kind and key of a change that has been undone
         """
-        what, details = line["note"], line["details"]
-        if what == "run":
-            self.run, self.lease_s, *place = details
-            self.claims.configure(self.run, self.lease_s, *place)
-        elif what == "did":
+        record_type, details = message["note"], message["details"]
+        if record_type == "run":
+            self.run, self.lease_s, *record_folder = details
+            self.claims.configure(self.run, self.lease_s, *record_folder)
+        elif record_type == "did":
             self.changes[details[0], details[1]] = details[2]
-        elif what == "undid":
+        elif record_type == "undid":
             self.changes.pop((details[0], details[1]), None)
 
     def undo(self) -> list[str]:
@@ -91,9 +91,9 @@ class Ledger:
     def _undo_changes(self) -> list[str]:
         failures = []
         # Newest first, because a later change may depend on an earlier one.
-        for (kind, key), how in reversed(list(self.changes.items())):
+        for (kind, key), undo_data in reversed(list(self.changes.items())):
             try:
-                UNDO_FUNCTIONS[kind](key, how)
+                UNDO_FUNCTIONS[kind](key, undo_data)
                 self.changes.pop((kind, key), None)
             except Exception as error:  # one failure must not keep the older changes in effect
                 failures.append(f"{kind} of {key} was not undone: {format_error(error)}")

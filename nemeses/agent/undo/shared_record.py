@@ -52,8 +52,8 @@ class SharedRecord:
     The attribute `place` is the folder's path.
     """
 
-    def __init__(self, place: str = "") -> None:
-        self.place = shared_folder(place == HOST) if place in ("", HOST) else place
+    def __init__(self, path: str = "") -> None:
+        self.place = shared_folder(path == HOST) if path in ("", HOST) else path
         self._file = f"{self.place}/record"
         self._cached_version: tuple[int, int] = (0, 0)
         self._content: RecordContent = empty_content()
@@ -76,7 +76,7 @@ class SharedRecord:
 
         Changes are saved when the block ends without an exception. Call `save` to write them earlier.
         """
-        folder = self._lock()
+        folder_fd = self._lock()
         try:
             try:
                 with open(self._file, "rb") as file:
@@ -89,7 +89,7 @@ class SharedRecord:
             if json.dumps(content) != before or not (content["runs"] or content["things"]):
                 self.save(content)
         finally:
-            os.close(folder)
+            os.close(folder_fd)
 
     def save(self, content: RecordContent) -> None:
         """Write the content, or remove the record if it is empty.
@@ -113,26 +113,26 @@ class SharedRecord:
             with contextlib.suppress(FileExistsError):
                 os.mkdir(self.place, 0o700)
             try:
-                folder = os.open(self.place, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+                folder_fd = os.open(self.place, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
             except FileNotFoundError:
                 continue  # another run has just removed the empty record
             try:
-                status = os.fstat(folder)
+                status = os.fstat(folder_fd)
                 # Anyone can create this folder in shared memory, and we write the values found in it, possibly as root.
                 if status.st_uid != os.geteuid() or stat.S_IMODE(status.st_mode) & 0o022:
                     raise PermissionError(1, f"{self.place} belongs to another user, who could change the values that we restore")
-                while not _try_lock(folder):
+                while not _try_lock(folder_fd):
                     if time.monotonic() > deadline:
                         raise TimeoutError(110, f"another harness has held {self.place} for {scale_timeout(LOCK_TIMEOUT_S):g} s")
                     time.sleep(LOCK_RETRY_S)
                 # The previous holder may have removed the folder while we waited. A lock on a removed folder excludes nobody,
                 # so in that case start over.
-                if _is_same_folder(folder, self.place):
-                    return folder
+                if _is_same_folder(folder_fd, self.place):
+                    return folder_fd
             except BaseException:
-                os.close(folder)
+                os.close(folder_fd)
                 raise
-            os.close(folder)
+            os.close(folder_fd)
 
 
 def empty_content() -> RecordContent:
@@ -140,20 +140,20 @@ def empty_content() -> RecordContent:
     return {"runs": {}, "things": {}}
 
 
-def _try_lock(folder: int) -> bool:
+def _try_lock(folder_fd: int) -> bool:
     """Try to lock the folder without blocking, and return True on success."""
     try:
-        fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(folder_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True
 
 
-def _is_same_folder(folder: int, place: str) -> bool:
+def _is_same_folder(folder_fd: int, path: str) -> bool:
     """Return True if `path` still refers to the open folder."""
     try:
-        at_path = os.stat(place)
+        at_path = os.stat(path)
     except FileNotFoundError:
         return False
-    opened = os.fstat(folder)
+    opened = os.fstat(folder_fd)
     return (at_path.st_dev, at_path.st_ino) == (opened.st_dev, opened.st_ino)

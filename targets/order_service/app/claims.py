@@ -31,9 +31,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Sell units by claims."""
     databases = list(node.replicas.peers)
 
-    async def sell(offer: str, order: str, found: Offer, deadline: float) -> int:
+    async def sell(offer: str, order: str, current: Offer, deadline: float) -> int:
         """Claim a free unit for this order and return it."""
-        for unit in sorted(found.free, key=lambda unit: unit_preference(order, unit)):
+        for unit in sorted(current.free, key=lambda unit: unit_preference(order, unit)):
             if await claim(f"{offer}/{unit}", order, deadline) == order:
                 return unit
         raise Failure(f"{offer} is sold out", definite=True)
@@ -56,14 +56,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             commands = [["SET", place, order, "NX"], ["GET", place]]
             asking = node.replicas.ask(databases, {"op": "commands", "commands": commands}, deadline)
             # Wait for a majority of answers, and then for one more at a time, until one name has a majority.
-            for answers in range(majority(len(databases)), len(databases) + 1):
+            for answer_count in range(majority(len(databases)), len(databases) + 1):
                 try:
-                    claimants = [answer["replies"][1] for answer in (await asking.enough(answers)).values()]
+                    claimants = [answer["replies"][1] for answer in (await asking.enough(answer_count)).values()]
                 except NoQuorum as error:
                     raise Failure(f"the owner of {unit} is unknown: {error}", definite=True) from None
-                first, votes = Counter(claimants).most_common(1)[0]
+                front_runner, votes = Counter(claimants).most_common(1)[0]
                 if votes >= majority(len(databases)):
-                    return str(first)
+                    return str(front_runner)
             # All databases have answered and no name has a majority. The keys never change, so this round has no winner.
             node.count("claims withdrawn")
         raise AssertionError("rounds never end")

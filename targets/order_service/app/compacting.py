@@ -21,23 +21,23 @@ State = dict[str, list[Any]]  # a database's copy of an offer: JSON of an entry 
 
 def union_of(states: list[State]) -> State:
     """Return the union of these copies."""
-    return {text: entry for state in states for text, entry in state.items()}
+    return {entry_json: entry for state in states for entry_json, entry in state.items()}
 
 
 def superseded(states: list[State]) -> set[str]:
     """Return the JSON of each version, in any of these copies, that is older than a version of the same order that all copies have."""
     # For each order, find the greatest tag among the versions that every copy has.
     newest: dict[str, list[Any]] = {}
-    for text in set.intersection(*(set(state) for state in states)):
-        if states[0][text][0] == "changed":
-            _, order, _, tag = states[0][text]
+    for entry_json in set.intersection(*(set(state) for state in states)):
+        if states[0][entry_json][0] == "changed":
+            _, order, _, tag = states[0][entry_json]
             newest[order] = tag if order not in newest else max(newest[order], tag)
     # Any version below that tag is obsolete, whichever copy has it.
-    changes = [(text, entry) for text, entry in union_of(states).items() if entry[0] == "changed"]
-    return {text for text, (_, order, _, tag) in changes if order in newest and tag < newest[order]}
+    changes = [(entry_json, entry) for entry_json, entry in union_of(states).items() if entry[0] == "changed"]
+    return {entry_json for entry_json, (_, order, _, tag) in changes if order in newest and tag < newest[order]}
 
 
-def compact_periodically(node: Node, interval_s: float, old: Callable[[list[State]], set[str]]) -> None:
+def compact_periodically(node: Node, interval_s: float, select_obsolete: Callable[[list[State]], set[str]]) -> None:
     """Periodically compact the offers for which this instance sent entries.
 
     `select_obsolete` gets the offer's copies from the databases that answered, and returns the entries to remove.
@@ -52,21 +52,21 @@ def compact_periodically(node: Node, interval_s: float, old: Callable[[list[Stat
 
     async def compact(offer: str) -> None:
         touched.discard(offer)  # before checking it, so that concurrent writes lead to another check
-        end = time.monotonic() + ROUND_TIMEOUT_S
-        answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, end).all()
+        deadline = time.monotonic() + ROUND_TIMEOUT_S
+        answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, deadline).all()
         copies = [answer["state"] for answer in answers.values()]
         # Check the offer again in the next round, until all databases answer and none has an old version.
         if superseded([union_of(copies)]) or len(copies) < len(databases):
             touched.add(offer)  # the removal may not arrive, the new version is not everywhere yet, or a database is down
-        if obsolete := old(copies):
-            await node.replicas.ask(databases, {"op": "commands", "commands": [["SREM", f"gset/{offer}", *obsolete]]}, end).all()
+        if obsolete := select_obsolete(copies):
+            await node.replicas.ask(databases, {"op": "commands", "commands": [["SREM", f"gset/{offer}", *obsolete]]}, deadline).all()
             node.count("entries compacted", len(obsolete))
 
     async def mark_all() -> None:
         """Mark all offers at the start, since the instance that sent an offer's last entries may have been killed."""
-        while not (found := await fetch_checksums(node)):
+        while not (checksums := await fetch_checksums(node)):
             pass  # no database answered within REPORT_TIMEOUT_S
-        touched.update(offer for held in found.values() for offer in held)
+        touched.update(offer for by_offer in checksums.values() for offer in by_offer)
 
     async def run_forever() -> None:
         node.replicas.start(mark_all())

@@ -21,18 +21,18 @@ class Entries:
     def __init__(self, node: Node) -> None:
         self.node = node
 
-    async def write(self, offer: str, order: str, text: Any, found: Offer, deadline: float) -> None:
+    async def write(self, offer: str, order: str, text: Any, current: Offer, deadline: float) -> None:
         """Add a version of the order's text that follows the one in `current`, the offer as just read."""
         node = self.node
         # `texts[order]` is (tag, text), and a tag begins with its timestamp.
-        if order in found.texts:
-            node.stamps.observe(found.texts[order][0][0])
+        if order in current.texts:
+            node.stamps.observe(current.texts[order][0][0])
         tag = node.cells.new_tag(node.stamps.next())
-        await node.shared["shop"].write(offer, [*found.entries(order), ["changed", order, text, tag]], deadline)
+        await node.shared["shop"].write(offer, [*current.entries(order), ["changed", order, text, tag]], deadline)
 
-    async def texts(self, offer: str, found: Offer, deadline: float) -> dict[str, Any]:
+    async def texts(self, offer: str, current: Offer, deadline: float) -> dict[str, Any]:
         """Return the current text of each order."""
-        return {order: text for order, (_, text) in found.texts.items()}
+        return {order: text for order, (_, text) in current.texts.items()}
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:

@@ -25,21 +25,21 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def repair(offer: str, databases: list[str]) -> None:
         """Give each of these databases all entries that the others have for an offer."""
-        end = time.monotonic() + REPAIR_TIMEOUT_S
-        answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, end).all()
+        deadline = time.monotonic() + REPAIR_TIMEOUT_S
+        answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, deadline).all()
         union = node.coordinator.joined("gset", answers)
         for name, answer in answers.items():
             lacking = {text: entry for text, entry in union.items() if text not in answer["state"]}
             if lacking:
-                await node.replicas.ask([name], {"op": "join", "kind": "gset", "key": offer, "state": lacking}, end).all()
+                await node.replicas.ask([name], {"op": "join", "kind": "gset", "key": offer, "state": lacking}, deadline).all()
                 node.count("entries repaired", len(lacking))
 
     async def run_forever() -> None:
         while True:
             await asyncio.sleep(float(settings["interval"]) * random.uniform(0.7, 1.3))  # so that instances do not all start at once
-            found = await fetch_checksums(node)
-            for offer in differing_offers(found):
-                await repair(offer, list(found))  # without unreachable ones: each offer would wait for them
+            checksums = await fetch_checksums(node)
+            for offer in differing_offers(checksums):
+                await repair(offer, list(checksums))  # without unreachable ones: each offer would wait for them
             node.count("full repairs")
 
     node.background.append(run_forever)

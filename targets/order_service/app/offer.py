@@ -40,13 +40,13 @@ def fold_offer(state: dict[str, list[Any]]) -> Offer | None:
     offered: list[list[Any]] = []
     placed: dict[str, int] = {}
     texts: dict[str, tuple[Tag, Any]] = {}
-    for what, *rest in state.values():
-        if what == "offered":
-            offered.append(rest)
-        elif what == "placed":
-            placed[rest[0]] = rest[1]
-        elif what == "changed":
-            order, text, tag = rest
+    for entry_type, *fields in state.values():
+        if entry_type == "offered":
+            offered.append(fields)
+        elif entry_type == "placed":
+            placed[fields[0]] = fields[1]
+        elif entry_type == "changed":
+            order, text, tag = fields
             texts[order] = max(texts.get(order, (tag, text)), (tag, text), key=lambda version: version[0])
     if not offered:
         return None

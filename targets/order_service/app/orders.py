@@ -43,12 +43,12 @@ class Shop:
         """Return the offer as r databases know it, or None."""
         return fold_offer(await self.node.coordinator.fetch(self.plan(offer), "gset", offer, deadline))
 
-    async def there(self, offer: str, deadline: float) -> Offer:
+    async def read_existing(self, offer: str, deadline: float) -> Offer:
         """Return the offer. Raise Failure if it does not exist."""
-        found = await self.read(offer, deadline)
-        if found is None:
+        current = await self.read(offer, deadline)
+        if current is None:
             raise Failure(f"there is no offer {offer}", definite=True)
-        return found
+        return current
 
     async def write(self, offer: str, entries: list[list[Any]], deadline: float) -> None:
         """Store the entries, and return when w databases have them."""
@@ -60,12 +60,12 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Add the operations offer {offer, units, closes}, order {offer, order}, change {offer, order, text} and orders {offers}."""
     shop = node.shared["shop"] = Shop(node)
 
-    def require_fields(message: Message, **kinds: type) -> list[Any]:
+    def require_fields(message: Message, **field_types: type) -> list[Any]:
         """Return the request's fields if they have these types; otherwise refuse the request and log it."""
-        for name, kind in kinds.items():
-            if not isinstance(message.get(name), kind) or isinstance(message[name], bool):
-                raise node.refusal(f"{message.get('op')} needs {name}, a {kind.__name__}, not {str(message.get(name))[:80]!r}")
-        return [message[name] for name in kinds]
+        for name, field_type in field_types.items():
+            if not isinstance(message.get(name), field_type) or isinstance(message[name], bool):
+                raise node.refusal(f"{message.get('op')} needs {name}, a {field_type.__name__}, not {str(message.get(name))[:80]!r}")
+        return [message[name] for name in field_types]
 
     async def offer(message: Message, deadline: float) -> None:
         name, units, closes = require_fields(message, offer=str, units=int, closes=float)
@@ -74,11 +74,11 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         # Only NaN differs from itself.
         if closes != closes:
             raise node.refusal("an offer's end must be a time, not NaN")
-        found = await shop.read(name, deadline)
+        current = await shop.read(name, deadline)
         # The terms that count are the existing ones, or else those that win among concurrent requests. Repeating a request
         # with the same terms succeeds.
-        if found is not None:
-            terms = [found.units, found.closes]
+        if current is not None:
+            terms = [current.units, current.closes]
         else:
             terms = json.loads(await node.shared["opening"](name, json.dumps([units, closes]), deadline))
         if terms != [units, closes]:
@@ -88,21 +88,21 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def order(message: Message, deadline: float) -> int:
         """Place the order and return its unit."""
         name, buyer = require_fields(message, offer=str, order=str)
-        found = await shop.there(name, deadline)
-        if buyer not in found.placed:  # else it is a retry
-            if why := node.shared["closed"](found.closes):
+        current = await shop.read_existing(name, deadline)
+        if buyer not in current.placed:  # else it is a retry
+            if why := node.shared["closed"](current.closes):
                 raise Failure(f"{name} is over: {why}", definite=True)
-            found.placed[buyer] = await node.shared["selling"](name, buyer, found, deadline)
+            current.placed[buyer] = await node.shared["selling"](name, buyer, current, deadline)
         # A retry writes too: the first attempt may have reached fewer than w databases.
-        await shop.write(name, found.entries(buyer), deadline)
-        return found.placed[buyer]
+        await shop.write(name, current.entries(buyer), deadline)
+        return current.placed[buyer]
 
     async def change(message: Message, deadline: float) -> None:
         name, buyer = require_fields(message, offer=str, order=str)
-        found = await shop.there(name, deadline)
-        if buyer not in found.placed:
+        current = await shop.read_existing(name, deadline)
+        if buyer not in current.placed:
             raise Failure(f"{name} has no order {buyer}", definite=True)
-        await node.shared["changes"].write(name, buyer, message.get("text"), found, deadline)
+        await node.shared["changes"].write(name, buyer, message.get("text"), current, deadline)
 
     async def orders(message: Message, deadline: float) -> dict[str, Any]:
         """Return offer -> order -> {"unit", "text"}, with null for an offer that does not exist."""
@@ -110,10 +110,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return dict(zip(names, await asyncio.gather(*(orders_of(name, deadline) for name in names))))
 
     async def orders_of(name: str, deadline: float) -> dict[str, Any] | None:
-        found = await shop.read(name, deadline)
-        if found is None:
+        current = await shop.read(name, deadline)
+        if current is None:
             return None
-        texts = await node.shared["changes"].texts(name, found, deadline)
-        return {buyer: {"unit": unit, "text": texts.get(buyer)} for buyer, unit in found.placed.items()}
+        texts = await node.shared["changes"].texts(name, current, deadline)
+        return {buyer: {"unit": unit, "text": texts.get(buyer)} for buyer, unit in current.placed.items()}
 
     node.client_ops.update(offer=offer, order=order, change=change, orders=orders)

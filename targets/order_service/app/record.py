@@ -20,16 +20,16 @@ class Records:
     def __init__(self, node: Node) -> None:
         self.node = node
 
-    async def write(self, offer: str, order: str, text: Any, found: Offer, deadline: float) -> None:
+    async def write(self, offer: str, order: str, text: Any, current: Offer, deadline: float) -> None:
         """Overwrite the text."""
         plan = self.node.levels.plan(offer, {})
         await self.node.coordinator.store(plan, "record", f"{offer}/{order}", text, deadline)
 
-    async def texts(self, offer: str, found: Offer, deadline: float) -> dict[str, Any]:
+    async def texts(self, offer: str, current: Offer, deadline: float) -> dict[str, Any]:
         """Return the text of each order, read from r databases."""
         plan = self.node.shared["shop"].plan(offer)
-        read = (self.node.coordinator.fetch(plan, "record", f"{offer}/{order}", deadline) for order in found.placed)
-        return dict(zip(found.placed, await asyncio.gather(*read)))
+        reads = (self.node.coordinator.fetch(plan, "record", f"{offer}/{order}", deadline) for order in current.placed)
+        return dict(zip(current.placed, await asyncio.gather(*reads)))
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:

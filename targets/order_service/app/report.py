@@ -35,27 +35,27 @@ async def fetch_checksums(node: Node) -> dict[str, dict[str, str]]:
     """Return database -> offer -> checksum, for the databases that answer."""
     message = {"op": "commands", "commands": [["EVAL", ALL_CHECKSUMS_SCRIPT, 0]]}
     answers = await node.replicas.ask(list(node.replicas.peers), message, time.monotonic() + REPORT_TIMEOUT_S).all()
-    found = {}
+    by_database = {}
     for name, answer in answers.items():
         flat = answer["replies"][0]  # [key, checksum, key, checksum, ...], where a key is "gset/OFFER"
-        found[name] = {redis_key.partition("/")[2]: value for redis_key, value in zip(flat[::2], flat[1::2])}
-    return found
+        by_database[name] = {redis_key.partition("/")[2]: value for redis_key, value in zip(flat[::2], flat[1::2])}
+    return by_database
 
 
-def differing_offers(found: dict[str, dict[str, str]]) -> list[str]:
+def differing_offers(by_database: dict[str, dict[str, str]]) -> list[str]:
     """Return the offers whose checksums differ between databases, given the result of `fetch_checksums`."""
-    offers = sorted({offer for checksums in found.values() for offer in checksums})
-    return [offer for offer in offers if len({checksums.get(offer) for checksums in found.values()}) > 1]
+    offers = sorted({offer for checksums in by_database.values() for offer in checksums})
+    return [offer for offer in offers if len({checksums.get(offer) for checksums in by_database.values()}) > 1]
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Add the operation report, which returns {"databases": {name: number of offers}, "apart": [offers that differ]}."""
 
     async def report(message: Message, deadline: float) -> dict[str, Any]:
-        found = await fetch_checksums(node)
+        by_database = await fetch_checksums(node)
         return {
-            "databases": {name: len(found.get(name, {})) for name in node.replicas.peers if name in found},
-            "apart": differing_offers(found),
+            "databases": {name: len(by_database.get(name, {})) for name in node.replicas.peers if name in by_database},
+            "apart": differing_offers(by_database),
         }
 
     node.client_ops["report"] = report

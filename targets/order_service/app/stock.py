@@ -17,10 +17,10 @@ from .offer import Offer
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Sell units by reading and then writing."""
 
-    async def sell(offer: str, order: str, found: Offer, deadline: float) -> int:
-        if not found.free:
+    async def sell(offer: str, order: str, current: Offer, deadline: float) -> int:
+        if not current.free:
             raise Failure(f"{offer} is sold out", definite=True)
-        return found.free[0]
+        return current.free[0]
 
     async def accept_terms(offer: str, terms: str, deadline: float) -> str:
         return terms

@@ -62,10 +62,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     def now() -> Interval | None:
         # Sample this machine's wall clock like a server's, between two monotonic readings.
-        before, own = time.monotonic(), time.time()
-        at = time.monotonic()
-        record_sample(node.name, Sample(own, before, at))
-        return agreed_interval([sample.at(at) for sample in samples.values()], need) if len(jumped) < need else None
+        before, wall = time.monotonic(), time.time()
+        after = time.monotonic()
+        record_sample(node.name, Sample(wall, before, after))
+        return agreed_interval([sample.at(after) for sample in samples.values()], need) if len(jumped) < need else None
 
     async def ask(name: str) -> None:
         sent = time.monotonic()

@@ -48,37 +48,37 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def put(message: Message, value: Any, deleted: bool, deadline: float) -> None:
         key = message["key"]
-        names = replicas_of(key, message)
+        replicas = replicas_of(key, message)
         # Phase 1: learn the greatest tag of a majority, which is at least that of every completed write.
-        greatest, _ = await majorities.query(names, "lww", key, deadline)
+        newest_state, _ = await majorities.query(replicas, "lww", key, deadline)
         # Phase 2: store under a greater tag. A state is [tag, value, deleted], and a tag begins with its number.
-        tag = node.cells.new_tag(greatest[0][0] + 1)
-        await majorities.store(names, 0, "lww", key, kind_lww.write(tag, value, deleted), deadline, len(names))
+        tag = node.cells.new_tag(newest_state[0][0] + 1)
+        await majorities.store(replicas, 0, "lww", key, kind_lww.write(tag, value, deleted), deadline, len(replicas))
 
     async def add(message: Message, deadline: float) -> None:
         name = message["name"]
-        names = replicas_of(name, message)
-        await majorities.store(names, 0, "gset", name, kind_gset.write(message["element"]), deadline, len(names))
+        replicas = replicas_of(name, message)
+        await majorities.store(replicas, 0, "gset", name, kind_gset.write(message["element"]), deadline, len(replicas))
 
     async def read(message: Message, deadline: float) -> Any:
         key = message["key"]
-        names = replicas_of(key, message)
-        state, holders = await majorities.query(names, "lww", key, deadline)
+        replicas = replicas_of(key, message)
+        state, holders = await majorities.query(replicas, "lww", key, deadline)
         # The state may come from an unfinished write. Unless a majority holds it, a later read could return an older value.
-        await majorities.write_back(names, holders, "lww", key, state, deadline)
+        await majorities.write_back(replicas, holders, "lww", key, state, deadline)
         return kind_lww.show(state)
 
     async def elements(message: Message, deadline: float) -> Any:
         name = message["name"]
-        names = replicas_of(name, message)
-        state, holders = await majorities.query(names, "gset", name, deadline)
+        replicas = replicas_of(name, message)
+        state, holders = await majorities.query(replicas, "gset", name, deadline)
         # Unlike for a register, writing back is not enough: a replica merges the union with adds that arrived meanwhile,
         # and then holds a different state. So query again until a majority answers identically.
-        while len(holders) < majority(len(names)):
+        while len(holders) < majority(len(replicas)):
             if time.monotonic() > deadline:
                 raise Failure("the set kept changing: no majority held the same state", definite=True)
-            await majorities.write_back(names, holders, "gset", name, state, deadline)
-            state, holders = await majorities.query(names, "gset", name, deadline)
+            await majorities.write_back(replicas, holders, "gset", name, state, deadline)
+            state, holders = await majorities.query(replicas, "gset", name, deadline)
         return kind_gset.show(state)
 
     node.client_ops.update(read=read, write=write, delete=delete, add=add, elements=elements)
@@ -90,19 +90,19 @@ class Majorities:
     def __init__(self, node: Node) -> None:
         self.node = node
 
-    async def write_back(self, names: list[str], holders: set[str], kind: str, key: str, state: Any, deadline: float) -> None:
+    async def write_back(self, replicas: list[str], holders: set[str], kind: str, key: str, state: Any, deadline: float) -> None:
         """Send the state that a read has found to the replicas that are not among its `holders`, until a majority holds it."""
-        others = [name for name in names if name not in holders]
+        others = [name for name in replicas if name not in holders]
         try:
-            await self.store(others, len(holders), kind, key, state, deadline, len(names))
+            await self.store(others, len(holders), kind, key, state, deadline, len(replicas))
         except Failure as failure:
             raise Failure(str(failure), definite=True) from None  # a read has no visible effect
 
-    async def query(self, names: list[str], kind: str, key: str, deadline: float) -> tuple[Any, set[str]]:
+    async def query(self, replicas: list[str], kind: str, key: str, deadline: float) -> tuple[Any, set[str]]:
         """Return the merged state of a majority, and the replicas that hold all of it. A failure is definite."""
-        asking = self.node.replicas.ask(names, {"op": "get", "kind": kind, "key": key}, deadline)
+        asking = self.node.replicas.ask(replicas, {"op": "get", "kind": kind, "key": key}, deadline)
         try:
-            answers = await asking.enough(majority(len(names)))
+            answers = await asking.enough(majority(len(replicas)))
         except NoQuorum as error:
             raise Failure(f"no majority, nothing was stored: {error}", definite=True) from None
         finally:
@@ -110,15 +110,17 @@ class Majorities:
         state = self.node.coordinator.joined(kind, answers)
         return state, {name for name, answer in answers.items() if answer["state"] == state}
 
-    async def store(self, names: list[str], stored: int, kind: str, key: str, state: Any, deadline: float, of: int) -> None:
+    async def store(
+        self, replicas: list[str], already_stored: int, kind: str, key: str, state: Any, deadline: float, replica_count: int
+    ) -> None:
         """Send the state to `replicas`, and return when a majority of all `replica_count` replicas holds it.
 
         `already_stored` other replicas hold it already. A failure is indefinite.
         """
-        need = majority(of) - stored
+        need = majority(replica_count) - already_stored
         if need <= 0:
             return
         try:
-            await self.node.replicas.ask(names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline).enough(need)
+            await self.node.replicas.ask(replicas, {"op": "join", "kind": kind, "key": key, "state": state}, deadline).enough(need)
         except NoQuorum as error:
-            raise Failure(f"timed out, it may still take effect: {error}, {stored} more had it", definite=False) from None
+            raise Failure(f"timed out, it may still take effect: {error}, {already_stored} more had it", definite=False) from None

@@ -21,21 +21,21 @@ from . import account
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Make the operation `projection` wait for the version in "at_least"."""
-    plain = node.client_ops["projection"]
+    read_without_waiting = node.client_ops["projection"]
 
     async def read(message: Message, deadline: float) -> Message:
         wanted = message.get("at_least", 0)
         node.events.checked(account.version_problem(wanted))
-        answer = dict(await plain(message, deadline))
+        answer = dict(await read_without_waiting(message, deadline))
         while answer["version"] < wanted:
-            left = deadline - time.monotonic()
-            if left <= 0:
+            remaining_s = deadline - time.monotonic()
+            if remaining_s <= 0:
                 raise Failure(f"the read model is at version {answer['version']}, not yet at {wanted}", definite=True)
             # Sleep until the read model changes for any account, then look again.
             change: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             node.projection.waiting.append(change)
-            await asyncio.wait({change}, timeout=left)
-            answer = dict(await plain(message, deadline))
+            await asyncio.wait({change}, timeout=remaining_s)
+            answer = dict(await read_without_waiting(message, deadline))
         return answer
 
     node.client_ops["projection"] = read

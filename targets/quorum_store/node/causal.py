@@ -91,9 +91,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if not covers(progress.seen, after):
             node.count("requests that waited for their session")
         while not covers(progress.seen, after):
-            if (left := deadline - time.monotonic()) <= 0:
+            if (remaining_s := deadline - time.monotonic()) <= 0:
                 raise Failure("this node does not yet have everything that the session has seen", definite=True)
-            await progress.wait_for_change(left)
+            await progress.wait_for_change(remaining_s)
         return after
 
     async def read(message: Message, deadline: float) -> Any:

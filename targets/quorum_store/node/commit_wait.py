@@ -45,10 +45,12 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if kind != "lww":
             return
         stamp = state[0][0]
-        while (left := stamp - int(earliest() * MICROS_PER_SECOND)) >= 0:
-            if time.monotonic() + left / MICROS_PER_SECOND > deadline:
-                raise Failure(f"its stamp is {left / MICROS_PER_SECOND:.3f} s ahead, beyond the timeout; nothing was stored", definite=True)
-            await asyncio.sleep((left + 1) / MICROS_PER_SECOND)
+        while (remaining_us := stamp - int(earliest() * MICROS_PER_SECOND)) >= 0:
+            if time.monotonic() + remaining_us / MICROS_PER_SECOND > deadline:
+                raise Failure(
+                    f"its stamp is {remaining_us / MICROS_PER_SECOND:.3f} s ahead, beyond the timeout; nothing was stored", definite=True
+                )
+            await asyncio.sleep((remaining_us + 1) / MICROS_PER_SECOND)
 
     node.stamps = Stamps()
     node.coordinator.before_writing.append(until_passed)

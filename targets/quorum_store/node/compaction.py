@@ -77,12 +77,12 @@ class Compaction(Log):
         names = self.disk.names()
         # The manifest decides what is live: its segments, and all logs from `first_log` on. There are several logs if a crash
         # interrupted a compaction.
-        segments, first = self.manifest() if MANIFEST in names else ([], LOG)
-        logs = sorted((name for name in names if name.startswith(LOG) and _number(name) >= _number(first)), key=_number)
+        segments, first_log = self.manifest() if MANIFEST in names else ([], LOG)
+        logs = sorted((name for name in names if name.startswith(LOG) and _number(name) >= _number(first_log)), key=_number)
         if not logs and MANIFEST not in names:
-            logs = [first]  # the first start
-        elif first not in logs:
-            raise CorruptData(f"{self.disk.folder}/{first} is missing, but the manifest names it")
+            logs = [first_log]  # the first start
+        elif first_log not in logs:
+            raise CorruptData(f"{self.disk.folder}/{first_log} is missing, but the manifest names it")
         # Everything else is left over from an interrupted compaction: its inputs or its unfinished output.
         for name in names:
             if name.startswith((LOG, "segment", MANIFEST)) and name not in (MANIFEST, *segments, *logs):
@@ -96,16 +96,16 @@ class Compaction(Log):
             self.cells.apply([*cell, state])
         # Replay the logs, oldest first. Appending nothing creates the log at the first start.
         self.disk.append(logs[-1], b"")
-        found = [self.replay(name) for name in logs]
+        replayed = [self.replay(name) for name in logs]
         # A log is synced before the next one gets entries, so a crash cannot leave entries after a torn end.
-        torn = [number for number, (_, removed_bytes) in enumerate(found) if removed_bytes]
-        if torn and any(entries for entries, _ in found[torn[0] + 1 :]) and self.fsync == "always":
-            raise CorruptData(f"{self.disk.folder}/{logs[torn[0]]} has an incomplete end, but a later log has entries")
+        torn_logs = [index for index, (_, removed_bytes) in enumerate(replayed) if removed_bytes]
+        if torn_logs and any(entries for entries, _ in replayed[torn_logs[0] + 1 :]) and self.fsync == "always":
+            raise CorruptData(f"{self.disk.folder}/{logs[torn_logs[0]]} has an incomplete end, but a later log has entries")
         self.name, self.size = logs[-1], sum(len(self.disk.read(name)) for name in logs)
         for name in logs:  # sync everything that is served from now on, acknowledged before the crash or not
             self.disk.sync(name)
         self.disk.sync_names()
-        return len(table) + sum(entries for entries, _ in found), sum(removed_bytes for _, removed_bytes in found)
+        return len(table) + sum(entries for entries, _ in replayed), sum(removed_bytes for _, removed_bytes in replayed)
 
     def manifest(self) -> tuple[list[str], str]:
         """Return the live segments, oldest first, and the first live log."""

@@ -55,7 +55,7 @@ class Interceptor:
         self.away: set[str] = set()  # messages to these nodes are dropped
         self.in_flight = 0  # messages that were released and await their answer
 
-    def wrap(self, send: Callable[[str, Message, float], Awaitable[Any]], lost: Callable[[str], Any]) -> Callable[..., Awaitable[Any]]:
+    def wrap(self, send: Callable[[str, Message, float], Awaitable[Any]], on_drop: Callable[[str], Any]) -> Callable[..., Awaitable[Any]]:
         """Wrap `send` so that messages can be held. For a dropped message, `on_drop(to)` returns or raises what `send` would for a lost
         one.
         """
@@ -66,7 +66,7 @@ class Interceptor:
             self.apply_rules()
             try:
                 if not await held_message.go:
-                    return lost(to)
+                    return on_drop(to)
                 self.in_flight += 1
                 try:
                     return await send(to, message, limit)
@@ -85,11 +85,11 @@ class Interceptor:
             if held_message.to in self.away or not held_message.request or held_message.message["op"] not in self.ops:
                 self.release(held_message, held_message.to not in self.away)
 
-    def release(self, letter: HeldMessage, arrives: bool) -> None:
+    def release(self, held_message: HeldMessage, arrives: bool) -> None:
         """Deliver a held message, or drop it."""
-        self.held.remove(letter)
-        if not letter.go.done():
-            letter.go.set_result(arrives)
+        self.held.remove(held_message)
+        if not held_message.go.done():
+            held_message.go.set_result(arrives)
 
 
 class Director:
@@ -130,17 +130,17 @@ class Director:
             await held_message.ended
         return len(matching)
 
-    def _matches(self, held_message: HeldMessage, wanted: Message) -> bool:
+    def _matches(self, held_message: HeldMessage, command: Message) -> bool:
         """Return True if a `deliver` command selects this message. "to" and "value" are optional; "kind" is the message's op."""
-        if held_message.request not in wanted["requests"] or (held_message.to, held_message.message["op"]) != (
-            wanted.get("to", held_message.to),
-            wanted["kind"],
+        if held_message.request not in command["requests"] or (held_message.to, held_message.message["op"]) != (
+            command.get("to", held_message.to),
+            command["kind"],
         ):
             return False
-        if "value" not in wanted:
+        if "value" not in command:
             return True
         payload = held_message.message
-        return "state" in payload and self.node.cells.kinds[payload["kind"]].show(payload["state"]) == wanted["value"]
+        return "state" in payload and self.node.cells.kinds[payload["kind"]].show(payload["state"]) == command["value"]
 
     async def round(self, message: Message, deadline: float) -> dict[str, int]:
         """Run one round of background work, as if all nodes except those in `reach` were away."""
@@ -160,11 +160,11 @@ class Director:
 
     async def settle(self, message: Message, deadline: float) -> dict[str, Any]:
         """Return when no message or disk write is pending and all resulting callbacks have run."""
-        turns = 0
-        while turns < IDLE_ITERATIONS:
+        idle_iterations = 0
+        while idle_iterations < IDLE_ITERATIONS:
             await asyncio.sleep(0)
             # Count consecutive idle iterations of the event loop; any activity starts the count again.
-            turns = 0 if self.interceptor.in_flight or self.node.cells.log.busy else turns + 1
+            idle_iterations = 0 if self.interceptor.in_flight or self.node.cells.log.busy else idle_iterations + 1
         return {"came": self.request_count, "unanswered": sorted(self.unanswered)}
 
 

@@ -46,20 +46,20 @@ class EventLog:
         """Return the balance after these events, which are the account's first ones."""
         return account.fold(events)
 
-    def checked(self, wrong: str) -> None:
+    def checked(self, problem: str) -> None:
         """Refuse the request, with a line in the log, unless `problem` is empty."""
-        if wrong:
-            self.node.log(f"refused: {wrong}")
-            raise Failure(wrong, definite=True)
+        if problem:
+            self.node.log(f"refused: {problem}")
+            raise Failure(problem, definite=True)
 
     async def append(self, message: Message, deadline: float) -> Message:
-        wrong = account.event_problem(message.get("event")) or account.version_problem(message.get("expected"))
-        self.checked(account.name_problem(message.get("name")) or wrong)
+        problem = account.event_problem(message.get("event")) or account.version_problem(message.get("expected"))
+        self.checked(account.name_problem(message.get("name")) or problem)
         name, event, expected = message["name"], message["event"], message["expected"]
-        before = await self.upto(name, expected, deadline)
+        earlier_events = await self.upto(name, expected, deadline)
         # Version `expected` must exist, so that the log has no gap. `put` then decides between appends that compete for the
         # next.
-        if len(before) == expected and await self.put(name, expected + 1, event, deadline):
+        if len(earlier_events) == expected and await self.put(name, expected + 1, event, deadline):
             return {"appended": True, "version": expected + 1}
         self.node.count("appends that came too late")
         return {"appended": False, "version": len(await self.upto(name, None, deadline))}

@@ -44,7 +44,7 @@ class Events(EventLog):
         return events
 
     async def upto(self, name: str, version: int | None, deadline: float) -> list[Event]:
-        events, kept = list(self.learned(name)), []
+        events, store_tasks = list(self.learned(name)), []
         # Go beyond the events known here, one version at a time. A version that this node has not learned is read by
         # consensus, and the first empty one is the end of the log.
         while version is None or len(events) < version:
@@ -52,9 +52,9 @@ class Events(EventLog):
             event = self.node.cells.get("event", key) or await self.proposer.request({"op": "read", "key": key}, deadline)
             if event is None:
                 break
-            kept.append(self.keep(key, event))
+            store_tasks.append(self.keep(key, event))
             events.append(event)
-        await asyncio.gather(*kept)
+        await asyncio.gather(*store_tasks)
         return events[:version]
 
     async def put(self, name: str, version: int, event: Event, deadline: float) -> bool:

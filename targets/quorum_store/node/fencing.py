@@ -28,15 +28,15 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         """Read or write the register and record the request's token in it, atomically. Retry if another request changes it meanwhile."""
         key, token = message["key"], token_of(message, node)
         while True:
-            found = await read({"op": "read", "key": key}, deadline)
-            held = found if isinstance(found, dict) and found.keys() == {"token", "value"} else {"token": 0, "value": found}
+            stored = await read({"op": "read", "key": key}, deadline)
+            held = stored if isinstance(stored, dict) and stored.keys() == {"token", "value"} else {"token": 0, "value": stored}
             if token < held["token"]:
                 node.count("old tokens refused")
                 raise Failure(f"token {token} is too old: {held['token']} has been used", definite=True)
             new = {"token": token, "value": message["value"] if writes else held["value"]}
             # If nothing would change, the linearizable read above is enough. Otherwise the cas succeeds only if the register,
             # and so the token that was checked, is still the same.
-            if same_json(new, held) or await cas({"op": "cas", "key": key, "old": found, "new": new}, deadline):
+            if same_json(new, held) or await cas({"op": "cas", "key": key, "old": stored, "new": new}, deadline):
                 return None if writes else held["value"]
 
     async def read_fenced(message: Message, deadline: float) -> Any:

@@ -22,15 +22,15 @@ def text_field(message: Message, field: str, node: Node) -> str:
 def clock_field(message: Message, field: str, node: Node) -> dict[str, int]:
     """Return a field that must be a vector clock {node: number} from an earlier answer, or {} if it is absent."""
     clock = message.get(field) or {}
-    known = isinstance(clock, dict) and clock.keys() <= set(node.config["peers"])
-    if known and all(type(number) is int and number >= 0 for number in clock.values()):
+    names_known_nodes = isinstance(clock, dict) and clock.keys() <= set(node.config["peers"])
+    if names_known_nodes and all(type(number) is int and number >= 0 for number in clock.values()):
         return dict(clock)
     raise node.refusal(f"{field} is {clock!r:.80}, which no answer of this cluster gave")
 
 
 def interval_field(message: Message, field: str, node: Node) -> Interval:
     """Return a field that must be an interval of seconds, [lowest, highest]."""
-    edges = message.get(field)
-    if isinstance(edges, list) and [type(edge) in (int, float) and abs(edge) < MAX_SECONDS for edge in edges] == [True, True]:
-        return Interval(min(edges), max(edges))
-    raise node.refusal(f"{field} is {edges!r:.80}, not two numbers of seconds")
+    bounds = message.get(field)
+    if isinstance(bounds, list) and [type(bound) in (int, float) and abs(bound) < MAX_SECONDS for bound in bounds] == [True, True]:
+        return Interval(min(bounds), max(bounds))
+    raise node.refusal(f"{field} is {bounds!r:.80}, not two numbers of seconds")

@@ -18,18 +18,18 @@ from .account import Event
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Make `append` return the version of an event that already exists."""
-    plain = node.client_ops["append"]
+    append_unchecked = node.client_ops["append"]
 
     async def append(message: Message, deadline: float) -> Message:
         event = message.get("event")
         known = event.get("id") if isinstance(event, dict) else None
         if known is None or not isinstance(message.get("expected"), int):
-            return dict(await plain(message, deadline))
+            return dict(await append_unchecked(message, deadline))
         # An earlier attempt may be among the versions that the client already expects.
         at = await find_version(message, known, message["expected"], deadline)
         if at:
             return {"appended": True, "version": at}
-        answer = dict(await plain(message, deadline))
+        answer = dict(await append_unchecked(message, deadline))
         # After a conflict, the event that took the version may be an earlier attempt of this very append.
         at = 0 if answer["appended"] else await find_version(message, known, answer["version"], deadline)
         return {"appended": True, "version": at} if at else answer

@@ -20,6 +20,6 @@ def join(one: Any, other: Any) -> Any:
 
 def show(state: Any) -> Any:
     """Return the event. Raise TypeError if it is invalid."""
-    if state is not None and (wrong := event_problem(state)):
-        raise TypeError(wrong)
+    if state is not None and (problem := event_problem(state)):
+        raise TypeError(problem)
     return state

@@ -36,14 +36,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def acquire(message: Message, deadline: float) -> int | bool:
         name = text_field(message, "name", node)
-        found = await lock(name, deadline)
-        last = found or NEVER_GRANTED
+        stored = await lock(name, deadline)
+        last_grant = stored or NEVER_GRANTED
         now = node.wall()
-        if last["held"] and now < last["until"]:
+        if last_grant["held"] and now < last_grant["until"]:
             return False
-        token, until = int(last["token"]) + 1, now + length
+        token, until = int(last_grant["token"]) + 1, now + length
         # The cas expects the value that was read, so of several clients that saw the lock free only one gets it.
-        await change(name, found, {"token": token, "until": until, "held": True}, deadline)
+        await change(name, stored, {"token": token, "until": until, "held": True}, deadline)
         grants[name] = token, until
         return token
 
@@ -56,10 +56,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         # Forget the grant first: even if the outcome of the release is unknown, `holds` must no longer say True.
         if grants.get(name, (0, 0.0))[0] == token:
             del grants[name]
-        found = await lock(name, deadline)
-        if found is None or found["token"] != token or not found["held"]:
+        stored = await lock(name, deadline)
+        if stored is None or stored["token"] != token or not stored["held"]:
             raise Failure(f"not released: this client does not have the lock {name} any more", definite=True)
-        await change(name, found, {**found, "held": False}, deadline)
+        await change(name, stored, {**stored, "held": False}, deadline)
 
     node.client_ops.update(acquire=acquire, holds=holds, release=release)
 

@@ -64,13 +64,13 @@ class Timeline:
         _, jumped = self.jumped()
         return {"line": self.start + time.monotonic(), "jumped": jumped.high, "epoch": epoch}
 
-    def measure(self, told: dict[str, Any], sent: float, back: float, old: Measurement | None) -> Measurement:
+    def measure(self, reading: dict[str, Any], sent: float, received: float, previous: Measurement | None) -> Measurement:
         """Return the measurement from another process's `reading`, taken between our monotonic times `sent` and `received`.
 
         `previous` is the last measurement of that process. If it is of the same timeline and still more precise, its offset is kept.
         """
         # When the other side read its timeline, ours was between `start + sent` and `start + received`.
-        offset = Interval(told["line"] - self.start - back, told["line"] - self.start - sent)
-        if old is not None and old.epoch == told["epoch"] and old.line.now().width() < offset.width():
-            return old._replace(jumped=told["jumped"])
-        return Measurement(told["epoch"], Offset(offset, back), told["jumped"])
+        offset = Interval(reading["line"] - self.start - received, reading["line"] - self.start - sent)
+        if previous is not None and previous.epoch == reading["epoch"] and previous.line.now().width() < offset.width():
+            return previous._replace(jumped=reading["jumped"])
+        return Measurement(reading["epoch"], Offset(offset, received), reading["jumped"])

@@ -28,8 +28,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         plan, key = node.levels.plan(name, message), element_key(name, element)
         # The new version replaces all earlier adds of the element that this node knows. They mean the same, so siblings do
         # not pile up.
-        known = node.cells.get("siblings", key)["seen"]
-        await node.coordinator.store(plan, "siblings", key, await versions.write(key, element, known), deadline)
+        context = node.cells.get("siblings", key)["seen"]
+        await node.coordinator.store(plan, "siblings", key, await versions.write(key, element, context), deadline)
 
     async def remove(message: Message, deadline: float) -> None:
         name = text_field(message, "name", node)

@@ -129,21 +129,21 @@ class Proposer:
         key = message["key"]
         async with self.locks[key]:
             # Start above the ballot that this node's own acceptor has promised; a smaller one would be refused.
-            number = self.node.cells.get("paxos", key)[0][0]
+            ballot_number = self.node.cells.get("paxos", key)[0][0]
             while True:
-                ballot = self.node.cells.new_tag(number + 1)
-                greatest, value = await self.run_prepare(key, ballot, deadline)
+                ballot = self.node.cells.new_tag(ballot_number + 1)
+                greatest_promise, value = await self.run_prepare(key, ballot, deadline)
                 # An acceptor has promised a greater ballot. Retry above it, after a random pause so that two proposers do not
                 # keep outbidding each other.
-                if greatest > ballot:  # nothing was sent that could still take effect
-                    number = greatest[0]
+                if greatest_promise > ballot:  # nothing was sent that could still take effect
+                    ballot_number = greatest_promise[0]
                     await asyncio.sleep(random.uniform(0, BACK_OFF_S))
                     continue
                 # A majority has promised. Even an unchanged value goes through accept: only a minority may have accepted it so
                 # far, and a later ballot could then miss what this request has reported.
-                changed, answer = _apply_change(message, value)
+                new_value, answer = _apply_change(message, value)
                 try:
-                    await self.run_accept(key, ballot, changed, deadline)
+                    await self.run_accept(key, ballot, new_value, deadline)
                 except Failure:
                     if message["change"] != "read" and answer is not False:  # another ballot may still complete the change
                         raise
@@ -175,9 +175,9 @@ class Proposer:
         need = majority(len(names))
         # A refusal is an answer too, so wait for one more answer at a time until a majority has accepted or all have
         # answered.
-        for count in range(need, len(names) + 1):
+        for answer_count in range(need, len(names) + 1):
             try:
-                answers = await asking.enough(count)
+                answers = await asking.enough(answer_count)
             except NoQuorum as error:
                 raise Failure(f"timed out, it may still take effect: {error}", definite=False) from None
             if sum(list(answer["promised"]) == ballot for answer in answers.values()) >= need:

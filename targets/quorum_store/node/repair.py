@@ -33,7 +33,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     def shared(other: str) -> dict[str, Part]:
         """Return the cells that both this node and the other should hold. Only changed ones are hashed again."""
-        found = {}
+        leaves = {}
         for kind in kinds:
             for key, state in node.cells.states[kind].items():
                 name = f"{kind} {key}"
@@ -44,8 +44,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                     place, names = (known[1][0], known[2]) if known else (_hash(name), nodes_for_key(node.ring, key, node.levels.n))
                     known = seen[name] = (state, (place, _hash(json.dumps(state, sort_keys=True))), names)
                 if other in known[2] and node.name in known[2]:
-                    found[name] = known[1]
-        return found
+                    leaves[name] = known[1]
+        return leaves
 
     async def tree(message: Message, deadline: float) -> Message:
         """Return the children of `path` in the tree: a hash for each digit, or at the lowest level, for each key."""
@@ -57,8 +57,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         while paths:
             path = paths.pop()
             theirs = (await ask(other, {"op": "tree", "from": node.name, "path": path}))["below"]
-            mine = _children(ours, path)
-            differing = sorted(name for name in {*mine, *theirs} if mine.get(name) != theirs.get(name))
+            our_children = _children(ours, path)
+            differing = sorted(name for name in {*our_children, *theirs} if our_children.get(name) != theirs.get(name))
             # Above the lowest level the children are digits: descend into those that differ. At the lowest they are cells.
             if len(path) < DEPTH:
                 paths += [path + digit for digit in differing]
@@ -82,8 +82,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def repair_with_all() -> None:
         # Remove cells that were dropped from the cache.
-        held = {f"{kind} {key}" for kind in kinds for key in node.cells.states[kind]}
-        for name in seen.keys() - held:
+        existing = {f"{kind} {key}" for kind in kinds for key in node.cells.states[kind]}
+        for name in seen.keys() - existing:
             del seen[name]
         others = list(node.replicas.peers)
         for other in random.sample(others, len(others)):
@@ -99,13 +99,13 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 def _children(parts: dict[str, Part], path: str) -> dict[str, str]:
     """Return the children of a position in the tree, with their hashes."""
-    here = {name: state for name, (place, state) in parts.items() if place.startswith(path)}
+    below = {name: state_hash for name, (position, state_hash) in parts.items() if position.startswith(path)}
     if len(path) == DEPTH:
-        return here
+        return below
     # Group the cells by the next digit of their position. Sorting makes equal groups hash equally on both nodes.
     lines: dict[str, list[str]] = {}
-    for name in sorted(here):
-        lines.setdefault(parts[name][0][len(path)], []).append(f"{name} {here[name]}")
+    for name in sorted(below):
+        lines.setdefault(parts[name][0][len(path)], []).append(f"{name} {below[name]}")
     return {digit: _hash("\n".join(lines[digit])) for digit in DIGITS if digit in lines}
 
 

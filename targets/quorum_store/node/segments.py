@@ -32,8 +32,8 @@ def encode(table: Table) -> bytes:
 
 def decode(data: bytes, name: str) -> Table:
     """Return the table of a file. Raise `CorruptData` if it is incomplete."""
-    table, ended = decode_partial(data)
-    if not ended:
+    table, complete = decode_partial(data)
+    if not complete:
         raise CorruptData(f"{name} is not what was written: {len(table)} cells can be read")
     return table
 
@@ -52,7 +52,7 @@ def merge_tables(tables: list[Table], oldest: bool) -> Table:
 
     `oldest` means that no segment is older than these tables, so the markers of deleted cells can be left out.
     """
-    found: Table = {}
+    merged: Table = {}
     for table in tables:
-        found.update(table)
-    return {cell: state for cell, state in found.items() if state is not None} if oldest else found
+        merged.update(table)
+    return {cell: state for cell, state in merged.items() if state is not None} if oldest else merged

@@ -33,8 +33,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if state[0] < after:
             # The R replicas that answered are all behind the session's tag (`state[0]` is their greatest), so ask all N.
             node.count("reads that waited for their session")
-            wider = node.replicas.ask(node.levels.plan(key, {"level": "ALL"}).names, {"op": "get", "kind": "lww", "key": key}, deadline)
-            state = await first_after(wider, after)
+            asking_all = node.replicas.ask(
+                node.levels.plan(key, {"level": "ALL"}).names, {"op": "get", "kind": "lww", "key": key}, deadline
+            )
+            state = await first_after(asking_all, after)
         node.stamps.observe(state[0][0])
         return {"value": kind_lww.show(state), "tag": state[0]}
 

@@ -44,11 +44,11 @@ class Monitor:
         self.by_clients: deque[Offset] = deque(maxlen=MAX_CLIENT_MEASUREMENTS)  # how far this node's timeline is ahead of theirs
         self.alarms: set[str] = set()  # active alarms
 
-    def agreed(self, lines: list[Interval], of: int) -> Interval | None:
+    def agreed(self, offsets: list[Interval], clock_count: int) -> Interval | None:
         """Return the span on which a majority of `clock_count` timelines agrees, or None. Each offset is widened by the allowed error at a
         start.
         """
-        return agreed_interval([line.wider(self.bound / 4) for line in lines], majority(of))
+        return agreed_interval([line.wider(self.bound / 4) for line in offsets], majority(clock_count))
 
     def true_time(self) -> Interval | None:
         """Return the offset of true time from this node's timeline, or None if no majority agrees."""
@@ -57,12 +57,12 @@ class Monitor:
 
     def offset(self, name: str) -> Interval | None:
         """Return how far a node's wall clock is from true time, or None if that is unknown."""
-        true = self.true_time()
-        if true is None or (name != self.node.name and name not in self.seen):
+        true_offset = self.true_time()
+        if true_offset is None or (name != self.node.name and name not in self.seen):
             return None
         clock = self.line.jumped()[1] if name == self.node.name else self.seen[name].clock()
         # Both are offsets from our timeline, so their difference is the clock's error. The bounds pair opposite ends.
-        return Interval(clock.low - true.high, clock.high - true.low)
+        return Interval(clock.low - true_offset.high, clock.high - true_offset.low)
 
     def offset_for_clients(self) -> Interval | None:
         """Return how far this node's wall clock is from its clients' time, or None if most of them do not agree."""
@@ -74,14 +74,14 @@ class Monitor:
     def checked_wall(self) -> float:
         """Return the wall clock. Raise a definite Failure if it may be beyond the bound."""
         wall, jumped = self.line.jumped()
-        true = self.true_time()
-        if true is None:
+        true_offset = self.true_time()
+        if true_offset is None:
             self.node.count("clock refused")
             raise Failure("no majority of nodes has reported its time to this one", definite=True)
-        off = Interval(jumped.low - true.high, jumped.high - true.low)
-        if off.most() > self.bound:
+        error = Interval(jumped.low - true_offset.high, jumped.high - true_offset.low)
+        if error.most() > self.bound:
             self.node.count("clock refused")
-            reason = f"this node's clock is {off.text()} from the majority's time, the limit is {self.bound:g} s"
+            reason = f"this node's clock is {error.text()} from the majority's time, the limit is {self.bound:g} s"
             raise Failure(reason, definite=True)
         return wall
 
@@ -101,19 +101,19 @@ class Monitor:
             self._update_alarm(name, self.offset(name), "the majority's time")
         self._update_alarm(self.node.name, self.offset_for_clients(), "its clients' time")
 
-    def _update_alarm(self, name: str, off: Interval | None, time_of: str) -> None:
-        alarm = f"{name} from {time_of}"
-        if off is None:
+    def _update_alarm(self, name: str, error: Interval | None, reference: str) -> None:
+        alarm = f"{name} from {reference}"
+        if error is None:
             return
         # Raise the alarm when the clock is certainly wrong, and clear it when it is certainly right. In between nothing
         # changes.
-        if off.least() > self.bound and alarm not in self.alarms:
+        if error.least() > self.bound and alarm not in self.alarms:
             self.alarms.add(alarm)
             self.node.count("clock alarms")
-            self.node.log(f"alarm: the clock of {name} is {off.text()} from {time_of}, beyond the bound of {self.bound:g} s")
-        elif off.most() <= self.bound and alarm in self.alarms:
+            self.node.log(f"alarm: the clock of {name} is {error.text()} from {reference}, beyond the bound of {self.bound:g} s")
+        elif error.most() <= self.bound and alarm in self.alarms:
             self.alarms.discard(alarm)
-            self.node.log(f"the clock of {name} is right again: {off.text()} from {time_of}")
+            self.node.log(f"the clock of {name} is right again: {error.text()} from {reference}")
 
     async def run_forever(self) -> None:
         """Measure and report periodically."""
@@ -153,6 +153,6 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         node.wall = monitor.checked_wall
 
 
-def _ms(off: Interval | None) -> list[float] | None:
+def _ms(error: Interval | None) -> list[float] | None:
     """Return the interval as [lowest, highest] in milliseconds."""
-    return off and [round(edge * 1e3, 3) for edge in off]
+    return error and [round(edge * 1e3, 3) for edge in error]
