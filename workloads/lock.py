@@ -49,13 +49,16 @@ class LockWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one lock per group of threads. Threads that do not fill a whole group stay idle."""
-        busy = self.context.concurrency // self.group * self.group
-        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._name_lock, self._make_lock_load))
+        active_threads = self.context.concurrency // self.group * self.group
+        return on_threads(
+            lambda t: isinstance(t, int) and t < active_threads, concurrent_keys(self.group, self._name_lock, self._make_lock_load)
+        )
 
     def _name_lock(self, number: int) -> str:
         return f"{self.context.prefix}lock{number}"
 
     def _make_lock_load(self, lock: str) -> Generator:
+        # Give each lock its own seed, from the number at the end of its name.
         seed = self.context.seed * 1_000_003 + int(lock[len(self._name_lock(0)) - 1 :])
         return _LockLoad(seed, self.use, MAX_OPS_PER_LOCK - Dice(seed).below(MAX_OPS_PER_LOCK // 2))
 
@@ -83,7 +86,10 @@ class LockWorkload(Workload):
 
 
 class _LockLoad(Generator):
-    """Generates one lock's operations. Processes that believe they hold it check or use it, and the others try to acquire it."""
+    """Generates one lock's operations. Processes that believe they hold it check or use it, and the others try to acquire it.
+
+    `left` is the number of ops still to generate, and `crashed` counts the ops with unknown outcome.
+    """
 
     __slots__ = ("crashed", "holders", "left", "seed", "use")
 
@@ -105,7 +111,7 @@ class _LockLoad(Generator):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or not isinstance(event.process, int):
             return self
-        got = event.type == OK and event.f != "release" and event.value is not False
-        holders = self.holders | {event.process} if got else self.holders - {event.process}
+        holds_lock = event.type == OK and event.f != "release" and event.value is not False
+        holders = self.holders | {event.process} if holds_lock else self.holders - {event.process}
         crashed = self.crashed + (event.type == INFO)
         return _LockLoad(self.seed, self.use, self.left, crashed, holders)

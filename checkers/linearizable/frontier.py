@@ -11,6 +11,9 @@ reductions:
 
 Crashed operations are applied one at a time, and their counters are compared kind by kind.
 
+A *kind* is a group of crashed operations with equal function and arguments (crashed.py). `beam`, unless 0, limits the configurations
+kept per state. `now` is the position of the return being handled, and `bit` the returning operation's bit in the masks.
+
 Values are numbered from 0. The extra state `len(last)` stands for all values that no later operation needs. compiled.py builds the input:
 
     events   one row per event: CALL, RETURN or CRASH; the op (for CRASH, the kind of crashed op); the position in the history
@@ -21,10 +24,10 @@ Values are numbered from 0. The extra state `len(last)` stands for all values th
 
 The working arrays are:
 
-    match      state -> mask of the pending reads and failed cas that are legal in it
-    waits      state -> mask of the pending cas that expect it
-    same       state -> mask of the pending writes of that value
-    leads      state -> whether some kind of crashed cas expects it
+    readers    state -> mask of the pending reads and failed cas that are legal in it
+    cas_from   state -> mask of the pending cas that expect it
+    writers    state -> mask of the pending writes of that value
+    cas_source state -> whether some kind of crashed cas expects it
     pending    the first `count` entries are the pending writes and cas, in order of return
     available  kind -> how many crashed ops of it have been invoked so far
     tried      class of equal ops, satisfied or not -> the last expansion (`turn`) in which one of them was tried
@@ -43,7 +46,7 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 
-READ, WRITE, CAS, NOT = 0, 1, 2, 3
+READ, WRITE, CAS, NOT = 0, 1, 2, 3  # NOT is a failed cas, which saw any value but A
 CALL, RETURN, CRASH = 0, 1, 2
 FOUND, STUCK, SPENT = 0, 1, 2  # results: there is a linearization, there is none, the budget ran out
 MAX_PENDING = 62  # bits of a mask
@@ -56,29 +59,32 @@ SIZE, TRUNCATED = 0, 1  # entries of a table's `meta`: the number of rows, and w
 @njit(cache=True, nogil=True)
 def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # type: ignore[no-untyped-def]
     """Add a configuration to a table and unlink those that it subsumes, unless it is subsumed itself or the beam is full."""
-    kept, before = 0, -1
-    at = heads[state]
-    while at >= 0:
-        following = rows[at, NEXT]
-        row_satisfied, row_applied, row_used = rows[at, SATISFIED], rows[at, APPLIED], rows[at, USED]
+    survivors, previous = 0, -1
+    # Walk the list of this state once, testing subsumption in both directions. `a & ~b == 0`: mask a is a subset of mask
+    # b.
+    row = heads[state]
+    while row >= 0:
+        following = rows[row, NEXT]
+        row_satisfied, row_applied, row_used = rows[row, SATISFIED], rows[row, APPLIED], rows[row, USED]
         # `guard` has the top bit of each counter. All survive the subtraction exactly if no subtracted counter is larger.
         if satisfied & ~row_satisfied == 0 and row_applied & ~applied == 0 and ((used | guard) - row_used) & guard == guard:
             return
         if row_satisfied & ~satisfied == 0 and applied & ~row_applied == 0 and ((row_used | guard) - used) & guard == guard:
             # The row is only marked, not reused, because `explore` is iterating over the rows as its work queue.
-            rows[at, ALIVE] = 0
-            if before < 0:
+            rows[row, ALIVE] = 0
+            if previous < 0:
                 heads[state] = following
             else:
-                rows[before, NEXT] = following
+                rows[previous, NEXT] = following
         else:
-            kept += 1
-            before = at
-        at = following
-    if beam > 0 and kept >= beam:
+            survivors += 1
+            previous = row
+        row = following
+    if beam > 0 and survivors >= beam:
         meta[TRUNCATED] = 1
         return
     size = meta[SIZE]
+    # Append the row, and link it in at the head of its state's list. The caller has reserved room for it.
     rows[size, STATE], rows[size, APPLIED], rows[size, SATISFIED], rows[size, USED] = state, applied, satisfied, used
     rows[size, NEXT], rows[size, ALIVE] = heads[state], 1
     heads[state] = size
@@ -100,50 +106,51 @@ def _reserve(rows, meta, more):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def _clear(heads, rows, meta):  # type: ignore[no-untyped-def]
-    for at in range(meta[SIZE]):
-        heads[rows[at, STATE]] = -1
+    """Empty a table. Only the heads of states that have rows are reset, so the cost does not depend on the number of values."""
+    for row in range(meta[SIZE]):
+        heads[rows[row, STATE]] = -1
     meta[SIZE] = 0
 
 
 @njit(cache=True, nogil=True)
-def _mark_pending(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
+def _mark_pending(ops, op, bit, readers, cas_from, writers, pending, count):  # type: ignore[no-untyped-def]
     """Mark an operation as pending. Return the new number of pending writes and cas."""
-    f, a = ops[at, F], ops[at, A]
+    f, a = ops[op, F], ops[op, A]
     if f == READ:
-        match[a] |= bit
+        readers[a] |= bit
     elif f == NOT:
-        for v in range(len(match)):
+        for v in range(len(readers)):
             if v != a:
-                match[v] |= bit
+                readers[v] |= bit
     else:
         if f == CAS:
-            waits[a] |= bit
+            cas_from[a] |= bit
         else:
-            same[a] |= bit
+            writers[a] |= bit
         # Insert it so that `pending` stays in order of return.
         place = count
-        while place > 0 and ops[pending[place - 1], RET] > ops[at, RET]:
+        while place > 0 and ops[pending[place - 1], RET] > ops[op, RET]:
             pending[place] = pending[place - 1]
             place -= 1
-        pending[place] = at
+        pending[place] = op
         count += 1
     return count
 
 
 @njit(cache=True, nogil=True)
-def _mark_returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
+def _mark_returned(ops, op, bit, readers, cas_from, writers, pending, count):  # type: ignore[no-untyped-def]
     """Mark an operation as returned. Return the new number of pending writes and cas."""
-    f, a = ops[at, F], ops[at, A]
+    f, a = ops[op, F], ops[op, A]
     if f == READ:
-        match[a] &= ~bit
+        readers[a] &= ~bit
     elif f == NOT:
-        for v in range(len(match)):
-            match[v] &= ~bit
+        for v in range(len(readers)):
+            readers[v] &= ~bit
     else:
-        waits[a] &= ~bit
-        same[a] &= ~bit
+        cas_from[a] &= ~bit
+        writers[a] &= ~bit
         place = 0
-        while pending[place] != at:
+        while pending[place] != op:
             place += 1
         for p in range(place, count - 1):
             pending[p] = pending[p + 1]
@@ -152,7 +159,7 @@ def _mark_returned(ops, at, bit, match, waits, same, pending, count):  # type: i
 
 
 @njit(cache=True, nogil=True)
-def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam, last, match, same,  # type: ignore[no-untyped-def]
+def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam, last, readers, writers,  # type: ignore[no-untyped-def]
            heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
     """Mark every operation that the state satisfies, then add the configuration to the reached table, the arrived table, or both.
 
@@ -163,9 +170,11 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
     # Merge all values that no later op needs into one state.
     if state < len(last) and last[state] < now:
         state = len(last)
-    satisfied |= match[state] | (same[state] & ~applied)
+    # The state satisfies the reads that are legal in it, and the unapplied writes that would not change it.
+    satisfied |= readers[state] | (writers[state] & ~applied)
     if satisfied & bit:
         if not was_satisfied or applied & bit:
+            # The returning op stops being pending, so its bit is cleared for the next op that gets its slot.
             _keep(heads_a, rows_a, meta_a, state, applied & ~bit, satisfied & ~bit, used, guard, beam)
         if applied & bit:
             return
@@ -173,59 +182,63 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
 
 
 @njit(cache=True, nogil=True)
-def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
+def _apply_crashed(state, applied, satisfied, used, k, writes, shift, crashed, available, readers, cas_from, cas_source):  # type: ignore[no-untyped-def]
     """Return the state after a crashed operation of kind `k`, or -1 if it cannot be applied or no operation could observe the result.
 
-    A write of the current value is useful only because pending writes (`unseen`) may go unobserved right before it.
+    A write of the current value is useful only because pending writes (`writes`) may go unobserved right before it.
     """
     if available[k] == 0 or (crashed[k, F] == CAS and crashed[k, A] != state):
         return np.int64(-1)
     # Has this configuration used up all that have been invoked?
     if shift[k + 1] > shift[k] and ((used >> shift[k]) & ((np.int64(1) << (shift[k + 1] - shift[k])) - 1)) >= available[k]:
         return np.int64(-1)
-    to = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
-    if to == state and (crashed[k, F] == CAS or unseen & ~satisfied == 0):
+    next_state = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
+    if next_state == state and (crashed[k, F] == CAS or writes & ~satisfied == 0):
         return np.int64(-1)
-    if not (match[to] & ~satisfied or waits[to] & ~applied or leads[to]):
+    # The new state is useful only to an unsatisfied read, an unapplied pending cas or a crashed cas.
+    if not (readers[next_state] & ~satisfied or cas_from[next_state] & ~applied or cas_source[next_state]):
         return np.int64(-1)
-    return to
+    return next_state
 
 
 @njit(cache=True, nogil=True)
-def _expand(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
-            leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
-    """Add all successors of reached row `done`: each applies one more pending or crashed operation.
+def _expand(row, turn, target, now, bit, writes, guard, beam, shift, last, readers, cas_from, writers,  # type: ignore[no-untyped-def]
+            cas_source, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
+    """Add all successors of reached row `row`: each applies one more pending or crashed operation.
 
-    `target` is the returning operation. `unseen` is the mask of all pending writes, which may take effect unobserved right before another
+    `target` is the returning operation. `writes` is the mask of all pending writes, which may take effect unobserved right before another
     write.
     """
-    state, applied, satisfied, used = rows_r[done, STATE], rows_r[done, APPLIED], rows_r[done, SATISFIED], rows_r[done, USED]
+    state, applied, satisfied, used = rows_r[row, STATE], rows_r[row, APPLIED], rows_r[row, SATISFIED], rows_r[row, USED]
     was_satisfied = satisfied & bit != 0
     for p in range(count):
-        at = pending[p]
-        op_bit, f = np.int64(1) << ops[at, SLOT], ops[at, F]
+        op = pending[p]
+        op_bit, f = np.int64(1) << ops[op, SLOT], ops[op, F]
         # Of equal, equally satisfied ops only the first is tried. `pending` is sorted, so that is the one that returns
         # first.
-        kind = 2 * ops[at, CLASS] + (f == WRITE and satisfied & op_bit != 0)
-        if applied & op_bit or tried[kind] == turn:
+        op_class = 2 * ops[op, CLASS] + (f == WRITE and satisfied & op_bit != 0)
+        if applied & op_bit or tried[op_class] == turn:
             continue
-        tried[kind] = turn
+        tried[op_class] = turn
+        # A cas can be applied only in the state that it expects.
         if f == CAS:
-            if ops[at, A] == state:
-                _enter(ops[at, B], applied | op_bit, satisfied | op_bit, used, was_satisfied, now, bit, guard, beam, last, match, same,
+            if ops[op, A] == state:
+                _enter(ops[op, B], applied | op_bit, satisfied | op_bit, used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                        heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
             continue
-        to = ops[at, A]
+        next_state = ops[op, A]
         # Apply a write only at its own return, or if another op needs its value.
-        if at == target or match[to] & ~satisfied or waits[to] & ~applied or leads[to]:
-            _enter(to, applied | op_bit, satisfied | unseen, used, was_satisfied, now, bit, guard, beam, last, match, same,
+        if op == target or readers[next_state] & ~satisfied or cas_from[next_state] & ~applied or cas_source[next_state]:
+            _enter(next_state, applied | op_bit, satisfied | writes, used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
+    # Then try one crashed op of each kind, and add 1 to that kind's counter. A crashed write also hides the pending
+    # writes.
     for k in range(len(crashed)):
-        to = _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads)
-        if to >= 0:
+        next_state = _apply_crashed(state, applied, satisfied, used, k, writes, shift, crashed, available, readers, cas_from, cas_source)
+        if next_state >= 0:
             new_used = used + (np.int64(1) << shift[k]) if shift[k + 1] > shift[k] else used
-            new_satisfied = satisfied | unseen if crashed[k, F] == WRITE else satisfied
-            _enter(to, applied, new_satisfied, new_used, was_satisfied, now, bit, guard, beam, last, match, same,
+            new_satisfied = satisfied | writes if crashed[k, F] == WRITE else satisfied
+            _enter(next_state, applied, new_satisfied, new_used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
 
 
@@ -236,58 +249,71 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
     Return (FOUND, STUCK or SPENT; the event; configurations expanded; whether the beam dropped any; if STUCK, the states possible before
     it).
     """
-    values, kinds = len(last), len(crashed)
+    value_count, kinds = len(last), len(crashed)
     guard = np.int64(0)
-    leads, states = np.zeros(values + 1, np.bool_), np.zeros(values + 1, np.bool_)
+    cas_source, states = np.zeros(value_count + 1, np.bool_), np.zeros(value_count + 1, np.bool_)
+    # Collect the top bit of each counter (see `_keep`), and mark the values that a crashed cas expects.
     for k in range(kinds):
         guard |= (np.int64(1) << (shift[k + 1] - 1)) if shift[k + 1] > shift[k] else np.int64(0)
-        leads[crashed[k, A]] |= crashed[k, F] == CAS
+        cas_source[crashed[k, A]] |= crashed[k, F] == CAS
     available, tried = np.zeros(kinds, np.int64), np.full(2 * len(ops) + 2, -1, np.int64)
-    match, waits, same = np.zeros(values + 1, np.int64), np.zeros(values + 1, np.int64), np.zeros(values + 1, np.int64)
+    readers, cas_from, writers = (
+        np.zeros(value_count + 1, np.int64),
+        np.zeros(value_count + 1, np.int64),
+        np.zeros(value_count + 1, np.int64),
+    )
     pending, count = np.empty(64, np.int64), 0
-    heads_r, rows_r, meta_r = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
-    heads_a, rows_a, meta_a = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
-    front, width = np.zeros((1, 6), np.int64), 1
+    heads_r, rows_r, meta_r = np.full(value_count + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    heads_a, rows_a, meta_a = np.full(value_count + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    # The first frontier is the initial state, with nothing applied, satisfied or used.
+    front, front_size = np.zeros((1, 6), np.int64), 1
     front[0, STATE], front[0, ALIVE] = initial, 1
     spent = 0
     for e in range(len(events)):
-        at, now = events[e, 1], events[e, 2]
+        op, now = events[e, 1], events[e, 2]
+        # Invocations only update the bookkeeping. No op is applied until a return requires it.
         if events[e, 0] == CRASH:
-            available[at] += 1
+            available[op] += 1
             continue
-        bit = np.int64(1) << ops[at, SLOT]
+        bit = np.int64(1) << ops[op, SLOT]
         if events[e, 0] == CALL:
-            count = _mark_pending(ops, at, bit, match, waits, same, pending, count)
+            count = _mark_pending(ops, op, bit, readers, cas_from, writers, pending, count)
             continue
-        unseen = np.int64(0)
+        # An op returns. Collect the pending writes: applying any write satisfies them all, as they may have come right
+        # before it.
+        writes = np.int64(0)
         for p in range(count):
             if ops[pending[p], F] == WRITE:
-                unseen |= np.int64(1) << ops[pending[p], SLOT]
-        rows_r, rows_a = _reserve(rows_r, meta_r, width), _reserve(rows_a, meta_a, width)
-        for i in range(width):
+                writes |= np.int64(1) << ops[pending[p], SLOT]
+        # Seed both tables with the frontier. Ops invoked since the last return may be satisfied without any step.
+        rows_r, rows_a = _reserve(rows_r, meta_r, front_size), _reserve(rows_a, meta_a, front_size)
+        for i in range(front_size):
             if front[i, ALIVE] == 1:
                 _enter(front[i, STATE], front[i, APPLIED], front[i, SATISFIED], front[i, USED], False, now, bit, guard, beam,
-                       last, match, same, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
+                       last, readers, writers, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
         # The reached table is also the work queue: expanding a row appends its successors.
-        done = 0
-        while done < meta_r[SIZE]:
-            read_is_done = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, SATISFIED] & bit
-            if rows_r[done, ALIVE] == 1 and not read_is_done:
+        row = 0
+        while row < meta_r[SIZE]:
+            # A returning read that is satisfied needs no further step. Any other op can still be applied at a later return.
+            read_is_done = (ops[op, F] == READ or ops[op, F] == NOT) and rows_r[row, SATISFIED] & bit
+            if rows_r[row, ALIVE] == 1 and not read_is_done:
                 rows_r, rows_a = _reserve(rows_r, meta_r, count + kinds), _reserve(rows_a, meta_a, count + kinds)
                 spent += 1
                 if spent > budget:
                     return SPENT, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
-                _expand(done, spent, at, now, bit, unseen, guard, beam, shift, last, match, waits, same, leads, ops, pending, count,
+                _expand(row, spent, op, now, bit, writes, guard, beam, shift, last, readers, cas_from, writers, cas_source, ops, pending,
+                    count,
                         tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
-            done += 1
+            row += 1
+        # No order satisfies the returning op. Report the states that were possible before it.
         if meta_a[SIZE] == 0:
-            for i in range(width):
+            for i in range(front_size):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1
             return STUCK, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
         # The arrived configurations are the new frontier.
-        width = meta_a[SIZE]
-        front = rows_a[:width].copy()
+        front_size = meta_a[SIZE]
+        front = rows_a[:front_size].copy()
         _clear(heads_r, rows_r, meta_r)
         _clear(heads_a, rows_a, meta_a)
-        count = _mark_returned(ops, at, bit, match, waits, same, pending, count)
+        count = _mark_returned(ops, op, bit, readers, cas_from, writers, pending, count)
     return FOUND, len(events), spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states

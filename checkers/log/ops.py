@@ -98,8 +98,8 @@ def _parse_op(number: int, call: Call) -> LogOp:
     invoke, done = call
     outcome = call.outcome
     if invoke.f not in DATA_OPS | ASSIGNMENT_OPS | OTHER_OPS:
-        known = ", ".join(sorted(DATA_OPS | ASSIGNMENT_OPS))
-        raise HistoryError(f"op {invoke.index}: {invoke.f!r} is not an op of a log ({known})", way_out=FORMAT_HINT)
+        supported = ", ".join(sorted(DATA_OPS | ASSIGNMENT_OPS))
+        raise HistoryError(f"op {invoke.index}: {invoke.f!r} is not an op of a log ({supported})", way_out=FORMAT_HINT)
     sends: list[Sent] = []
     polls: list[Polled] = []
     blind = False
@@ -143,6 +143,7 @@ def _rebalanced(ext: dict[str, Any]) -> Iterable[Any]:
 
 
 def _parse_sends_and_polls(call: Call) -> tuple[list[Sent], list[Polled], bool]:
+    """Return the values that a call sent, those that it polled, and whether the result of one of its polls is unknown."""
     invoke, done = call
     requested = _validate_mops(invoke.index, invoke.value)
     returned = _validate_mops(done.index, done.value) if done is not None and isinstance(done.value, list) else requested

@@ -10,7 +10,8 @@ Only necessary conditions are used. If x was certainly inside and ahead of y whe
 - Stack: y was inside before x was pushed, and a pop or peek of y began after x was inside. Then x left before that operation returned.
 - Any object: an operation that found it empty began after x was inside. Then x left before that operation returned.
 
-All four have one form, a `Front`: each object gives its values integer keys such that "x is ahead of y" is a comparison of keys.
+All four have one form, a `Front`: an event that shows y at the front of the object, or the object empty. Each object gives its values
+integer sort keys (unrelated to the keys of a history), so that "x is ahead of y" is a comparison. table.py defines ranks, gaps and rows.
 
 Example: 1, 2 and 3 are enqueued in turn, and a dequeue returns 3. Its return is the deadline of both 1 and 2, so two crashed dequeues must
 have been invoked before it.
@@ -27,32 +28,33 @@ from splitbrain.checkers.monitors.table import Table
 def fill_deadlines(
     keys: Sequence[int],
     inside: Sequence[int],
-    before: Sequence[int],
-    at: Sequence[int],
-    until: Sequence[int],
+    front_before: Sequence[int],
+    front_at: Sequence[int],
+    front_until: Sequence[int],
     tree: MutableSequence[int],
-    found: MutableSequence[int],
+    deadlines: MutableSequence[int],
 ) -> None:
-    """Fill `found` with the deadline of each value x, in O((values + fronts) log gaps).
+    """Fill `deadlines` with the deadline of each value x, in O((values + fronts) log gaps).
 
     keys, inside       one entry per value, sorted by key; `inside` is the rank from which it is certainly inside
-    before, at, until  one entry per front y, sorted by `before`; see `Front`
-    tree, found        both filled with the rank that means "never"; `tree` has one entry more than there are gaps
+    front_*            the fields of `Front`, one entry per front y, sorted by `front_before`
+    tree, deadlines    both filled with the rank that means "never"; `tree` has one entry more than there are gaps
     """
     # Sweep the values by key, inserting each front once its `before` is below the key. `tree` is a Fenwick tree of the
     # smallest `until`, indexed by `at` in reverse, so that a prefix query covers the fronts with at >= inside[x].
     size, y = len(tree), 0
     for x in range(len(keys)):
-        while y < len(before) and before[y] < keys[x]:
-            place = size - at[y]
-            while place < size:
-                tree[place] = min(tree[place], until[y])
-                place += place & -place
+        while y < len(front_before) and front_before[y] < keys[x]:
+            node = size - front_at[y]
+            while node < size:
+                tree[node] = min(tree[node], front_until[y])
+                node += node & -node
             y += 1
-        place = size - inside[x]
-        while place > 0:
-            found[x] = min(found[x], tree[place])
-            place -= place & -place
+        # The deadline of x is the earliest `until` of the inserted fronts that began once x was inside.
+        node = size - inside[x]
+        while node > 0:
+            deadlines[x] = min(deadlines[x], tree[node])
+            node -= node & -node
 
 
 def match_deadlines(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int], int]:
@@ -88,22 +90,23 @@ def assign_by_deadline(table: Table, keys: Sequence[int], fronts: Sequence[Front
     """
     rows = sorted((row for row, remove in enumerate(table.removes) if remove is None), key=lambda row: (keys[row], row))
     fronts = sorted(fronts)
-    found, never = [table.end] * len(rows), table.end
+    deadlines, never = [table.end] * len(rows), table.end
     columns = ([front.before for front in fronts], [front.at for front in fronts], [front.until for front in fronts])
-    fill_deadlines([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), found)
-    due = [at for at, deadline in enumerate(found) if deadline < never]
-    order, served = match_deadlines([found[at] for at in due], [call for call, _ in table.missing])
-    chosen = [rows[due[at]] for at in order]
-    return (dict(zip(chosen, range(served), strict=False)), []) if served == len(order) else ({}, chosen[: served + 1])
+    fill_deadlines([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), deadlines)
+    # Only values with a deadline need a crashed remove. The others may stay forever.
+    due = [i for i, deadline in enumerate(deadlines) if deadline < never]
+    order, served = match_deadlines([deadlines[i] for i in due], [call for call, _ in table.missing])
+    rows_by_deadline = [rows[due[i]] for i in order]
+    return (dict(zip(rows_by_deadline, range(served), strict=False)), []) if served == len(order) else ({}, rows_by_deadline[: served + 1])
 
 
 def find_binding_fronts(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: Sequence[int]) -> list[Front]:
     """Return for each row the front that sets its deadline."""
-    found = []
+    binding = []
     for row in rows:
         applicable = [front for front in fronts if front.before < keys[row] and front.at >= table.inside[row]]
-        found.append(min(applicable, key=lambda front: (front.until, front)))
-    return found
+        binding.append(min(applicable, key=lambda front: (front.until, front)))
+    return binding
 
 
 def list_empty_fronts(table: Table) -> list[Front]:

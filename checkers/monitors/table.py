@@ -28,10 +28,17 @@ class Conflict(NamedTuple):
     """A conflict: a few operations that have no order.
 
     kind   the kind of anomaly: fresh, repeat, order, empty or lost
-    rule   the rule that found it
+    rule   the rule that found it:
+             nobody, early       a value was seen that was never added, or before its add was invoked
+             twice, after        a value was removed twice, or seen after its remove
+             order, look         values left, or were peeked, in an order that the object forbids
+             front               two values were at the front of a queue at once
+             empty, inside       an answer of "empty", or a set's answer of "absent", while a value was certainly there
+             crowded, choices    there are too few crashed removes, or no assignment of values to them works (crashed.py)
+             search              the search of set_object.py found no order
+    acts   the operations
     names  the values that the message is about
-    due    for the rule `has_too_many_pairs` (too few crashed removes): (a value that must have left, the operations that show it, its
-           deadline)
+    due    for the rule "crowded": (a value that must have left, the operations that show it, its deadline)
     until  the position by which the violation is certain: later calls do not matter, and later returns may be ignored; -1 for all returns
     """
 
@@ -48,6 +55,7 @@ class Table(NamedTuple):
 
     end      the rank after all others, which means "never"
     first    the earliest return of a remove or peek of the value, or `end`
+    adds     the add of each value; `removes` has its remove, or None
     looks    (row, from, to, operation) for each peek
     holes    (from, to, operation) for each "empty" answer
     missing  (call, operation) for each crashed remove
@@ -79,16 +87,17 @@ def has_unique_adds(acts: Sequence[Act]) -> bool:
     return True
 
 
-def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> Table | Conflict:
+def build_table(acts: Sequence[Act], assumed_removes: dict[Any, Act] | None = None) -> Table | Conflict:
     """Return the table of operations with unique values, or a conflict if the operations on a single value already have no order.
 
     `removed` maps values to the crashed removes that are assumed to have taken them.
     """
     adds = {act.value: act for act in acts if act.kind == ADD}
-    removes: dict[Any, Act] = dict(removed or {})
+    removes: dict[Any, Act] = dict(assumed_removes or {})
     used = {act.index for act in removes.values()}
     seen = {act.value for act in acts if act.kind in (REMOVE, PEEK)}
     for act in acts:
+        # Match each remove and peek with the add of its value, and check what needs no other value.
         if act.kind not in (REMOVE, PEEK):
             continue
         add = adds.get(act.value)
@@ -111,9 +120,10 @@ def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> T
 
 
 def _compute_bounds(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: list[Act], missing: list[Act]) -> Table:
+    # Number the calls and returns. A crashed op has no return, so its bound becomes `end`.
     everything = [*rows, *(act for act in removes if act is not None), *looks, *holes, *missing]
-    points = sorted({at for act in everything for at in ((act.call,) if act.crashed else (act.call, act.ret))})
-    rank = {at: number for number, at in enumerate(points)}
+    points = sorted({position for act in everything for position in ((act.call,) if act.crashed else (act.call, act.ret))})
+    rank = {position: number for number, position in enumerate(points)}
     end = len(points)
     row_of = {act.value: row for row, act in enumerate(rows)}
     called = [rank[act.call] for act in rows]
@@ -132,6 +142,7 @@ def _compute_bounds(rows: list[Act], removes: list[Act | None], looks: list[Act]
         first[row] = min(first[row], rank[act.ret])
         if removes[row] is not None:
             leaving[row] = max(leaving[row], call)
+    # A value is certainly inside once any op on it has returned, even if its add has not.
     inside = [min(pair) for pair in zip(inside, first, strict=True)]
     empty = [(rank[act.call], rank[act.ret], act) for act in holes]
     crashed_removes = [(rank[act.call], act) for act in missing]
@@ -142,8 +153,8 @@ def build_conflict(table: Table, kind: str, rule: str, rows: Sequence[int], hole
     """Build the conflict of these rows and "empty" answers, with all operations on their values in order of invocation."""
     chosen = set(rows)
     removes = [table.removes[row] for row in rows]
-    found = [*(table.adds[row] for row in rows), *(act for act in removes if act is not None)]
-    found += [look[3] for look in table.looks if look[0] in chosen]
-    found += [table.holes[hole][2] for hole in holes]
-    acts = sorted({act.index: act for act in found}.values(), key=lambda act: act.call)
+    involved = [*(table.adds[row] for row in rows), *(act for act in removes if act is not None)]
+    involved += [look[3] for look in table.looks if look[0] in chosen]
+    involved += [table.holes[hole][2] for hole in holes]
+    acts = sorted({act.index: act for act in involved}.values(), key=lambda act: act.call)
     return Conflict(kind, rule, acts, [table.adds[row].value for row in rows])

@@ -37,12 +37,13 @@ def load_compiled_loops() -> Loops:
     )
 
 
-def problem_to_arrays(steps: OrderProblem) -> OrderProblem:
+def problem_to_arrays(problem: OrderProblem) -> OrderProblem:
     """Return the problem with its lists converted to arrays."""
-    return OrderProblem(*(np.array(column, np.int64) for column in steps))
+    return OrderProblem(*(np.array(column, np.int64) for column in problem))
 
 
 def _load_compiled_module(name: str) -> Any:
+    """Load a private copy of a module and replace each function with a compiled one, so that they also call each other compiled."""
     spec = importlib.util.find_spec(name)
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)

@@ -1,7 +1,14 @@
 """Reconstruct the sequence of writes by revision, against which every stream is compared.
 
-An acknowledged revision is certain. So is the revision of a delivered event that a write with unknown revision explains, and then all
-changes of that write have this revision. A write without a delivered event may have any free revision, or none.
+A *revision* is the number that the database gives each write; all changes of one write share it. A *stream* is what one watch delivered,
+and each of its *events* reports one change (streams.py).
+
+An acknowledged write's revision is certain. A write whose revision is unknown *explains* an event if it makes the same change and began
+before the stream ended. The event then *places* that change at its revision. If no other write explains the event, the write's other
+changes are placed there too. A write without a delivered event may have any free revision, or none.
+
+Example: a txn that puts a=1 and b=2 times out, and a watch delivers a=1 at revision 7. If no other write puts a=1, then b=2 is at revision
+7 too, and every watch of b that passes revision 7 must deliver it.
 """
 
 from __future__ import annotations
@@ -43,18 +50,19 @@ class WriteSequence:
         self.at: dict[int, dict[Hashable, Change]] = {}
         self.phantom_events: list[tuple[Stream, Event]] = []
         self.wrong_events: list[tuple[Stream, Event]] = []
+        # Start with the acknowledged revisions. The events then add the others.
         for write in writes:
             if write.revision is not None:
                 for key, (kind, value) in write.changes.items():
                     sure = kind == PUT or write.f == DELETE
                     self.at.setdefault(write.revision, {}).setdefault(key, Change(kind, value, sure, write.call))
-        waiting = [write for write in writes if write.revision is None]
+        unnumbered_writes = [write for write in writes if write.revision is None]
         self.ambiguous_revisions: set[int] = set()
         placed: set[tuple[int, Hashable]] = set()  # changes of waiting writes whose revision an event shows
         for stream in sorted(streams, key=lambda stream: stream.ret):  # so that the set of candidate writes only grows
             for event in stream.events:
-                self._place_event(stream, event, waiting, placed)
-        self.unplaced_writes = [write for write in waiting if any((write.call, key) not in placed for key in write.changes)]
+                self._place_event(stream, event, unnumbered_writes, placed)
+        self.unplaced_writes = [write for write in unnumbered_writes if any((write.call, key) not in placed for key in write.changes)]
         self._placed = placed
         self.revisions = sorted(self.at)
         self.of_key: dict[Hashable, list[int]] = {}
@@ -62,8 +70,12 @@ class WriteSequence:
             for key in self.at[revision]:
                 self.of_key.setdefault(key, []).append(revision)
 
-    def _place_event(self, stream: Stream, event: Event, waiting: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
-        """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it."""
+    def _place_event(self, stream: Stream, event: Event, unnumbered_writes: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
+        """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it.
+
+        `unnumbered_writes` are the writes whose revision no acknowledgement shows. `placed` holds (write's invocation, key) for those of
+        their changes that already have a revision, and is updated.
+        """
         change = self.at.get(event.revision, {}).get(event.key)
         if change is not None:
             if change.by > stream.ret:  # the write began after the stream had ended
@@ -71,9 +83,12 @@ class WriteSequence:
             elif (change.kind, change.value) != (event.kind, event.value):
                 self.wrong_events.append((stream, event))
             elif not change.sure:
+                # The event shows that the txn's delete did find the key.
                 self.at[event.revision][event.key] = change._replace(sure=True)
             return
-        candidates = [w for w in waiting if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
+        # Nothing is known of this key at this revision, so the event needs a write that explains it. Each change of a write
+        # happens once, so it can explain only one revision.
+        candidates = [w for w in unnumbered_writes if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
         write = next((write for write in candidates if (write.call, event.key) not in placed), None)
         if write is None:
             self.phantom_events.append((stream, event))
@@ -81,6 +96,7 @@ class WriteSequence:
         changes = self.at.setdefault(event.revision, {})
         changes[event.key] = Change(event.kind, event.value, True, stream.call)
         placed.add((write.call, event.key))
+        # If several writes explain the event, it is unknown which other changes belong to this revision.
         if len(candidates) > 1:
             self.ambiguous_revisions.add(event.revision)
             return
@@ -92,19 +108,21 @@ class WriteSequence:
     def value_before(self, key: Hashable, revision: int) -> tuple[Hashable, int]:
         """Return the key's last known value before this revision, and the revision that wrote it, or 0."""
         revisions = self.of_key.get(key, [])
-        at = bisect_left(revisions, revision)
-        if at == 0:
+        index = bisect_left(revisions, revision)
+        if index == 0:
             return ABSENT, 0
-        made = revisions[at - 1]
-        return self.at[made][key].value, made
+        previous_revision = revisions[index - 1]
+        return self.at[previous_revision][key].value, previous_revision
 
-    def possible_changes(self, key: Hashable, made: int, revision: int) -> list[tuple[str, Hashable]]:
+    def possible_changes(self, key: Hashable, previous_revision: int, revision: int) -> list[tuple[str, Hashable]]:
         """Return the changes that writes with unknown revision may have made to the key between two revisions.
 
         There are none if no revision between the two is free.
         """
-        taken = bisect_left(self.revisions, revision) - bisect_right(self.revisions, made)
-        taken -= sum(made < unsure < revision for unsure in self.ambiguous_revisions)
-        if revision - made - 1 <= taken:
+        # Count the revisions strictly between the two that are occupied. An ambiguous revision counts as free, since it may
+        # hold further changes.
+        occupied_count = bisect_left(self.revisions, revision) - bisect_right(self.revisions, previous_revision)
+        occupied_count -= sum(previous_revision < ambiguous < revision for ambiguous in self.ambiguous_revisions)
+        if revision - previous_revision - 1 <= occupied_count:
             return []
         return [write.changes[key] for write in self.unplaced_writes if key in write.changes and (write.call, key) not in self._placed]

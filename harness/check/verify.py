@@ -1,9 +1,10 @@
 """Re-checks every witness with its independent verifier before it is shown.
 
 An invalid verdict blames the system, so a bug in a checker must not be able to cause one. A rejected witness makes the verdict unknown. The
-verifier is `verify_witness(history, anomaly) -> bool` in the checker's module. For built-in checkers, the entry point
-`splitbrain.verifiers` tries it on the parts of the history that a witness concerns, smallest first, so that a large history is not read
-again.
+verifier is `verify_witness(history, anomaly) -> bool` in the checker's module.
+
+Verifying against all of a large history is slow. So for built-in checkers, the entry point `splitbrain.verifiers` supplies several
+*attempts*: the same verification on ever larger parts of the history around the witness. One attempt that confirms it is enough.
 """
 
 from __future__ import annotations
@@ -36,35 +37,37 @@ class OutOfTime(BaseException):
 
 def check_and_verify(checker: Checker, history: History, context: CheckContext) -> Verdict:
     """Return the checker's verdict, or `unknown` without anomalies if a verifier rejects one of its witnesses."""
-    readings: ParseCache = []
-    with use_parse_cache(readings):
+    parse_cache: ParseCache = []
+    with use_parse_cache(parse_cache):
         verdict = checker.check(history, context)
     if not verdict.anomalies:
         return verdict
-    with use_parse_cache(readings, reuse=True):
+    with use_parse_cache(parse_cache, reuse=True):
         return verify_verdict(checker, history, verdict)
 
 
 def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verdict:
     """Return the verdict if no witness is rejected, else `unknown`. Witnesses that take too long are marked as unverified."""
-    owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
-    own = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
-    if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own is None and owner.__module__.startswith(BUILTIN_PREFIX)):
+    # A user's subclass that inherits `check` from a built-in checker gets the built-in verifier, unless it has its own.
+    check_owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
+    own_verifier = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
+    if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own_verifier is None and check_owner.__module__.startswith(BUILTIN_PREFIX)):
         from splitbrain.harness.core.registry import find
 
         attempts_for = find("verifiers", "shipped")(checker, history, verdict.anomalies).attempts
         blame = "a bug in Splitbrain, not in the tested system; please report it with this history"
-    elif own is not None:
-        attempts_for, blame = lambda anomaly: [partial(own, history, anomaly)], "a bug in that checker or in its verify_witness"
+    elif own_verifier is not None:
+        attempts_for, blame = lambda anomaly: [partial(own_verifier, history, anomaly)], "a bug in that checker or in its verify_witness"
     else:
         return verdict
     out_of_time = False
     for anomaly in verdict.anomalies:
         begun = time.process_time()
+        # Once one witness has used up its time, the others get a tenth, so that many hard witnesses do not add up.
         confirmed, objection = _verify(attempts_for(anomaly), LIMIT_S / 10 if out_of_time else LIMIT_S)
         if objection:
-            found = f"{checker.name} reported {anomaly.type}{_format_ops(anomaly)}, but the independent verifier {objection}"
-            return Verdict("unknown", reason=f"{found}: this is {blame}", facts=verdict.facts)
+            description = f"{checker.name} reported {anomaly.type}{_format_ops(anomaly)}, but the independent verifier {objection}"
+            return Verdict("unknown", reason=f"{description}: this is {blame}", facts=verdict.facts)
         if not confirmed:
             anomaly.message += UNVERIFIED
             out_of_time = out_of_time or time.process_time() - begun > LIMIT_S / 2
@@ -82,6 +85,7 @@ def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
             with _limit_cpu_time(DISPUTED_LIMIT_S if objection else limit_s):
                 if attempt():
                     return True, ""
+            # This part may lack ops that the witness needs, so a larger one can still confirm it.
             objection = REJECTED
         except (OutOfTime, RecursionError, TooManyOrders):
             return False, objection
@@ -104,13 +108,13 @@ def _limit_cpu_time(limit_s: float) -> Iterator[None]:
     def expire(_number: int, _frame: object) -> None:
         raise OutOfTime
 
-    before = signal.signal(signal.SIGVTALRM, expire)
+    old_handler = signal.signal(signal.SIGVTALRM, expire)
     signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, before)
+        signal.signal(signal.SIGVTALRM, old_handler)
 
 
 def _format_ops(anomaly: Anomaly) -> str:

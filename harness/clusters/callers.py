@@ -20,7 +20,7 @@ ANY_STATE, NO_COOKIE = 0xFFFFFFFF, b"\xff" * 8
 SocketAddress = tuple[str, int]
 
 
-class Callers:
+class CallerResolver:
     """Maps incoming connections to the nodes of one run."""
 
     def __init__(self, run: str) -> None:
@@ -29,7 +29,7 @@ class Callers:
         self.has_inet_diag = False  # once inet_diag has worked, its "no such socket" can be trusted
 
     def node(self, peer: SocketAddress, us: SocketAddress) -> str | None:
-        """Return the node whose process owns the socket at `peer` that is connected to `us`.
+        """Return the node whose process owns the socket at `peer`, the remote end of one of this process's connections.
 
         Return "" if the owner is not a node of this run, and None if the socket is already closed, so that its owner is unknown.
         """
@@ -42,33 +42,36 @@ class Callers:
                     return self.known[pid]
         return "" if inode and self._inode(peer, us) else None  # closed during the search
 
-    def _inode(self, peer: SocketAddress, us: SocketAddress) -> int:
-        inode = inode_from_inet_diag(peer, us)
+    def _inode(self, peer: SocketAddress, local: SocketAddress) -> int:
+        inode = inode_from_inet_diag(peer, local)
         self.has_inet_diag = self.has_inet_diag or bool(inode)
-        return inode if self.has_inet_diag else inode_from_proc(peer, us)
+        return inode if self.has_inet_diag else inode_from_proc(peer, local)
 
 
-def inode_from_inet_diag(peer: SocketAddress, us: SocketAddress) -> int:
+def inode_from_inet_diag(peer: SocketAddress, local: SocketAddress) -> int:
     """Return a socket's inode from inet_diag, or 0 if there is no such socket or inet_diag is unsupported."""
-    ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], us[1], socket.inet_aton(peer[0]), socket.inet_aton(us[0]), NO_COOKIE)
+    # struct inet_diag_sockid: the two ports, the two addresses (padded to 16 bytes), the interface, and the cookie.
+    ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], local[1], socket.inet_aton(peer[0]), socket.inet_aton(local[0]), NO_COOKIE)
     request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
     with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as netlink:
         netlink.send(struct.pack("=IHHII", HEADER_SIZE + len(request), BY_FAMILY, REQUEST, 0, 0) + request)
         answer = netlink.recv(4096)
+        # The header's message type is at offset 4. Any other type is an error, such as "no such socket".
         if struct.unpack_from("=H", answer, 4)[0] == BY_FAMILY:
             return int(struct.unpack_from("=I", answer, INODE_OFFSET)[0])
     return 0
 
 
-def inode_from_proc(peer: SocketAddress, us: SocketAddress) -> int:
+def inode_from_proc(peer: SocketAddress, local: SocketAddress) -> int:
     """Return a socket's inode from /proc/self/net/tcp, or 0 if it is not listed."""
     with open("/proc/self/net/tcp") as file:
-        _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(us)} ")
+        _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(local)} ")
+    # The inode is the seventh column after the two addresses.
     return int(rest.split(maxsplit=7)[6]) if found else 0
 
 
-def _hex(end: SocketAddress) -> str:
-    return f"{int.from_bytes(socket.inet_aton(end[0]), 'little'):08X}:{end[1]:04X}"
+def _hex(address: SocketAddress) -> str:
+    return f"{int.from_bytes(socket.inet_aton(address[0]), 'little'):08X}:{address[1]:04X}"
 
 
 def _environ(pid: str) -> dict[str, str]:

@@ -17,16 +17,16 @@ class NodeVersions:
     """Maps each node to the target instance that it runs."""
 
     def __init__(self, target: Target) -> None:
-        self.first = target
-        self._now: dict[str, Target] = {}
+        self.first = target  # the run's own target, with which all nodes start
+        self._changed_targets: dict[str, Target] = {}
 
     def of(self, node: str) -> Target:
         """Return the target that the node runs now, or will run after its next start."""
-        return self._now.get(node, self.first)
+        return self._changed_targets.get(node, self.first)
 
     def set(self, node: str, target: Target) -> None:
         """Make the node run this target from its next start on."""
-        self._now[node] = target
+        self._changed_targets[node] = target
 
 
 class VersionSite:

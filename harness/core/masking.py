@@ -20,29 +20,36 @@ MASK_IN_COMMAND = "***masked***"  # a replay must recognize it, and commands may
 MIN_SECRET_LINE_LENGTH = 16  # lines of a multi-line secret, such as a private key, are masked separately from this length on
 
 _KEYWORD = r"(?i:password|passwd|pwd|secret|token|api_?key)=(?!env:)"
+# In free text: the password in scheme://user:password@, or in a query parameter. The groups hold the text before it.
 _IN_TEXT = re.compile(
     r"""(://[^\s/:@"<>]{0,256}:)[^\s/"<>]{1,512}(?=@)|([?&](?:amp;)?\w{0,20}""" + _KEYWORD + r""")[^\s&"'<>\\]{1,512}""",
 )
 _IN_OPTION = (  # an option's value has no surrounding text, so its password may contain anything
-    re.compile(r"(://[^\s/:@]{0,256}:)(?!\d+/)((?:(?!://).){1,512})(?=@)"),
-    re.compile(r"(^[\w.-]+:)(.+)(?=@(?:tcp|unix)\()"),
-    re.compile(r"([?&]\w{0,20}" + _KEYWORD + r")([^\s&;]+)"),
-    re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),
+    re.compile(r"(://[^\s/:@]{0,256}:)(?!\d+/)((?:(?!://).){1,512})(?=@)"),  # scheme://user:password@host
+    re.compile(r"(^[\w.-]+:)(.+)(?=@(?:tcp|unix)\()"),  # user:password@tcp(host)
+    re.compile(r"([?&]\w{0,20}" + _KEYWORD + r")([^\s&;]+)"),  # ?password=...
+    re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),  # password=... among other settings
     re.compile(r"(; ?(?i:pwd)=(?!env:))([^\s;]+)"),  # ODBC
     re.compile(r"(nats://)([^\s/:@]{1,512})(?=@)"),  # a token; in other schemes, a user name
 )
-_ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")
+_ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")  # a short secret, a word or a number; any other secret is distinctive
 _NAME = re.compile(r"[^\s=@]*")  # a key, an address or another name, as opposed to a sentence
 
 
 class _SecretRegistry:
-    """The secrets of this process, as patterns."""
+    """The secrets of this process, as patterns.
+
+    all          matches every secret; ordinary words only as whole words
+    distinctive  matches only the distinctive secrets
+    hints        byte strings for a quick test: every line with a secret contains one of them
+    numbers      secret -> its number in `mask_value`
+    """
 
     def __init__(self) -> None:
         self.secrets: set[str] = set()
         self.all: re.Pattern[str] | None = None
         self.distinctive: re.Pattern[str] | None = None
-        self.hints: tuple[bytes, ...] = (b"://",)  # one of them is in every line of JSON that has a secret
+        self.hints: tuple[bytes, ...] = (b"://",)
         self.numbers: dict[str, int] = {}
 
 
@@ -51,15 +58,16 @@ _registry = _SecretRegistry()
 
 def register_secrets(secrets: Iterable[str]) -> None:
     """Mask these values from now on, and the passwords inside them."""
-    found = {each for secret in secrets for each in _list_variants(secret) if each.strip() and each != MASK}
-    if found <= _registry.secrets:
+    variants = {variant for secret in secrets for variant in _list_variants(secret) if variant.strip() and variant != MASK}
+    if variants <= _registry.secrets:
         return
-    _registry.secrets |= found
+    _registry.secrets |= variants
     ordered = sorted(_registry.secrets, key=lambda secret: (-len(secret), secret))  # one may contain another
     distinctive = [_build_pattern(secret) for secret in ordered if not _ORDINARY.fullmatch(secret)]
     ordinary = [rf"(?<![\w-]){_build_pattern(secret)}(?![\w-])" for secret in ordered if _ORDINARY.fullmatch(secret)]
     _registry.distinctive = re.compile("|".join(distinctive)) if distinctive else None
     _registry.all = re.compile("|".join([*distinctive, *ordinary]))
+    # Escaping and percent-encoding leave letters and digits alone, so a secret's longest run of them is in all its forms.
     _registry.hints = (b"://", *{max(re.findall("[A-Za-z0-9]*", secret), key=len).encode() for secret in ordered})
 
 
@@ -89,7 +97,7 @@ def _build_pattern(secret: str) -> str:
 
 def find_passwords(option: str) -> list[str]:
     """Return the passwords inside a URL or connection string."""
-    return [found[2].strip("'") for pattern in _IN_OPTION for found in pattern.finditer(option)]
+    return [match[2].strip("'") for pattern in _IN_OPTION for match in pattern.finditer(option)]
 
 
 def mask_option(value: Any) -> Any:
@@ -105,7 +113,7 @@ def _mask_option(text: str) -> str:
 
 def mask_urls(text: str, marker: str = MASK) -> str:
     """Mask the passwords inside URLs. JSON, TOML and HTML stay well-formed."""
-    return _IN_TEXT.sub(lambda found: (found[1] or found[2]) + marker, text) if "://" in text else text
+    return _IN_TEXT.sub(lambda match: (match[1] or match[2]) + marker, text) if "://" in text else text
 
 
 def mask(text: str, marker: str = MASK) -> str:
@@ -143,21 +151,22 @@ def mask_data(value: Any) -> Any:
 def mask_value(value: Any) -> Any:
     """Mask registered secrets in a value that checkers compare. Masks are numbered, so different values stay different."""
 
-    def numbered_mask(found: re.Match[str]) -> str:
-        return f"{MASK}{_registry.numbers.setdefault(found[0], len(_registry.numbers) + 1)}{MASK}"
+    def numbered_mask(match: re.Match[str]) -> str:
+        return f"{MASK}{_registry.numbers.setdefault(match[0], len(_registry.numbers) + 1)}{MASK}"
 
     return _map_strings(value, lambda text: pattern.sub(numbered_mask, text) if (pattern := _select_pattern(text)) else text)
 
 
 def _select_pattern(text: str) -> re.Pattern[str] | None:
+    """Return the pattern for a text: if it is a single name, ordinary words in it are not masked."""
     return _registry.distinctive if _NAME.fullmatch(text) else _registry.all
 
 
-def _map_strings(value: Any, change: Callable[[str], str]) -> Any:
+def _map_strings(value: Any, transform: Callable[[str], str]) -> Any:
     if isinstance(value, str):
-        return change(value)
+        return transform(value)
     if isinstance(value, dict):
-        return {_map_strings(key, change) if isinstance(key, str) else key: _map_strings(each, change) for key, each in value.items()}
+        return {_map_strings(key, transform) if isinstance(key, str) else key: _map_strings(item, transform) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_map_strings(each, change) for each in value]
+        return [_map_strings(item, transform) for item in value]
     return value

@@ -1,7 +1,7 @@
 """Reads large histories through a memory map, without copying the file into the process's own memory.
 
-A copy takes a tenth of a check's time, and as much memory as the file has. Only the array readers work on a map; compressed files, other
-encodings and anything else that they reject go to the general reader.
+A copy takes a tenth of a check's time, and as much memory as the file has. Only the array readers (the package `arrays`) work on a map;
+compressed files, other encodings and anything else that they reject go to the format's general reader, which is pure Python.
 
 If the file is truncated while it is mapped, the operating system kills the process with SIGBUS. The handler can only print what happened
 and exit. So only Splitbrain's own command maps files, and programs that import Splitbrain read a copy.
@@ -31,10 +31,10 @@ def read_mapped(path: Path, size: int, format: str) -> History | None:
     """Return the history of a large file whose format has an array reader, or None if the general reader must read it."""
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
-        chosen = detect_format(head) if format == "auto" else format
-        if chosen not in FILE_FORMATS or not head.isascii():
+        format_name = detect_format(head) if format == "auto" else format
+        if format_name not in FILE_FORMATS or not head.isascii():
             return None
-        read = getattr(import_module(f"splitbrain.harness.history.formats.{FILE_FORMATS[chosen]}"), "read_large", None)
+        read = getattr(import_module(f"splitbrain.harness.history.formats.{FILE_FORMATS[format_name]}"), "read_large", None)
         if read is None:
             return None
         data = mmap.mmap(file.fileno(), size, access=mmap.ACCESS_READ)

@@ -35,6 +35,7 @@ def format_edn_lines(ops: Sequence[Op]) -> Iterable[bytes]:
     clients = [op for op in ops if op.is_client]
     keyed = bool(clients) and all(has_named_key(op.value) and len(op.value) == 2 for op in clients)
     fs = {op.f for op in clients} if keyed else set()
+    # Histories of get, put and append on keys are written in Porcupine's layout.
     if fs and fs <= KV:
         bare = len(clients) == len(ops) and not any(op.time or op.error or op.node or op.ext for op in ops)
         return (_format_porcupine_line(op, bare) for op in ops)
@@ -58,14 +59,16 @@ def _format_with_kernel(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
         block = ops[begin : begin + BLOCK_OPS]
         lines = np.frombuffer(encode(block), np.uint8)
         # EDN adds at most a space after a comma and a colon before a name, so it is never more than twice as long as the JSON.
-        out, ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
-        rewrite_json_as_edn(lines, tuples, out, ends)
-        written, at = out.tobytes(), 0
-        for number in np.flatnonzero(np.diff(ends, prepend=0) == 0).tolist():
-            yield written[at : ends[number]]
+        out, line_ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
+        rewrite_json_as_edn(lines, tuples, out, line_ends)
+        written, copied_to = out.tobytes(), 0
+        # A line that the kernel skipped has no output, so it ends where the previous one did. Insert Python's version
+        # there.
+        for number in np.flatnonzero(np.diff(line_ends, prepend=0) == 0).tolist():
+            yield written[copied_to : line_ends[number]]
             yield _format_line(block[number], tuples)
-            at = int(ends[number])
-        yield written[at : ends[-1]]
+            copied_to = int(line_ends[number])
+        yield written[copied_to : line_ends[-1]]
 
 
 def compile_kernels() -> None:
@@ -75,13 +78,17 @@ def compile_kernels() -> None:
 
 
 def _format_line(op: Op, tuples: bool) -> bytes:
+    """Format one op. With `tuples`, a client's keyed value is written as Jepsen's [key value]."""
     value = f"[{format_edn(op.value['key'])} {format_edn(op.value['value'])}]" if tuples and op.is_client else _format_value(op)
     f = f", :f {_format_name(op.f)}" if op.f else ""
     return _format_map(f":index {op.index}, :time {op.time}, :type :{op.type}, :process {_format_process(op)}{f}, :value {value}", op)
 
 
 def _format_porcupine_line(op: Op, bare: bool) -> bytes:
-    """Format a line for Porcupine, whose regular expression allows only the fields that it expects."""
+    """Format a line for Porcupine, whose regular expression allows only the fields that it expects.
+
+    With `bare`, the index and time are left out.
+    """
     if not has_named_key(op.value):
         return _format_line(op, False)
     key, value = op.value["key"], op.value["value"]
@@ -93,12 +100,12 @@ def _format_porcupine_line(op: Op, bare: bool) -> bytes:
 
 
 def _format_map(fields: str, op: Op) -> bytes:
-    more = "".join(
+    optional_fields = "".join(
         f", :{name} {format_edn(field_value)}"
         for name, field_value in (("error", op.error), ("node", op.node), ("ext", op.ext))
         if field_value is not None
     )
-    return f"{{{fields}{more}}}\n".encode()
+    return f"{{{fields}{optional_fields}}}\n".encode()
 
 
 def _format_process(op: Op) -> str:
@@ -135,7 +142,7 @@ def format_edn(value: Any) -> str:
     if isinstance(value, int | float):
         return repr(value)
     if isinstance(value, str):
-        return f'"{_SPECIAL.sub(lambda found: _ESCAPES[found[0]], value)}"'
+        return f'"{_SPECIAL.sub(lambda match: _ESCAPES[match[0]], value)}"'
     if isinstance(value, dict):
         return "{" + ", ".join([f"{_format_key(key)} {format_edn(item)}" for key, item in value.items()]) + "}"
     if isinstance(value, list | tuple):

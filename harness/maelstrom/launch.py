@@ -25,6 +25,7 @@ def main() -> None:
     with socket.socket(socket.AF_UNIX) as network:
         network.connect(f"/proc/self/fd/{folder_fd}/{SOCKET}")
         socket.send_fds(network, [f"{os.getpid()} {node}".encode()], [to_node, from_node])
+        # Wait until the network has taken the pipes, so that its init message is the first thing the program reads.
         network.recv(1)
     os.dup2(stdin, 0)
     os.dup2(stdout, 1)
@@ -39,11 +40,11 @@ def main() -> None:
 def explain_exec_error(error: OSError, program: str) -> str:
     """Explain why the program could not be executed, quoting a script's #! line if that is the cause."""
     with open(program, "rb") as file:
-        first = file.readline(200).decode(errors="replace").strip()
+        first_line = file.readline(200).decode(errors="replace").strip()
     if error.errno == errno.ENOEXEC:
         return "it is no program for this machine, and a script needs a first line such as #!/usr/bin/env python3"
-    if error.errno == errno.ENOENT and first.startswith("#!"):
-        return f"its first line names a program that is not there: {first}"
+    if error.errno == errno.ENOENT and first_line.startswith("#!"):
+        return f"its first line names a program that is not there: {first_line}"
     return str(error.strerror)
 
 

@@ -38,16 +38,17 @@ class Pipes:
         """Write a line, which must end with a newline. Return False if it was dropped because the node's backlog is full."""
         if not self.open:
             return True
+        # Write directly unless earlier lines are waiting, which must go first.
         if not self._backlog:
             try:
-                done = os.write(self._stdin, line)
+                written = os.write(self._stdin, line)
             except BlockingIOError:
-                done = 0
+                written = 0
             except OSError:  # it has ended, or closed its stdin
                 return True
-            if done == len(line):
+            if written == len(line):
                 return True
-            line = line[done:]
+            line = line[written:]
             self._loop.add_writer(self._stdin, self._flush)
         if self.waiting_bytes > MAX_BACKLOG_BYTES:
             return False
@@ -59,16 +60,16 @@ class Pipes:
         while self._backlog:
             line = self._backlog[0]
             try:
-                done = os.write(self._stdin, line)
+                written = os.write(self._stdin, line)
             except BlockingIOError:
                 return
             except OSError:
                 self._backlog.clear()
                 self.waiting_bytes = 0
                 break
-            self.waiting_bytes -= done
-            if done < len(line):
-                self._backlog[0] = line[done:]
+            self.waiting_bytes -= written
+            if written < len(line):
+                self._backlog[0] = line[written:]
                 return
             self._backlog.popleft()
         self._loop.remove_writer(self._stdin)
@@ -85,6 +86,7 @@ class Pipes:
                 self._on_lines([self._partial_line])
             self.close()
             return
+        # The last piece is an incomplete line, which is kept for the next read.
         *lines, self._partial_line = (
             (self._partial_line + data).split(b"\n") if self._partial_line or not data.endswith(b"\n") else (*data[:-1].split(b"\n"), b"")
         )

@@ -1,6 +1,6 @@
 """Defines panels, the pluggable parts of a report that the terminal, report.md and report.html all show.
 
-A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.collect_panels`. It turns a run's
+A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.panels`. It turns a run's
 data into text and plots, and never affects the verdict.
 """
 
@@ -51,13 +51,13 @@ def collect_panels(run: RunData) -> list[Panel]:
     ordered = sorted(
         list_registered("panels"), key=lambda name: (PANEL_ORDER.index(name) if name in PANEL_ORDER else len(PANEL_ORDER), name)
     )
-    found: list[Panel] = []
+    panels: list[Panel] = []
     for name in ordered:
         with isolate_failure(f"the panel {name}", run.results.path) as failed:
-            found += [_normalize(panel) for panel in find("panels", name)(run) or ()]
+            panels += [_normalize(panel) for panel in find("panels", name)(run) or ()]
         if failed:
-            found.append(Panel(name, failed))
-    return found
+            panels.append(Panel(name, failed))
+    return panels
 
 
 def _normalize(panel: Panel) -> Panel:

@@ -54,6 +54,14 @@ def orchestrate_run(setup: Setup, folder: Path, run_id: str, quiet: bool) -> int
 
 
 class _Orchestrator:
+    """The state of one run, from the start of its cluster to its removal.
+
+    stop         set by a signal; ends the load or the step in progress
+    interrupted  a signal has arrived, so the next one exits at once
+    holding      the run is over, and the cluster is only kept up for --keep
+    came_up      the cluster was created, so an error must say what became of it
+    """
+
     def __init__(self, setup: Setup, folder: Path, run_id: str, quiet: bool) -> None:
         self.setup, self.folder, self.run_id = setup, folder, run_id
         plan = self.plan = setup.plan
@@ -88,10 +96,10 @@ class _Orchestrator:
     async def run(self) -> int:
         """Run all phases and return the exit code. The cluster is healed and taken down whatever happens."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._interrupt, number)
+        for signal_number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(signal_number, self._interrupt, signal_number)
         code = 0
-        failed: SetupError | None = None
+        setup_error: SetupError | None = None
         try:
             async with self.view.display():
                 await self._run_phases()
@@ -102,12 +110,12 @@ class _Orchestrator:
             print(label_nodes_in_error(error, self.view.names), file=sys.stderr, flush=True)
             code = EXIT_UNKNOWN
         except SetupError as error:
-            failed = label_nodes_in_error(error, self.view.names)
+            setup_error = label_nodes_in_error(error, self.view.names)
             raise
         finally:
             outcome = await self._tear_down()
-            if failed is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
-                failed.left = "; ".join(words for words in (failed.left, outcome) if words)
+            if setup_error is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
+                setup_error.left = "; ".join(part for part in (setup_error.left, outcome) if part)
         return EXIT_INTERRUPTED if self.interrupted else code
 
     async def _hold(self) -> None:
@@ -123,7 +131,7 @@ class _Orchestrator:
         )
         await self.stop.wait()
 
-    def _interrupt(self, number: int) -> None:
+    def _interrupt(self, signal_number: int) -> None:
         if self.holding:
             self.stop.set()
             return
@@ -133,7 +141,7 @@ class _Orchestrator:
             print(f"what was recorded is judged by: splitbrain check {self.folder}", file=sys.stderr, flush=True)
             os._exit(EXIT_INTERRUPTED)
         self.interrupted = True
-        self.events.emit("interrupted", {"signal": int(number)})
+        self.events.emit("interrupted", {"signal": int(signal_number)})
         self.view.say("interrupted: healing, final reads, then the verdict on what was recorded; interrupt again to stop at once")
         self.stop.set()
 
@@ -141,6 +149,7 @@ class _Orchestrator:
         from splitbrain.harness.run.load_driver import LoadDriver
 
         plan = self.plan
+        # Create the nodes, or attach to existing ones.
         self.events.phase("cluster-up")
         if (slowdown := measure_slowdown()) >= 2:
             self.view.say(f"this machine is busy: limits for starts and helpers are now {slowdown:g} times as long")
@@ -153,6 +162,7 @@ class _Orchestrator:
             raise SetupError(
                 message, "nothing was run", "its `serves` says which do; attached containers have their service's name as role"
             )
+        # Record the topology. Checkers and reports know the cluster only from these events.
         self.events.emit("nodes", {"nodes": names, "roles": roles, "labels": _collect_labels(self.cluster.nodes), "serving": serving})
         if without_clients := get_non_target_nodes(self.cluster):
             self.events.emit("apart", {"nodes": dict(without_clients)})
@@ -161,6 +171,7 @@ class _Orchestrator:
                 "node connects to them"
             )
         self.events.emit("cluster", self.cluster.describe())
+        # Start the services, and wait until every node is ready. An attached system is already running.
         self.events.phase("target-up")
         if not plan.attach:
             await self._run_with_deadline(UP_LIMIT_S, self.cluster.start(names), "the services did not start")
@@ -170,19 +181,22 @@ class _Orchestrator:
         await self._run_with_deadline(
             ready_s, await_ready(self.target, self.cluster, self.access, self.folder), "the nodes did not become ready"
         )
+        # Versions and settings can only be read from running nodes. The settings may change which model the target
+        # promises.
         await self._record_versions(serving)
         await self._run_with_deadline(
             UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read"
         )
         workload = self.setup.make_workload(serving, self.run_id)
         self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
+        # Either execute the plan's script of steps, or drive load and faults.
         if plan.steps:
             await self._run_directed(serving, workload)
             return
-        drive = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop)
+        load_driver = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop)
         clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
         try:
-            await drive.run(self._await_recovery)
+            await load_driver.run(self._await_recovery)
         finally:
             clock_task.cancel()
         await self._record_metrics()
@@ -207,11 +221,11 @@ class _Orchestrator:
     async def _run_directed(self, names: Sequence[str], workload: Workload) -> None:
         from splitbrain.harness.run.step_runner import StepRunner
 
-        def client(node: str) -> Any:
+        def open_client(node: str) -> Any:
             return self.setup.client(self.access(node))
 
         steps = read_steps(self.plan.steps, names)
-        await StepRunner(steps, names, workload, client, self.events, self.folder, self.view.on_op).run(self.stop)
+        await StepRunner(steps, names, workload, open_client, self.events, self.folder, self.view.on_op).run(self.stop)
 
     async def _record_metrics(self) -> None:
         """Record each node's metrics as an event, skipping nodes that do not answer."""
@@ -219,15 +233,15 @@ class _Orchestrator:
             return
         for node in self.cluster.nodes:
             with contextlib.suppress(Exception):  # only for the report, not for the verdict
-                found = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
-                self.events.emit("figures", {"node": node.name, "figures": dict(found)})
+                metrics = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
+                self.events.emit("figures", {"node": node.name, "figures": dict(metrics)})
 
     async def _record_versions(self, names: Sequence[str]) -> None:
         """Record the version that each node reports, skipping nodes that do not answer."""
         if type(self.target).version is Target.version:
             return
-        found = await asyncio.gather(*(self._query_version(name) for name in names))
-        self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, found, strict=True) if version}})
+        versions = await asyncio.gather(*(self._query_version(name) for name in names))
+        self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, versions, strict=True) if version}})
 
     async def _query_version(self, node: str) -> str:
         with contextlib.suppress(Exception):  # only for the report, not for the verdict
@@ -235,9 +249,9 @@ class _Orchestrator:
         return ""
 
     async def _await_recovery(self) -> list[dict[str, Any]]:
-        lost = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
-        self.not_recovered = [each["node"] for each in lost]
-        return lost
+        unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
+        self.not_recovered = [entry["node"] for entry in unrecovered]
+        return unrecovered
 
     async def _record_serving_nodes(self) -> None:
         """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""
@@ -249,8 +263,8 @@ class _Orchestrator:
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""
-        found = next(n for n in self.cluster.nodes if n.name == node)
-        return Access(found, make_target_site(self.cluster), self.target.opt, self.plan.op_timeout)
+        node_info = next(n for n in self.cluster.nodes if n.name == node)
+        return Access(node_info, make_target_site(self.cluster), self.target.opt, self.plan.op_timeout)
 
     async def _run_with_deadline(self, limit_s: float, step: Awaitable[T], message: str) -> T:
         """Await a step. On timeout raise SetupError, starting with `message`; on an interruption raise KeyboardInterrupt."""
@@ -261,6 +275,7 @@ class _Orchestrator:
         stopped.cancel()
         if task.done():
             return task.result()
+        # Timed out or interrupted. Wait for the cancellation, so that the step does not overlap the tear-down.
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError, Exception):
             await task
@@ -285,8 +300,8 @@ class _Orchestrator:
         try:
             await deadline.run(self.cluster.down(keep))
         except TimeoutError:
-            what = "what the run had made was not removed" if is_attached else "the cluster was not removed"
-            outcome = f"{what} within {deadline.limit_s:g} s"
+            problem = "what the run had made was not removed" if is_attached else "the cluster was not removed"
+            outcome = f"{problem} within {deadline.limit_s:g} s"
             self.events.emit("not-removed", {"says": outcome})
             self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal`"})
             print(f"{outcome}.\nWay out: splitbrain heal", file=sys.stderr, flush=True)
@@ -296,12 +311,16 @@ class _Orchestrator:
             self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal`"})
             print(error, file=sys.stderr, flush=True)
         self.events.phase("end")
-        left = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
-        return "; ".join(left) or outcome
+        # What the cluster reported about single nodes is more precise than the general outcome.
+        leftovers = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
+        return "; ".join(leftovers) or outcome
 
 
 def _list_effects(setup: Setup) -> frozenset[str]:
-    """Return the effects of the plan's faults. An attached run includes those of a random mix: its cluster warns about restarts."""
+    """Return the effects of the plan's faults, which are the capabilities that they need from the cluster.
+
+    For an attached run this includes the faults that a random mix may choose, so that the cluster can warn about restarts.
+    """
     if not setup.plan.attach or not (setup.plan.nemesis or setup.plan.schedule):
         return setup.effects
     driver = setup.schedule([])

@@ -53,12 +53,13 @@ class StepRunner:
     ) -> None:
         self.steps, self.nodes, self.workload, self.open_client = steps, list(nodes), workload, open_client
         self.events, self.folder, self.observe = events, folder, observe
-        self.control_clients: dict[str, Any] = {}
+        self.control_clients: dict[str, Any] = {}  # node -> the connection that sends it directives
         self.requests_received = dict.fromkeys(nodes, 0)  # number of client requests that each node received
-        calls = {step.client: step.node for step in reversed(steps) if isinstance(step, Call)}
-        names = dict.fromkeys(step.client for step in steps if isinstance(step, Call))
-        self.clients = {name: _Client(i, ClientWorker(workload, open_client, calls[name])) for i, name in enumerate(names)}
-        self.held: list[str] = []
+        # Reversed, so that each client maps to the node of its first call.
+        first_node_of = {step.client: step.node for step in reversed(steps) if isinstance(step, Call)}
+        client_names = dict.fromkeys(step.client for step in steps if isinstance(step, Call))
+        self.clients = {name: _Client(i, ClientWorker(workload, open_client, first_node_of[name])) for i, name in enumerate(client_names)}
+        self.held: list[str] = []  # message types that wait until a step delivers them
         self.isolated: set[str] = set()
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -89,8 +90,8 @@ class StepRunner:
                 if client.call is not None:
                     client.call.cancel()
                 await client.worker.close()
-            for director in self.control_clients.values():
-                await director.close()
+            for control_client in self.control_clients.values():
+                await control_client.close()
             self.journal.close()
 
     async def _execute(self, step: Step) -> str:
@@ -107,8 +108,8 @@ class StepRunner:
                 self._give_up(self.clients[step.client])
             case Round():
                 reach = self.nodes if step.reach is None else step.reach
-                counted = await self.control_clients[step.node].direct("round", what=step.what, reach=reach)
-                problem = f"{step.node} counted no {step.counts}" if step.counts and not counted.get(step.counts) else ""
+                counters = await self.control_clients[step.node].direct("round", what=step.what, reach=reach)
+                problem = f"{step.node} counted no {step.counts}" if step.counts and not counters.get(step.counts) else ""
             case Advance():
                 for node in self.nodes if step.nodes is None else step.nodes:
                     await self.control_clients[node].direct("advance", seconds=step.seconds)
@@ -122,6 +123,7 @@ class StepRunner:
         return problem
 
     async def _call(self, step: Call) -> str:
+        """Send a client's request, and wait until its node has received it. Return why that was impossible, or ""."""
         client = self.clients[step.client]
         if client.call is not None:
             return f"{step.client}'s request before this one is not answered"
@@ -135,6 +137,8 @@ class StepRunner:
         while not client.number:
             # Check this before asking the node: a client may answer by itself, or have no connection, and send nothing
             is_done = client.call.done()
+            # The directive "settle" returns once the node is idle. `came` counts the client requests that it has received.
+            # Requests are sent one at a time, so the new count is this request's number.
             received = (await self.control_clients[step.node].direct("settle"))["came"]
             if received > self.requests_received[step.node]:
                 self.requests_received[step.node] = client.number = received
@@ -144,6 +148,7 @@ class StepRunner:
         return ""
 
     async def _deliver(self, step: Deliver) -> str:
+        """Deliver the held messages that a step selects. Return why that was impossible, or ""."""
         client = self.clients[step.client]
         selector = {"requests": client.requests, "kind": step.op, **({"to": step.to} if step.to else {})}
         selector.update({} if step.value is msgspec.UNSET else {"value": step.value})
@@ -158,9 +163,9 @@ class StepRunner:
         client.call.cancel()
         client.call = None
         client.worker.retire()
-        kind = FAIL if invocation.f in self.workload.read_only else INFO
-        self._record(Op(-1, self.events.now(), client.process, kind, invocation.f, invocation.value, "given up", invocation.node))
-        if kind == INFO:
+        outcome = FAIL if invocation.f in self.workload.read_only else INFO
+        self._record(Op(-1, self.events.now(), client.process, outcome, invocation.f, invocation.value, "given up", invocation.node))
+        if outcome == INFO:
             client.process += len(self.clients)
 
     async def _update_delivery_rules(self, step: Hold | Away | Back | Final) -> None:
@@ -174,15 +179,16 @@ class StepRunner:
                 self.isolated -= set(step.nodes)
             case Final():
                 self.held, self.isolated = [], set()
-        for node, director in self.control_clients.items():
+        for node, control_client in self.control_clients.items():
             others = [name for name in self.nodes if name != node]
-            await director.direct("hold", ops=self.held, away=others if node in self.isolated else sorted(self.isolated))
+            await control_client.direct("hold", ops=self.held, away=others if node in self.isolated else sorted(self.isolated))
 
     async def _settle(self) -> None:
         """Wait until every node is idle, and record the answers that they sent."""
-        for node, director in self.control_clients.items():
-            unanswered = (await director.direct("settle"))["unanswered"]
+        for node, control_client in self.control_clients.items():
+            unanswered = (await control_client.direct("settle"))["unanswered"]
             for client in self.clients.values():
+                # The node has sent the answer, so waiting for it cannot block.
                 if client.node == node and client.number not in unanswered:
                     await self._await_answer(client)
 
@@ -190,11 +196,11 @@ class StepRunner:
         """Wait for the client's answer and record it."""
         if client.call is None:
             return
-        done = await asyncio.wait_for(client.call, ANSWER_TIMEOUT_S)
+        completion = await asyncio.wait_for(client.call, ANSWER_TIMEOUT_S)
         client.call = None
-        done.time = self.events.now()
-        self._record(done)
-        if done.type == INFO:
+        completion.time = self.events.now()
+        self._record(completion)
+        if completion.type == INFO:
             client.process += len(self.clients)
 
     def _record(self, op: Op) -> None:

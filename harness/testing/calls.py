@@ -76,6 +76,7 @@ def run(
     for name, value in settings.items():
         flag = f"--{name.rstrip('_').replace('_', '-')}"
         value = [f"{key}={_format_argument(each)}" for key, each in value.items()] if isinstance(value, Mapping) else value
+        # A list repeats its option, True gives a bare flag, and False or None leaves the option out.
         for each in value if isinstance(value, list | tuple) else [value]:
             command += [flag] if each is True else [] if each is False or each is None else [flag, _format_argument(each)]
     code, out, err = _run_process(command)
@@ -105,14 +106,14 @@ def check(
     from splitbrain.harness.check.case import CheckRequest
     from splitbrain.harness.check.checking import check_path
 
-    question = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
+    request = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
     if isinstance(history, str | os.PathLike):
-        results = check_path(Path(history), question)
+        results = check_path(Path(history), request)
     else:
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
             path.write_bytes(b"".join(msgspec.json.encode(op, enc_hook=str) + b"\n" for op in history))
-            results = check_path(path, question)
+            results = check_path(path, request)
             results.path = "the history"
             results.error = results.error.replace(str(path), results.path)
     if results.error:

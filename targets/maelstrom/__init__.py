@@ -28,7 +28,7 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom import launch
-from splitbrain.harness.maelstrom.caller import Caller, Net
+from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork
 from splitbrain.harness.maelstrom.console import KINDS
 from splitbrain.harness.maelstrom.links import DISTRIBUTIONS, LinkQuality
 from splitbrain.harness.maelstrom.network import MessageNetwork
@@ -201,14 +201,14 @@ class Maelstrom(Target):
         """Return a new client in the run's message network."""
         return self.client_in(access, self.network)
 
-    def client_in(self, access: Access, network: Net) -> MaelstromClient:
+    def client_in(self, access: Access, network: ClientNetwork) -> MaelstromClient:
         """Return a new client in the given network."""
         return self.api.client(access, network)
 
     def _on_node_start(self, node: str) -> None:
         self._startup_status[node] = "it did not answer init"
-        if (before := self._starting.get(node)) is not None:
-            before.cancel()
+        if (previous_task := self._starting.get(node)) is not None:
+            previous_task.cancel()
         caller = Caller(self.network)
         init, *later_requests = self.greetings(node, list(self.network.nodes))
         self._starting[node] = asyncio.ensure_future(self._initialise_node(node, caller, caller.ask(node, init), later_requests))
@@ -219,6 +219,7 @@ class Maelstrom(Target):
             await init_reply
             for request in later_requests:
                 self._startup_status[node] = "it waits for the others"
+                # The last node to answer init releases all the others.
                 if len(self._startup_status) == len(self.network.nodes) and all(
                     status != "it did not answer init" for status in self._startup_status.values()
                 ):
@@ -237,6 +238,8 @@ class Maelstrom(Target):
         node, network = access.node.name, self.network
         status = self._startup_status.get(node, "it was not started")
         if node in self._was_ready:  # it was ready before, so this is a check after a fault
+            # With a fixed load no more client requests come, so ask the node. Otherwise its unanswered requests show whether
+            # it hangs.
             status = status or (await self._probe(node) if self.fixed_load else network.describe_silence(node)) or None
             return status and f"{status}{network.format_log_tail(node)}"
         if node in network.first_problems:
@@ -249,6 +252,7 @@ class Maelstrom(Target):
         self._first_checked_at.setdefault(node, time.monotonic())
         pipes = network.nodes.get(node)
         ended = pipes is not None and not pipes.open
+        # Give up shortly before the harness would, so that the error can quote the node's log.
         if ended or time.monotonic() > self._first_checked_at[node] + float(self.opt["ready_timeout"]) - FINAL_OUTPUT_WAIT_S:
             await asyncio.sleep(FINAL_OUTPUT_WAIT_S / 2)  # let its last log lines arrive
             message = (
@@ -284,11 +288,11 @@ class Maelstrom(Target):
 
 def parse_limits(text: str) -> dict[str, float]:
     """Parse the option `limits` (name=number,...). Raise UsageError if it is malformed."""
-    found = {}
+    limits = {}
     for part in filter(None, text.split(",")):
         name, _, value = part.partition("=")
         try:
-            found[name.strip()] = float(value)
+            limits[name.strip()] = float(value)
         except ValueError:
             raise UsageError(f"limits: {part!r} is not name=number", way_out="limits=availability=0.99,messages_per_op=30") from None
-    return found
+    return limits

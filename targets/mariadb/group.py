@@ -22,11 +22,14 @@ FAILURE_DETECTION_S = (
 class Member(NamedTuple):
     """A server's view of its group.
 
-    state     its own state: ONLINE, RECOVERING, OFFLINE or ERROR; "" if the user may not read it, and then `size` and `reached` are 0
-    reached   the number of members that it can reach, including itself
-    expel_s   how long the group waits before it expels an unresponsive member
-    rejoins   an expelled member tries to rejoin automatically
-    can_wait  it has group_replication_consistency (from MySQL 8.0.14 on)
+    group           the group's name
+    state           its own state: ONLINE, RECOVERING, OFFLINE or ERROR; "" if the user may not read it, and then `size` and `reached` are 0
+    size            the number of members
+    reached         the number of members that it can reach, including itself
+    single_primary  only one member accepts writes
+    expel_s         how long the group waits before it expels an unresponsive member
+    rejoins         an expelled member tries to rejoin automatically
+    can_wait        it has group_replication_consistency (from MySQL 8.0.14 on)
     """
 
     group: str
@@ -50,13 +53,13 @@ async def read_member(connection: MariadbConnection) -> Member | None:
     """Return the server's view of its group, or None if it is not configured for one."""
     if connection.is_mariadb:
         return None
-    found = await read_variables(connection, "group_replication_%")
-    settings = {name.removeprefix("group_replication_"): value for name, value in found.items()}
+    variables = await read_variables(connection, "group_replication_%")
+    settings = {name.removeprefix("group_replication_"): value for name, value in variables.items()}
     if not settings.get("group_name"):
         return None
     try:
         rows = await connection.ask(MEMBERS_SQL)
-        state = next((str(state) for own, state in rows if own), "OFFLINE")
+        state = next((str(state) for is_self, state in rows if is_self), "OFFLINE")
     except Definite as error:
         if not str(error).startswith("1142"):  # 1142: the user may not read the table
             raise

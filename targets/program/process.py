@@ -21,6 +21,8 @@ from splitbrain.harness.core.util.formatting import escape_line
 MAX_ANSWER_BYTES, MAX_QUOTED_CHARS = 1 << 26, 300  # for an answer line; for program output that is quoted in a message
 MAX_FIRST_LINE_BYTES = 1 << 16
 EXIT_WAIT_S, STDERR_WAIT_S = 0.5, 0.3
+# $0 is the lifeline's read end. A background shell waits for its EOF and then kills the process group, while the main
+# shell becomes the program.
 WATCHDOG_SCRIPT = '{ read -r _ <"/dev/fd/$0"; kill -9 0; } </dev/null >/dev/null 2>&1 & exec "$@"'
 
 
@@ -122,20 +124,21 @@ def run_one_request(program: str, request: bytes, limit_s: float) -> tuple[bytes
 def _read_first_line(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tuple[bytes, bytes]:
     """Return the first line of stdout, and the end of what was written to stderr until shortly after it."""
     out, err, deadline = b"", b"", time.monotonic() + limit_s
-    with selectors.DefaultSelector() as ready:
+    with selectors.DefaultSelector() as selector:
         for stream in (stdout, stderr):
-            ready.register(stream, selectors.EVENT_READ)
-        while ready.get_map() and (left := deadline - time.monotonic()) > 0:
-            for key, _ in ready.select(left):
+            selector.register(stream, selectors.EVENT_READ)
+        while selector.get_map() and (left := deadline - time.monotonic()) > 0:
+            for key, _ in selector.select(left):
                 data = os.read(key.fd, 1 << 12)
                 if not data:
-                    ready.unregister(key.fileobj)
+                    selector.unregister(key.fileobj)
                 elif key.fileobj is stderr:
                     err = (err + data)[-2 * MAX_QUOTED_CHARS :]
                 else:
                     out += data
+            # The first line is complete, or too long: stop reading stdout, and give stderr a moment more.
             if b"\n" in out or len(out) > MAX_FIRST_LINE_BYTES:
                 deadline = min(deadline, time.monotonic() + STDERR_WAIT_S)
-                if stdout in {key.fileobj for key in ready.get_map().values()}:
-                    ready.unregister(stdout)
+                if stdout in {key.fileobj for key in selector.get_map().values()}:
+                    selector.unregister(stdout)
     return out.partition(b"\n")[0], err

@@ -29,13 +29,16 @@ class NoQuorum(Exception):
 class Failure(Exception):
     """A failed request. `definite` means that it certainly had no effect."""
 
-    def __init__(self, says: str, definite: bool) -> None:
-        super().__init__(says)
+    def __init__(self, reason: str, definite: bool) -> None:
+        super().__init__(reason)
         self.definite = definite
 
 
 class QuorumRequest:
-    """A pending request to several replicas. It continues after enough have answered, until the deadline."""
+    """A pending request to several replicas. It continues after enough have answered, until the deadline.
+
+    `tasks` maps each replica's name to a task that returns its answer, or None if it gave none.
+    """
 
     def __init__(self, tasks: dict[str, asyncio.Task[Any]], deadline: float) -> None:
         self.tasks, self.deadline = tasks, deadline
@@ -47,10 +50,12 @@ class QuorumRequest:
             if len(answers) >= need:
                 return answers
             waiting = [task for task in self.tasks.values() if not task.done()]
-            left = self.deadline - time.monotonic()
-            if len(answers) + len(waiting) < need or left <= 0:  # this node's own disk may hang, too
+            remaining_s = self.deadline - time.monotonic()
+            # Give up early if too few can still answer. The deadline is checked here too, because the call to this node's own
+            # replica has no timeout and its disk may hang.
+            if len(answers) + len(waiting) < need or remaining_s <= 0:
                 raise NoQuorum(f"{len(answers)} of the {need} replicas needed answered")
-            await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(waiting, timeout=remaining_s, return_when=asyncio.FIRST_COMPLETED)
 
     async def all(self) -> Answers:
         """Wait for all replicas or the deadline, and return the answers."""
@@ -68,7 +73,11 @@ class QuorumRequest:
 
 
 class Replicas:
-    """This node's replica and those of its peers, by name; its own is called without a connection."""
+    """This node's replica and those of its peers, by name.
+
+    `me` is this node's name, and `local` calls its own replica without a connection. `reach` sends a message and retries until the
+    deadline; `once` makes a single attempt.
+    """
 
     def __init__(self, me: str, local: Callable[[dict[str, Any]], Awaitable[dict[str, Any]]], peers: dict[str, Peer]) -> None:
         self.me, self.local, self.peers = me, local, peers
@@ -96,9 +105,9 @@ class Replicas:
         """Ask one replica, with retries. Return its answer, or None at the deadline."""
         if name == self.me:
             return await self.local(message)
-        while (left := deadline - time.monotonic()) > 0:
+        while (remaining_s := deadline - time.monotonic()) > 0:
             with contextlib.suppress(Unreachable):
-                answer = await self.peers[name].ask(message, min(ATTEMPT_TIMEOUT_S, left))
+                answer = await self.peers[name].ask(message, min(ATTEMPT_TIMEOUT_S, remaining_s))
                 if "error" not in answer:
                     return answer
             await asyncio.sleep(min(RETRY_DELAY_S, max(0.0, deadline - time.monotonic())))

@@ -129,13 +129,13 @@ class RabbitClient(Publisher):
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values. If there are too many for one call, the next call continues."""
         contents = await self._read_whole_queue(name)
-        found = [json.loads(body) for body in contents.elements()]
+        values = [json.loads(body) for body in contents.elements()]
         try:
             await contents.acknowledge_all()
         finally:
             self._release_contents()
         self.queues.requeued_counts.pop(contents.queue, None)
-        return found
+        return values
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to a set, which is a queue that is never consumed."""
@@ -144,18 +144,19 @@ class RabbitClient(Publisher):
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return everything that a consumer on this node would receive, and requeue it."""
         contents = await self._read_whole_queue(name)
-        found = [json.loads(body) for body in contents.elements()]
+        values = [json.loads(body) for body in contents.elements()]
         try:
             await contents.requeue()
         finally:
             self._release_contents()
-        self.queues.requeued_counts[contents.queue] = len(found)
-        return found
+        self.queues.requeued_counts[contents.queue] = len(values)
+        return values
 
     async def _read_whole_queue(self, name: str) -> QueueContents:
         """Receive everything that the queue holds. Raise Definite if that takes longer than one call may."""
         _, queue = await self._prepare_queue(name)
         deadline = time.monotonic() + 0.75 * self.access.timeout_s
+        # Begin a whole read, unless the previous call ran out of time and left one to continue.
         if self._contents is None:
             try:
                 async with asyncio.timeout(0.5 * self.access.timeout_s):
@@ -166,6 +167,7 @@ class RabbitClient(Publisher):
             await self._release_on_error(self._contents.open(self.queues.requeued_counts.get(queue, 0)))
         contents = self._contents
         if not await self._release_on_error(contents.wait_until_complete(deadline)):
+            # Keep the read for the next call only while it makes progress.
             if not contents.has_grown():
                 self._release_contents()
             raise Definite(f"{len(contents.found)} messages came, and there are more")

@@ -41,11 +41,12 @@ def doctor_command(ssh: Ssh, cluster: str = "") -> int:
             mark, fix = ("[green]yes[/]", "") if diagnosis.good else ("[yellow]no[/]", diagnosis.mend)
             table.add_row(mark, diagnosis.what, diagnosis.says, fix)
         console.print(table)
+        # The first diagnosis says whether the cluster works at all.
         if diagnoses and diagnoses[0].good:
             usable += 1
             working.append(name)
         elif name == "local" and diagnoses:
             working.append(name)  # relay mode supports some faults
-    if faults := [name for name in working if name != "ssh"]:
-        print_faults(console, faults)
+    if clusters_to_probe := [name for name in working if name != "ssh"]:
+        print_faults(console, clusters_to_probe)
     return 0 if usable else 2

@@ -1,8 +1,11 @@
 """Selects the links that a network fault can affect.
 
 Containers that share a network namespace have the same addresses, so a fault on one affects all of them, and all are reported. Containers
-without a network of their own are skipped. Neither a container on its host's network, nor a pair with no network in common, may prevent the
-fault on the other links. A node's `Place` says whose network it uses.
+without a network of their own are skipped. A container on its host's network, or a pair with no network in common, must not prevent the
+fault on the other links.
+
+This module reads three keys of a node's location (`Place`): `mates` lists the other nodes in its network namespace, `besides` lists the
+containers there that are not nodes, and `not_its` says why the node has no network of its own (empty if it has one).
 """
 
 from __future__ import annotations
@@ -52,21 +55,22 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
         raise Unsupported("only a run's own clients can be cut off, and here there are none")
     places = await places_of({node for pair in requested for node in pair})
     mates = {node: [node, *place["mates"]] for node, place in places.items()}
-    if more := {mate for each in mates.values() for mate in each} - set(places):
-        places.update(await places_of(more))
+    if unlocated := {mate for each in mates.values() for mate in each} - set(places):
+        places.update(await places_of(unlocated))
     eligible = {
         (a, b)
         for a, b in requested
         if not places[a]["not_its"] and not places[b]["not_its"] and b not in mates[a] and _share_network(places[a], places[b])
     }
+    # Rules match addresses, so a fault on one pair also affects the mates of both its ends.
     affected = sorted({(a, b) for source, destination in eligible for a in mates[source] for b in mates[destination]})
     ends = {node for pair in affected for node in pair}
     skipped = {node: _skip_reason(node, requested, places, mates) for pair in requested for node in pair if node not in ends}
     if not affected:
-        nothing = "; ".join(
+        no_link_message = "; ".join(
             sorted({f"{min(pair)} and {max(pair)} share no network, so there is no link between them" for pair in requested})
         )
-        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or nothing)
+        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or no_link_message)
     return LinkSelection(
         affected,
         {node: places[node] for node in sorted(ends)},
@@ -78,11 +82,11 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
 def dependent_nodes(host: Any, nodes: Sequence[str]) -> dict[str, str]:
     """Return the other nodes that go down with these, with the reasons. Raise Unsupported if a container that is not a node would."""
     find = getattr(host, "fall_with", None)  # only containers share namespaces
-    found, others = find(nodes) if find is not None else ({}, {})
-    if others:
-        reasons = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in others.items())
+    dependents, non_nodes = find(nodes) if find is not None else ({}, {})
+    if non_nodes:
+        reasons = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in non_nodes.items())
         raise Unsupported(f"{reasons}. Include it (--service, --containers), and both are ended and started")
-    return dict(found)
+    return dict(dependents)
 
 
 async def select_networks(nodes: Iterable[str], places_of: Callable[[set[str]], Awaitable[Places]]) -> LinkSelection:
@@ -104,13 +108,13 @@ def _share_network(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
 
 def _namespace_groups(places: Places, affected: Iterable[str]) -> dict[str, list[str]]:
     """Return each group of containers that share a network namespace, keyed by its first node."""
-    found = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(affected)}
-    return {node: names for node, names in found.items() if names and node <= min([node, *places[node]["mates"]])}
+    groups = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(affected)}
+    return {node: names for node, names in groups.items() if names and node <= min([node, *places[node]["mates"]])}
 
 
 def _skip_reason(node: str, requested: Sequence[Pair], places: Places, mates: Mapping[str, Sequence[str]]) -> str:
     """Return why a node's links cannot be affected, or "" if the reason lies with another node."""
     if places[node]["not_its"]:
         return str(places[node]["not_its"])
-    near = [b if a == node else a for a, b in requested if node in (a, b) and b in mates[a]]
-    return f"it shares a network with {near[0]}, so there is no link between them" if near else ""
+    namespace_mates = [b if a == node else a for a, b in requested if node in (a, b) and b in mates[a]]
+    return f"it shares a network with {namespace_mates[0]}, so there is no link between them" if namespace_mates else ""

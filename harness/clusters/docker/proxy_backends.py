@@ -33,6 +33,7 @@ def trace_backends(tables: Mapping[str, str], owners: Mapping[str, str], apart: 
         ports = parse_listening_ports(table)
         for local_port, remote in _read_connections(table):
             if (peer := owners.get(remote, "")) in calls:
+                # A connection on a listening port was opened by the peer. Any other was opened by this node.
                 caller, called = (peer, node) if local_port in ports else (node, peer)
                 calls[caller].add(called)
     reached = [node for node in tables if node not in apart]
@@ -46,5 +47,5 @@ def _read_connections(table: str) -> Iterator[tuple[int, str]]:
     for fields in map(str.split, table.splitlines()):
         if len(fields) > 3 and ":" in fields[1] and fields[3] != TCP_LISTEN:
             words = bytes.fromhex(fields[2].partition(":")[0])  # Linux prints each 32 bits as a little-endian number
-            address = ipaddress.ip_address(b"".join(words[at : at + 4][::-1] for at in range(0, len(words), 4)))
+            address = ipaddress.ip_address(b"".join(words[offset : offset + 4][::-1] for offset in range(0, len(words), 4)))
             yield int(fields[1].partition(":")[2], 16), str(getattr(address, "ipv4_mapped", None) or address)

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
@@ -60,10 +60,10 @@ class LocalCluster:
     """The `Cluster`, `Site` and `AgentHost` of one local run."""
 
     name: ClassVar[str] = "local"
-    keeps: ClassVar[bool] = True
+    keeps: ClassVar[bool] = True  # supports --keep
     holds: ClassVar[bool] = True  # the sandbox ends with the harness, so --keep must keep the command running
     lacks: ClassVar[Mapping[str, str]] = {"dns": "nodes of the local cluster have no name server to break"}
-    _why_relay: ClassVar[str] = "not asked yet"
+    _why_relay: ClassVar[str] = "not asked yet"  # why relay mode is used; "" once `enclose` has found namespaces usable
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.nodes, self.options, self.run_id = spec, spec.nodes, spec.options, spec.run_id
@@ -76,7 +76,7 @@ class LocalCluster:
         self.links = self.network or self.relays
         if self.network is not None:
             self.lacks = {**self.lacks, CLIENTS: "clients of these nodes have no connections that could be cut"}  # type: ignore[misc]
-        self.plane = AgentPlane(self, spec.emit, spec.say)
+        self.plane = AgentBackend(self, spec.emit, spec.say)
         self.programs: dict[str, Path] = {}
         self.running: dict[str, ServiceProcess] = {}
         self.versions = NodeVersions(spec.target)
@@ -89,7 +89,7 @@ class LocalCluster:
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
-        """Run `main` inside the sandbox, or in this process in relay mode if namespaces are forbidden."""
+        """Run `main` inside the sandbox. If namespaces are forbidden, run it in this process, in relay mode."""
         os.environ[OWNER_ENV_VAR] = process_identity(os.getpid())
         LocalCluster._why_relay = ""
         if os.environ.get(MODE_ENV_VAR) == RELAY:
@@ -153,8 +153,8 @@ class LocalCluster:
         image = {node.name: str(self.root / volumes.image_name(self.run_id, node.name)) for node in self.nodes}
         places = {node.name: {"image": image[node.name], "mount": self._disk(node)} for node in self.nodes}
         argv = [*_agent_program(), *volumes.make_arguments(self.run_id, places, autoclear=True)]
-        done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-        self.volumes = volumes.parse_volume_report(done.returncode, done.stdout, done.stderr)
+        result = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
+        self.volumes = volumes.parse_volume_report(result.returncode, result.stdout, result.stderr)
         self._devices = dict(self.volumes.get("devices", {}))
         self._device_fds = [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in self._devices.values()]
 
@@ -162,9 +162,9 @@ class LocalCluster:
         (self.root / "net").mkdir(parents=True, exist_ok=True)
         names = [node.name for node in self.nodes]
         argv = [sys.executable, "-I", "-m", "splitbrain.harness.clusters.local.net", str(self.root / "net"), BRIDGE, NETWORK, *names]
-        done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60)
-        if done.returncode:
-            message = (done.stderr or done.stdout).strip().rpartition("\n")[2]
+        result = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60)
+        if result.returncode:
+            message = (result.stderr or result.stdout).strip().rpartition("\n")[2]
             raise SetupError(
                 f"the network of the nodes could not be made: {message}",
                 "nothing was run",
@@ -235,8 +235,8 @@ class LocalCluster:
         async with self.node_locks[node]:
             self.versions.set(node, target)
             if wiped:
-                (found,) = self._nodes_named([node])
-                await asyncio.to_thread(_empty_folder, Path(self.data(found)))
+                (named_node,) = self._nodes_named([node])
+                await asyncio.to_thread(_empty_folder, Path(self.data(named_node)))
 
     def offers(self) -> Sequence[Mechanism]:
         """Return the available version and membership changes."""
@@ -261,8 +261,8 @@ class LocalCluster:
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
         """Send SIGTERM to the services, and return the nodes that had to be killed."""
-        ended = await asyncio.gather(*(self._stop(name, limit_s) for name in nodes))
-        return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
+        graceful_exits = await asyncio.gather(*(self._stop(name, limit_s) for name in nodes))
+        return [name for name, graceful in zip(nodes, graceful_exits, strict=True) if not graceful]
 
     async def _stop(self, name: str, limit_s: float) -> bool:
         async with self.node_locks[name]:
@@ -279,11 +279,13 @@ class LocalCluster:
     async def place(self, node: str) -> NodeLocation:
         """Return a node's current processes, namespace and addresses."""
         status = await self.status(node)
-        found = next(each for each in self.nodes if each.name == node)
+        named_node = next(each for each in self.nodes if each.name == node)
         bridges = {NET: BRIDGE} if self.relays is None else {}
         device = self._devices.get(node, "")
-        disk = self._disk(found) if device else ""
-        return NodeLocation(status.pids, self._netns(node), [(NET, self.address(found))], bridges, "", self.data(found), disk, device)
+        disk = self._disk(named_node) if device else ""
+        return NodeLocation(
+            status.pids, self._netns(node), [(NET, self.address(named_node))], bridges, "", self.data(named_node), disk, device
+        )
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = EMPTY_ENV) -> Completed:
         """Run a command in the node's namespaces. It is killed on cancellation, and on a timeout, which gives exit code 124."""
@@ -349,6 +351,7 @@ class LocalCluster:
 
     async def down(self, keep: bool = False) -> None:
         """Kill all nodes and the agent, and remove their data. A second call does nothing."""
+        # The agent goes first, since it needs the nodes' namespaces to undo its faults.
         await self.plane.close()
         with contextlib.suppress(TimeoutError):
             await self.kill(list(self.running))
@@ -358,6 +361,7 @@ class LocalCluster:
             await self.relays.close()
         if self.network is not None:
             await self.network.close()
+        # Unmount the namespace files and the disks (2 is MNT_DETACH), since mount points cannot be deleted.
         if self.mode == NAMESPACES and (self.root / "net").is_dir():
             for node in self.nodes:
                 with contextlib.suppress(OSError):
@@ -367,6 +371,7 @@ class LocalCluster:
         for node in self.nodes if self._devices else ():
             with contextlib.suppress(OSError):
                 sandbox.call_libc("umount2", os.fsencode(self._disk(node)), 2)
+        # Once unmounted, a loop device is freed when its last descriptor closes.
         while self._device_fds:
             os.close(self._device_fds.pop())
         shutil.rmtree(self.root, ignore_errors=True)
@@ -392,6 +397,6 @@ def _empty_folder(folder: Path) -> None:
 
 
 def _agent_program() -> list[str]:
-    found = importlib.util.find_spec("splitbrain.nemeses")
-    assert found is not None and found.submodule_search_locations
-    return [sys.executable, "-I", "-u", str(Path(next(iter(found.submodule_search_locations))) / "agent")]
+    package_spec = importlib.util.find_spec("splitbrain.nemeses")
+    assert package_spec is not None and package_spec.submodule_search_locations
+    return [sys.executable, "-I", "-u", str(Path(next(iter(package_spec.submodule_search_locations))) / "agent")]

@@ -45,7 +45,7 @@ class Connection:
         self.host, self.accepted = host, ""
         self._ssh, self._jumps = ssh, jumps
         password = read_password(ssh.password)
-        if ssh.key and not any(os.path.isfile(os.path.expanduser(f"{ssh.key}{end}")) for end in ("", ".pub")):
+        if ssh.key and not any(os.path.isfile(os.path.expanduser(f"{ssh.key}{suffix}")) for suffix in ("", ".pub")):
             raise UsageError(f"--ssh-key {ssh.key} is not a file", way_out="give the path of a private key")
         self._settings: Settings = read_settings(host, ssh, jumps)
         self.hostname, self.port, self.user = self._settings.hostname, self._settings.port, self._settings.user
@@ -90,13 +90,14 @@ class Connection:
         return via.name == self.host.name and (via.port or self.port) == self.port
 
     def _open_via_jump(self, jump: str) -> Any:
-        first, _, last = jump.rpartition(",")
-        via = _parse_jump_host(last)
-        own = self._ssh
+        # For the chain "a,b,c", connect to c, which is in turn reached through "a,b".
+        earlier_jumps, _, last_jump = jump.rpartition(",")
+        via = _parse_jump_host(last_jump)
+        ssh_options = self._ssh
         refused: SplitbrainError | None = None
-        for user in [via.user] if via.user else dict.fromkeys(["", own.user]):  # first as ssh would, then as --ssh-user
+        for user in [via.user] if via.user else dict.fromkeys(["", ssh_options.user]):  # first as ssh would, then as --ssh-user
             try:
-                jump_options = Ssh(own.hosts, "", own.key, first, own.password, own.accept_new)
+                jump_options = Ssh(ssh_options.hosts, "", ssh_options.key, earlier_jumps, ssh_options.password, ssh_options.accept_new)
                 self._jump = Connection(via._replace(user=user), jump_options, self._jumps + 1)
                 break
             except _LoginRefused as error:
@@ -122,6 +123,7 @@ class Connection:
             self.transport.auth_timeout = AUTH_TIMEOUT_S
             self.transport.start_client()  # has two timeouts: for the first line, and for the key exchange
             trusted = keys.check(ssh_known.presented_key(self.transport.get_remote_server_key()), self._is_local())
+            # A host whose key is not trusted gets no password. The password is still used locally, as the passphrase of keys.
             Login(self.transport, self._settings, password if trusted else None, password).run()
             self.transport.set_keepalive(KEEPALIVE_S)
         except LoginFailed as error:

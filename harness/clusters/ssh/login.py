@@ -41,7 +41,7 @@ class Transport(paramiko.Transport):  # type: ignore[misc]
         return self._host_keys
 
 
-class _Handler(AuthOnlyHandler):  # type: ignore[misc]
+class _AuthHandler(AuthOnlyHandler):  # type: ignore[misc]
     """paramiko's authentication handler, which can also ask whether a key is acceptable before signing."""
 
     key_accepted = False
@@ -65,6 +65,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
         algorithm = self._finalize_pubkey_algorithm(kind)
 
         def finish(request: Any) -> None:
+            # False means "no signature follows": the request only asks about the key.
             request.add_boolean(False)
             request.add_string(algorithm)
             request.add_string(blob)
@@ -110,18 +111,20 @@ class Login:
     def run(self) -> None:
         """Log in. Raise LoginFailed if the host refuses; paramiko's exceptions propagate."""
         try:
+            # Trying the method "none" makes the host list the methods that it accepts.
             allowed = self._transport.auth_none(self._settings.user)
         except paramiko.BadAuthenticationType as error:
             allowed = error.allowed_types
         try:
             if allowed:
-                self._handler = self._transport.auth_handler = _Handler(self._transport)
+                self._handler = self._transport.auth_handler = _AuthHandler(self._transport)
+            # A host may require several methods in a row, such as a key and then a password.
             while allowed:
-                allowed = self._next(allowed)
+                allowed = self._authenticate_once(allowed)
         finally:
             self._agent.close()
 
-    def _next(self, allowed: Sequence[str]) -> Sequence[str]:
+    def _authenticate_once(self, allowed: Sequence[str]) -> Sequence[str]:
         """Complete one authentication step. Return the methods that the host still requires, which are none once logged in."""
         try:
             for method in dict.fromkeys([*self._settings.methods, *PASSWORD_METHODS]):  # a given password must be used
@@ -169,9 +172,9 @@ class Login:
 
 def describe_keys(tried: Sequence[str]) -> str:
     """Describe the keys that were tried: files by name, and the agent's keys by their number."""
-    number = tried.count(AGENT_KEY_LABEL)
+    agent_key_count = tried.count(AGENT_KEY_LABEL)
     files = [label for label in dict.fromkeys(tried) if label != AGENT_KEY_LABEL]
     return (
-        ", ".join([*files, *([f"{number} of {AGENT_KEY_LABEL}"] if number else [])])
+        ", ".join([*files, *([f"{agent_key_count} of {AGENT_KEY_LABEL}"] if agent_key_count else [])])
         or "none was found, neither in the ssh agent nor as a file"
     )

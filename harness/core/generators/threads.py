@@ -16,7 +16,10 @@ from splitbrain.harness.core.op import NEMESIS, Op
 
 
 class OnThreads(Generator):
-    """Restricts the child to the threads that satisfy `passes`. `threads` caches that subset of the thread set `seen`."""
+    """Restricts the child to the threads that satisfy `passes`.
+
+    `seen` is the last context's thread set, and `threads` caches those of its threads that pass.
+    """
 
     __slots__ = ("child", "passes", "seen", "threads")
 
@@ -26,12 +29,12 @@ class OnThreads(Generator):
     def _select_threads(self, ctx: Context) -> frozenset[Thread]:
         if ctx.threads is not self.seen:  # filtered once for each set of threads
             self.seen, self.threads = ctx.threads, frozenset(filter(self.passes, ctx.threads))
-        own: frozenset[Thread] = self.threads
-        return own
+        selected: frozenset[Thread] = self.threads
+        return selected
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx.only(self._select_threads(ctx)))
-        return op, (None if following is None else OnThreads(self.passes, following, self.seen, self.threads))
+        op, successor = self.child.op(ctx.only(self._select_threads(ctx)))
+        return op, (None if successor is None else OnThreads(self.passes, successor, self.seen, self.threads))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if ctx.thread_of(event) not in self._select_threads(ctx):
@@ -66,7 +69,10 @@ def nemesis(child: Any, thread: str = "") -> Generator:
 
 
 class EachThread(Generator):
-    """Runs an independent copy for each thread, which sees only that thread. Ends when all copies have, and no thread is busy."""
+    """Runs an independent copy for each thread, which sees only that thread. Ends when all copies have, and no thread is busy.
+
+    `copies` maps a thread to the state of its copy: None if that is exhausted. A thread without an entry starts from `original`.
+    """
 
     __slots__ = ("copies", "original")
 
@@ -83,13 +89,13 @@ class EachThread(Generator):
             copy = self.copies.get(key, self.original)
             if copy is None:
                 continue
-            op, following = copy.op(ctx.only(frozenset((thread,))))
+            op, successor = copy.op(ctx.only(frozenset((thread,))))
             if op is None:
-                following = None
-            best = pick_soonest(best, Candidate(op, (key, following)))
+                successor = None
+            best = pick_soonest(best, Candidate(op, (key, successor)))
         if best is not None and best.op is not None:
-            key, following = best.tag
-            return best.op, (self if best.op is PENDING else type(self)(self.original, {**self.copies, key: following}))
+            key, successor = best.tag
+            return best.op, (self if best.op is PENDING else type(self)(self.original, {**self.copies, key: successor}))
         return (None, None) if ctx.all_free else (PENDING, self)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -150,7 +156,8 @@ def phases(*children: Any) -> Generator:
 class Reserve(Generator):
     """Gives the first n threads to the first child, the next m to the second, and so on; the last child gets the rest.
 
-    The soonest op wins, with ties weighted by the number of threads. `sets` caches the split of the thread set `seen`.
+    The soonest op wins, with ties weighted by the number of threads. `seen` is the last context's thread set, and `sets` caches its split.
+    `turn` counts the ops so far, and seeds the tie-breaking.
     """
 
     __slots__ = ("children", "counts", "seen", "sets", "turn")
@@ -170,21 +177,21 @@ class Reserve(Generator):
                 start += count
             rest = frozenset(ordered[start:]) | frozenset(t for t in ctx.threads if isinstance(t, str))
             self.seen, self.sets = ctx.threads, (*sets, rest)
-        own: tuple[frozenset[Thread], ...] = self.sets
-        return own
+        thread_sets: tuple[frozenset[Thread], ...] = self.sets
+        return thread_sets
 
     def op(self, ctx: Context) -> Answer:
         best: Candidate | None = None
         for i, (threads, child) in enumerate(zip(self._split_threads(ctx), self.children, strict=True)):
             if child is not None:
-                op, following = child.op(ctx.only(threads))
-                best = pick_soonest(best, Candidate(op, (i, following), len(threads), self.turn))
+                op, successor = child.op(ctx.only(threads))
+                best = pick_soonest(best, Candidate(op, (i, successor), len(threads), self.turn))
         if best is None or best.op is None:
             return None, None
         if best.op is PENDING:
             return PENDING, self
-        i, following = best.tag
-        children = (*self.children[:i], following, *self.children[i + 1 :])
+        i, successor = best.tag
+        children = (*self.children[:i], successor, *self.children[i + 1 :])
         return best.op, Reserve(self.counts, children, self.turn + 1, self.seen, self.sets)
 
     def update(self, ctx: Context, event: Op) -> Generator:

@@ -74,7 +74,7 @@ class View(NamedTuple):
     linkless      nodes whose links cannot be broken; for link faults, size selectors count them only if there are no others
     apart         nodes that size selectors skip, so they can only be selected by name
     cluster       the cluster that the nodes run on
-    backends      returns the nodes in `apart` that client-facing nodes connect to; size selectors count these after all
+    backends      returns the nodes in `apart` that client-facing nodes connect to; size selectors do not skip these
     """
 
     nodes: Sequence[str]
@@ -97,9 +97,9 @@ class View(NamedTuple):
 
     def of(self, cluster: Cluster) -> View:
         """Return a copy of the view with this cluster and its information about shared namespaces."""
-        near: Sequence[Sequence[str]] = getattr(cluster, "together", ())
+        groups: Sequence[Sequence[str]] = getattr(cluster, "together", ())
         linkless = frozenset(getattr(cluster, "linkless", ()))
-        return self._replace(together=near, linkless=linkless, apart=frozenset(get_non_target_nodes(cluster)), cluster=cluster)
+        return self._replace(together=groups, linkless=linkless, apart=frozenset(get_non_target_nodes(cluster)), cluster=cluster)
 
 
 class Fault(Protocol):

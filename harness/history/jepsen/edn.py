@@ -6,6 +6,8 @@ cannot overflow Python's.
 
 Most published histories are EDN, and no maintained parser reads a 50 MB file in seconds or says where a truncated file breaks off.
 
+A form is one value of any kind, and an atom is a number, keyword, symbol, boolean or nil.
+
 Source: the EDN format description (github.com/edn-format/edn), limited to what histories use, and Clojure's printing extensions.
 """
 
@@ -40,8 +42,8 @@ MAX_DIGITS = 400
 class EdnError(ValueError):
     """Invalid EDN at byte `offset`. If the text is truncated, `torn` is the start of the unfinished top-level form; otherwise -1."""
 
-    def __init__(self, says: str, offset: int, torn: int = -1) -> None:
-        super().__init__(says)
+    def __init__(self, message: str, offset: int, torn: int = -1) -> None:
+        super().__init__(message)
         self.offset, self.torn = offset, torn
 
 
@@ -62,23 +64,25 @@ def parse_forms(data: bytes) -> list[tuple[int, Any]]:
 def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
     """Yield (begin, end, value) for each top-level form. Raise EdnError at the first position that is not EDN."""
     stack: list[_OpenForm] = []
-    position, discard, space = 0, list[int](), ""
+    position, discard_depths, namespace = 0, list[int](), ""
     while (match := TOKEN.match(data, position)) is not None:
         start, position, kind = position, match.end(), match.lastgroup
+        # Whitespace and comments match no group. Tags are ignored, so a tagged value reads as the value itself.
         if kind is None or kind == "tag":
             continue
         text = match.group(kind)
+        # The prefix of a namespaced map (`#:account`) applies to the form that opens next.
         if kind == "space":
-            space = text.decode(errors="replace").lstrip("#:")
+            namespace = text.decode(errors="replace").lstrip("#:")
             continue
         if kind == "open":
             if text in (b"#_", b"^"):  # a discarded form, or metadata: drop the next value at this depth
-                discard.append(len(stack))
+                discard_depths.append(len(stack))
                 continue
             if len(stack) >= MAX_DEPTH:
                 raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
-            stack.append(_OpenForm(text, start, [], space))
-            space = ""
+            stack.append(_OpenForm(text, start, [], namespace))
+            namespace = ""
             continue
         if kind == "close":
             if not stack or _CLOSES[stack[-1].opener] != text:
@@ -89,21 +93,23 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
             value = parse_atom(kind, text, start)
             if stack and stack[-1].space and text[:1] == b":" and len(stack[-1].items) % 2 == 0:
                 value = _qualify_key(value, stack[-1].space)
-        if discard and discard[-1] == len(stack):
-            discard.pop()
+        # A value is complete. It is dropped, added to the enclosing form, or yielded if it is at the top level.
+        if discard_depths and discard_depths[-1] == len(stack):
+            discard_depths.pop()
         elif stack:
             stack[-1].items.append(value)
         else:
             yield start, position, value
+    # No token matches here. At a quote inside a form, that means a string without an end, so the text is truncated.
     if position < len(data):
         raise EdnError("something that is not EDN", position, stack[0].start if stack and data[position] == ord('"') else -1)
     if stack:
         raise EdnError(f"a {stack[-1].opener.decode()} that is never closed", stack[-1].start, stack[0].start)
 
 
-def _qualify_key(name: str, space: str) -> str:
+def _qualify_key(name: str, namespace: str) -> str:
     """Return a key of a namespaced map with its namespace. `:_/name` means a key without one."""
-    return name.removeprefix("_/") if "/" in name else f"{space}/{name}"
+    return name.removeprefix("_/") if "/" in name else f"{namespace}/{name}"
 
 
 def make_set(items: list[Any]) -> list[Any]:
@@ -113,6 +119,7 @@ def make_set(items: list[Any]) -> list[Any]:
 
 
 def _sort_key(value: Any) -> tuple[Any, ...]:
+    """Return a key that orders values of mixed types: nil, booleans, numbers, strings, lists, maps."""
     if isinstance(value, list):
         return 4, list(map(_sort_key, value))
     if isinstance(value, dict):
@@ -127,6 +134,7 @@ def make_map(items: list[Any], start: int) -> dict[str, Any]:
     if len(items) % 2:
         raise EdnError("a map with a key but no value", start)
     names = items[::2]
+    # Fast path: all keys are strings, and none repeats.
     mapping: dict[str, Any] = dict(zip(names, items[1::2], strict=True)) if set(map(type, names)) == {str} else {}
     if 2 * len(mapping) == len(items):
         return mapping
@@ -159,10 +167,10 @@ def parse_atom(kind: str, text: bytes, start: int) -> Any:
     """Return the value of a string, character or atom token. Raise EdnError if it is invalid."""
     try:
         if kind == "string":
-            plain = text[1:-1].decode()
-            if "\\" in plain:  # a character beyond 16 bits is written as two escapes
-                plain = _ESCAPED.sub(_unescape, plain).encode("utf-16", "surrogatepass").decode("utf-16")
-            return plain
+            decoded = text[1:-1].decode()
+            if "\\" in decoded:  # a character beyond 16 bits is written as two escapes
+                decoded = _ESCAPED.sub(_unescape, decoded).encode("utf-16", "surrogatepass").decode("utf-16")
+            return decoded
         if kind == "char":
             return _parse_character(text[1:].decode())
         if text.startswith(b":"):
@@ -211,6 +219,7 @@ def _unescape(match: re.Match[str]) -> str:
     return chr(int(name[1:], 16)) if len(name) == 5 else _ESCAPES.get(name, name)
 
 
+# For `rewrite_as_json`. A fragment is a run of map keys with any keyword values, or the opening of a micro-op (`[:r `).
 _NAME = rb"[A-Za-z][A-Za-z0-9*+!?<>=_-]*"
 _FRAGMENT = re.compile(rb"(?:(?:\{|, ):%s (?::%s(?=[,}]))?)+|\[:%s[ \]]" % (_NAME, _NAME, _NAME))
 _KEY = re.compile(rb"(\{|, ):(%s) " % _NAME)
@@ -234,14 +243,18 @@ def rewrite_as_json(data: bytes) -> bytes | None:
     if any(mark in data for mark in (b"#", b";", b"\\", b"(", b"'", b"\t")):
         return None
     sample = data[:SAMPLE_BYTES] + data[len(data) // 2 : len(data) // 2 + SAMPLE_BYTES] + data[-SAMPLE_BYTES:]
-    found = set(_FRAGMENT.findall(sample))
-    fragments = found | {_TYPE.sub(type_, fragment) for fragment in found for type_ in _TYPES}  # a sample may lack the rare ones
+    sampled_fragments = set(_FRAGMENT.findall(sample))
+    fragments = sampled_fragments | {
+        _TYPE.sub(type_, fragment) for fragment in sampled_fragments for type_ in _TYPES
+    }  # a sample may lack the rare ones
     if len(fragments) > MAX_FRAGMENTS:
         return None
     if words and find_ambiguous_strings({word[1:-1] for word in words}, b"\n".join(fragments)):
         return None
+    # Longest first, since one fragment may contain another.
     for fragment in sorted(fragments, key=len, reverse=True):
         data = data.replace(fragment, _KEYWORD.sub(rb'"\1"', _KEY.sub(rb'\1"\2":', fragment)).replace(b", ", b","))
+    # The remaining spaces separate the elements of vectors.
     data = data.replace(b" ", b",")
     for before, after in ((b",", b"]"), (b":", b","), (b":", b"}")):
         data = data.replace(before + b"nil" + after, before + b"null" + after)

@@ -31,11 +31,11 @@ class ClockReading(NamedTuple):
 
 
 def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
-    """Run each vDSO image and return the readings by pid, omitting images that could not be run.
+    """Run each vDSO image (pid -> the bytes of its vDSO) and return the readings by pid, omitting images that could not be run.
 
     This costs one fork, plus 0.1 ms for each image.
     """
-    entry = plan_patch().clock_gettime
+    entry_offset = plan_patch().clock_gettime
     (request_read, request_write), (reply_read, reply_write) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
@@ -45,7 +45,7 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
             os.close(reply_read)
             # Take one reading for each byte that the parent sends, until it closes the pipe.
             while os.read(request_read, 1):
-                os.write(reply_write, READING_FORMAT.pack(*_take_reading(entry)))
+                os.write(reply_write, READING_FORMAT.pack(*_take_reading(entry_offset)))
             exit_code = 0
         finally:
             os._exit(exit_code)
@@ -66,22 +66,23 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
     return readings
 
 
-def _take_reading(entry: int) -> ClockReading:
-    """Call clock_gettime at offset `entry` of this process's vDSO, between two system calls that read the true time."""
+def _take_reading(entry_offset: int) -> ClockReading:
+    """Call clock_gettime at offset `entry_offset` of this process's vDSO, between two system calls that read the true time."""
     base = vdso_address("self")
-    vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
+    # Make the code at that address callable as `int clock_gettime(int clock, struct timespec *result)`.
+    vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry_offset)
     libc = ctypes.CDLL(None)
     buffer = ctypes.create_string_buffer(16)
 
     def true_time() -> int:
-        libc.syscall(SYS_CLOCK_GETTIME, 0, buffer)
+        libc.syscall(SYS_CLOCK_GETTIME, 0, buffer)  # a raw system call bypasses the patch; 0 is CLOCK_REALTIME
         return _timespec_to_ns(buffer)
 
     true_time()  # the first call through ctypes is slow
     before = true_time()
     vdso_clock_gettime(0, ctypes.cast(buffer, ctypes.c_void_p))
-    answer = _timespec_to_ns(buffer)
-    return ClockReading(before, answer, true_time())
+    observed = _timespec_to_ns(buffer)
+    return ClockReading(before, observed, true_time())
 
 
 def _timespec_to_ns(buffer: ctypes.Array[ctypes.c_char]) -> int:

@@ -42,20 +42,23 @@ def build_trampoline(code: bytes, start: int, target: int) -> bytes | None:
 
 def build_x86_trampoline(code: bytes, start: int, target: int) -> bytes | None:
     """Return the x86_64 trampoline, or None if one of the instructions that overlap the first five bytes is unknown."""
-    at, moved = start, b""
-    while at - start < JUMP_SIZE:
-        length = _instruction_length(code[at : at + 16])
+    position, copied = start, b""
+    # Copy whole instructions until they cover all bytes that the jump will overwrite. The next instruction is at
+    # `position` in the original, and goes to `target + len(copied)` in the trampoline.
+    while position - start < JUMP_SIZE:
+        length = _instruction_length(code[position : position + 16])
         if length == 0:
             return None
-        instruction = code[at : at + length]
+        instruction = code[position : position + length]
         if _is_rip_relative(instruction):
             # The last four bytes are a displacement from the instruction's own address. Adjust it by how far the instruction
             # moves, so that it still points to the same place.
             (displacement,) = struct.unpack_from("<i", instruction, length - 4)
-            instruction = instruction[:-4] + struct.pack("<i", displacement + at - (target + len(moved)))
-        moved += instruction
-        at += length
-    return moved + b"\xe9" + struct.pack("<i", at - (target + len(moved) + JUMP_SIZE))
+            instruction = instruction[:-4] + struct.pack("<i", displacement + position - (target + len(copied)))
+        copied += instruction
+        position += length
+    # End with a jump back to the first instruction that was not copied.
+    return copied + b"\xe9" + struct.pack("<i", position - (target + len(copied) + JUMP_SIZE))
 
 
 def _instruction_length(code: bytes) -> int:
@@ -68,6 +71,7 @@ def _instruction_length(code: bytes) -> int:
     mode, register = modrm >> 6, modrm & 7
     if 0x50 <= opcode <= 0x57:  # push
         return prefix + 1
+    # `8 * prefix` is the mask of the REX.W bit if there is a REX prefix, and 0 otherwise.
     if 0xB8 <= opcode <= 0xBF and not code[0] & 8 * prefix:  # mov r32, imm32 (with REX.W the immediate would have 8 bytes)
         return prefix + 5
     # Register operands only: add, sub, xor, cmp, movsxd, test, mov, and arithmetic with an 8-bit (0x83) or 32-bit (0x81)

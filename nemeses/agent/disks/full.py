@@ -22,9 +22,9 @@ MAX_PIECE_BYTES = 1 << 30
 class DiskFiller:
     """The unnamed file that fills one node's volume. `free_at_first` and `min_free` are the initial and the lowest free space."""
 
-    def __init__(self, run: str, place: dict[str, Any], left: int) -> None:
-        """Allocate all free space except `left` bytes. Raise OSError on failure."""
-        self.bytes_to_leave = left
+    def __init__(self, run: str, place: dict[str, Any], bytes_to_leave: int) -> None:
+        """Allocate all free space except `bytes_to_leave` bytes. Raise OSError on failure."""
+        self.bytes_to_leave = bytes_to_leave
         self.fd, self.folder = -1, open_folder(place, "disk")
         try:
             require_own_device(run, place, self.folder)
@@ -52,12 +52,13 @@ class DiskFiller:
                 if error.errno != errno.ENOSPC:
                     raise
                 size = os.fstat(self.fd).st_size
+                # The failed call may have allocated a part, so continue from the file's real size, with half the amount.
                 piece = amount // 2 // BLOCK_SIZE * BLOCK_SIZE
 
     def free_bytes(self) -> int:
         """Return the number of bytes that the node can still write."""
-        found = os.fstatvfs(self.folder)
-        return found.f_bavail * found.f_frsize
+        status = os.fstatvfs(self.folder)
+        return status.f_bavail * status.f_frsize
 
     def is_full(self) -> bool:
         """Return True if a trial allocation fails with ENOSPC. The trial's space is freed again."""

@@ -17,7 +17,7 @@ from typing import Any
 
 from . import loops, volumes
 
-CLONE_NEWNS = 0x20000  # CLONE_NEWNS
+CLONE_NEWNS = 0x20000
 RECURSIVE, SLAVE = 1 << 14, 1 << 19  # the host's mounts propagate to us, but ours do not propagate to the host
 HINT = "run as root, where mount namespaces and loop devices are allowed"
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -46,16 +46,16 @@ def try_volume(folder: str) -> dict[str, Any]:
     except OSError as error:
         return {"works": False, "why": str(error), "mend": HINT}
     image = os.path.join(folder, loops.image_name(run, "host"))
-    found = volumes.create_volumes(
+    result = volumes.create_volumes(
         {"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True}
     )
-    if found["works"]:
+    if result["works"]:
         with contextlib.suppress(OSError):
             volumes.unmount(mount_point)
-    return found
+    return result
 
 
-def _check(code: int, what: str) -> None:
-    if code != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
+def _check(return_code: int, operation: str) -> None:
+    if return_code != 0:
+        error_number = ctypes.get_errno()
+        raise OSError(error_number, f"{operation}: {os.strerror(error_number)}")

@@ -29,9 +29,9 @@ RELEASE_TIMEOUT_S = 3.0  # shorter than a lease (8 s), after which the watchdog 
 def require_own_device(run: str, place: dict[str, Any], fd: int) -> str:
     """Return the loop device that holds a folder. Raise OSError unless this run created it."""
     device = str(place.get("device") or "")
-    number = loops.device_of(fd)
-    if not device or not loops.belongs_to(run, device) or not loops.belongs_to(run, number):
-        raise OSError(errno.EPERM, f"its data is on the device {number}, which this run did not make: it is left alone")
+    device_number = loops.device_of(fd)
+    if not device or not loops.belongs_to(run, device) or not loops.belongs_to(run, device_number):
+        raise OSError(errno.EPERM, f"its data is on the device {device_number}, which this run did not make: it is left alone")
     return device
 
 
@@ -44,6 +44,7 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
     results: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
     with contextlib.ExitStack() as stack:
+        # Do the slow work first (opening, checking, snapshots), so that the shutdowns below follow each other closely.
         for node, place in places.items():
             try:
                 open_fds[node] = stack.enter_context(opened_folder(place))
@@ -53,6 +54,7 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
             except OSError as error:
                 open_fds.pop(node, None)
                 results[node] = {"in_place": False, "why": f"{node}: {error}"}
+        # Shut all disks down, and only then verify each.
         flag = struct.pack("I", FLUSH_LOG if journal == "written" else LOSE_LOG)
         for node, fd in open_fds.items():
             try:
@@ -62,8 +64,10 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
                 results[node].update(returned=error.errno, in_place=False, why=f"{node}: the disk was not shut down: {error}")
         for node, fd in open_fds.items():
             if results[node].get("returned") == 0:
-                dead = is_shut_down(fd)
-                results[node].update({"in_place": dead} if dead else {"in_place": False, "why": f"{node}: its disk still takes writes"})
+                is_down = is_shut_down(fd)
+                results[node].update(
+                    {"in_place": is_down} if is_down else {"in_place": False, "why": f"{node}: its disk still takes writes"}
+                )
     return results
 
 
@@ -100,6 +104,7 @@ def remount_disk(run: str, node: str, place: dict[str, Any], before: dict[str, F
         if disk and os.path.ismount(disk):
             volumes.unmount(disk)
         deadline = time.monotonic() + RELEASE_TIMEOUT_S
+        # The old mount must be gone from every namespace. Otherwise Linux would reuse the file system that was shut down.
         while volumes.is_in_use(device):
             if time.monotonic() > deadline:
                 raise OSError(errno.EBUSY, f"{node}: {volumes.describe_user(device)} still uses the file system on {device}")

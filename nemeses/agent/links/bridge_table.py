@@ -1,8 +1,11 @@
 """Blocks links on the bridge, with nft sets of (source, destination) addresses whose packets are counted and then dropped when forwarded.
 
-One transaction blocks all pairs at the same moment, and elements expire unless they are renewed. The forward hook is used because the
-output hook would make sendto() return EPERM, which no real network does. Every run's counting chain comes before any dropping chain, so
-that two runs that block the same pair both see its packets.
+One transaction blocks all pairs at the same moment. Each element of a set has a timeout, its lease: it expires unless the agent renews it,
+so a dead agent leaves no link blocked. The forward hook is used because the output hook would make sendto() return EPERM, which no real
+network does.
+
+The "seen" sets count packets and the "cut" sets drop them. Every run's counting chain comes before any dropping chain, so that two runs
+that block the same pair both see its packets.
 
 This needs nft and Linux's bridge family (CONFIG_NF_TABLES_BRIDGE) in the bridge's namespace. Each run has its own table and never touches
 another's.
@@ -65,8 +68,8 @@ class BridgeTable:
         try:
             nft_elements.add_elements(self.name, wanted, self.lease_s, flush=True)
         except OSError:  # netlink failed: the nft program either succeeds or explains the problem
-            flushed = "".join(f"flush set bridge {self.name} {name}\n" for name in SETS)
-            run_nft(["-f", "-"], flushed + self._additions(wanted))
+            flush_commands = "".join(f"flush set bridge {self.name} {name}\n" for name in SETS)
+            run_nft(["-f", "-"], flush_commands + self._additions(wanted))
 
     def add(self, pairs: Iterable[AddressPair]) -> None:
         """Block more pairs in one transaction. Existing pairs keep their leases and counters."""
@@ -93,13 +96,13 @@ class BridgeTable:
             }
         except (OSError, KeyError):
             pass  # netlink failed: the nft program either succeeds or explains the problem
-        found: dict[AddressPair, int] = {}
+        counts: dict[AddressPair, int] = {}
         for item in json.loads(run_nft(["-j", "list", "table", "bridge", self.name]))["nftables"]:
             for element in item["set"].get("elem", ()) if item.get("set", {}).get("name", "").startswith("seen") else ():
                 inner = element["elem"]
                 source, destination = inner["val"]["concat"]
-                found[normalize_address(source), normalize_address(destination)] = inner.get("counter", {}).get("packets", 0)
-        return found
+                counts[normalize_address(source), normalize_address(destination)] = inner.get("counter", {}).get("packets", 0)
+        return counts
 
     def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
         """Return those of the pairs that are found when the table is read back."""

@@ -94,6 +94,7 @@ class InetTable:
                 inner = element["elem"]
                 packets[normalize_address(inner["val"])] = inner.get("counter", {}).get("packets", 0)
         installed_pairs = [pair for pair in self._pairs if pair[0] in packets]
+        # `pop` gives a source's count to its first pair only, so that no packet is counted twice.
         return {pair: packets.pop(pair[0], 0) for pair in installed_pairs}
 
     def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
@@ -127,5 +128,5 @@ def protect_commands(family: str, table: str, connections: Iterable[tuple[str, i
 def list_tables() -> list[str]:
     """Return the names of all runs' inet tables on this host. Raise NftError if nft is missing."""
     listed = json.loads(run_nft(["-j", "list", "tables"]))["nftables"]
-    found = (item["table"] for item in listed if "table" in item)
-    return [table["name"] for table in found if table["family"] == "inet" and table["name"].startswith("splitbrain_")]
+    tables = (item["table"] for item in listed if "table" in item)
+    return [table["name"] for table in tables if table["family"] == "inet" and table["name"].startswith("splitbrain_")]

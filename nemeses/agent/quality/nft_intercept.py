@@ -1,8 +1,8 @@
-"""Drops the original frames of degraded links with nft, so that only the forwarder's copies arrive.
+"""Drops the original frames of degraded links with nft, so that only the copies from our forwarder (`forwarder.py`) arrive.
 
 The bridge's forward chain drops the frames after the packet socket on the sender's port has seen them. The address pairs are kept in sets
-whose elements expire by themselves. They have their own table (splitbrain_RUN_held), which runs after the table of blocked links (priority
--200), so that a blocked link still counts what it drops.
+whose elements have a lease: they expire unless they are renewed. The sets have their own table (splitbrain_RUN_held). It runs after the
+table of blocked links (priority -200), so that a blocked link still counts what it drops.
 """
 
 from __future__ import annotations
@@ -59,19 +59,19 @@ class NftInterceptor:
         """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         if not pairs and not self._created:
             return
-        text = ""
+        script = ""
         if not self._created:
             self._ledger.record_change("held", self.table, None)
             self._created = True
-            text = TABLE.format(name=self.table)
+            script = TABLE.format(name=self.table)
         by_family: dict[str, list[str]] = {"held4": [], "held6": []}
         for source, destination in sorted(pairs):
             by_family["held6" if ":" in source else "held4"].append(f"{source} . {destination} timeout {self.lease_s:g}s")
-        text += "\n".join(f"flush set bridge {self.table} {name}" for name in by_family) + "\n"
+        script += "\n".join(f"flush set bridge {self.table} {name}" for name in by_family) + "\n"
         for name, items in by_family.items():
-            text += f"add element bridge {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
+            script += f"add element bridge {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
         try:
-            run_nft(["-f", "-"], text)
+            run_nft(["-f", "-"], script)
             if not pairs:
                 remove_table(self.table)
                 self._created = False

@@ -27,6 +27,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     grants: dict[str, tuple[int, float]] = {}  # lock -> the last grant on this node: its token and end
 
     async def lock(name: str, deadline: float) -> Any:
+        """Read the lock's register, and return its value, or None if the lock was never granted."""
         return await node.client_ops["read"]({"op": "read", "key": f"lock {name}"}, deadline)
 
     async def change(name: str, old: Any, new: Message, deadline: float) -> None:
@@ -35,13 +36,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def acquire(message: Message, deadline: float) -> int | bool:
         name = text_field(message, "name", node)
-        found = await lock(name, deadline)
-        last = found or NEVER_GRANTED
+        stored = await lock(name, deadline)
+        last_grant = stored or NEVER_GRANTED
         now = node.wall()
-        if last["held"] and now < last["until"]:
+        if last_grant["held"] and now < last_grant["until"]:
             return False
-        token, until = int(last["token"]) + 1, now + length
-        await change(name, found, {"token": token, "until": until, "held": True}, deadline)
+        token, until = int(last_grant["token"]) + 1, now + length
+        # The cas expects the value that was read, so of several clients that saw the lock free only one gets it.
+        await change(name, stored, {"token": token, "until": until, "held": True}, deadline)
         grants[name] = token, until
         return token
 
@@ -51,12 +53,13 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def release(message: Message, deadline: float) -> None:
         name, token = text_field(message, "name", node), token_of(message, node)
+        # Forget the grant first: even if the outcome of the release is unknown, `holds` must no longer say True.
         if grants.get(name, (0, 0.0))[0] == token:
             del grants[name]
-        found = await lock(name, deadline)
-        if found is None or found["token"] != token or not found["held"]:
+        stored = await lock(name, deadline)
+        if stored is None or stored["token"] != token or not stored["held"]:
             raise Failure(f"not released: this client does not have the lock {name} any more", definite=True)
-        await change(name, found, {**found, "held": False}, deadline)
+        await change(name, stored, {**stored, "held": False}, deadline)
 
     node.client_ops.update(acquire=acquire, holds=holds, release=release)
 

@@ -32,8 +32,8 @@ def encode(table: Table) -> bytes:
 
 def decode(data: bytes, name: str) -> Table:
     """Return the table of a file. Raise `CorruptData` if it is incomplete."""
-    table, ended = decode_partial(data)
-    if not ended:
+    table, complete = decode_partial(data)
+    if not complete:
         raise CorruptData(f"{name} is not what was written: {len(table)} cells can be read")
     return table
 
@@ -48,8 +48,11 @@ def decode_partial(data: bytes) -> tuple[Table, bool]:
 
 
 def merge_tables(tables: list[Table], oldest: bool) -> Table:
-    """Merge tables, of which later ones are newer. `oldest` means that there are no older segments, so deletion markers can go."""
-    found: Table = {}
+    """Merge tables, of which later ones are newer.
+
+    `oldest` means that no segment is older than these tables, so the markers of deleted cells can be left out.
+    """
+    merged: Table = {}
     for table in tables:
-        found.update(table)
-    return {cell: state for cell, state in found.items() if state is not None} if oldest else found
+        merged.update(table)
+    return {cell: state for cell, state in merged.items() if state is not None} if oldest else merged

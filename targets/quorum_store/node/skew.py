@@ -1,12 +1,13 @@
 """The skew monitor: nodes measure each other's wall clocks, report errors, and may refuse to use their own clock when it is wrong.
 
-Patterns that trust clocks fail if one is wrong, and the answers do not show it. The monitor assumes that monotonic clocks are correct, and
-that a majority of nodes started with a wall clock that was right within `bound` / 4.
+Patterns that trust clocks fail if one is wrong, and the answers do not show it. `bound` is the error that a wall clock is allowed, in
+seconds. The monitor assumes that monotonic clocks are correct, and that a majority of nodes started with a wall clock that was right within
+`bound` / 4.
 
-Nodes measure the offsets between their timelines (lines.py), which never jump, so no jump of a wall clock between two measurements is
-missed. True time lies in the intersection of a majority of the timelines' intervals, each widened by its measurement error and the allowed
-error at a start. With `refuse`, each reading of the wall clock is compared with that, and is not used if it may be off by more than
-`bound`.
+A node's timeline ("line") is its wall clock at its start plus the monotonic time since (lines.py). Nodes measure the offsets between their
+timelines. These never jump, so no jump of a wall clock between two measurements is missed. Each timeline gives an interval for true time:
+its offset, widened by the measurement error and the allowed error at a start. True time lies where a majority of these intervals overlap.
+With the setting "refuse", each reading of the wall clock is compared with that, and is not used if it may be off by more than `bound`.
 
 If a majority started with the same wrong time, only clients notice. They measure this node with their ordinary requests and send it the
 result, which is shown and raises an alarm. Each client decides for itself which node to refuse.
@@ -39,43 +40,48 @@ class Monitor:
     def __init__(self, node: Node, bound: float) -> None:
         self.node, self.bound = node, bound
         self.line = Timeline()
-        self.seen: dict[str, Measurement] = {}
+        self.seen: dict[str, Measurement] = {}  # peer -> its best measurement
         self.by_clients: deque[Offset] = deque(maxlen=MAX_CLIENT_MEASUREMENTS)  # how far this node's timeline is ahead of theirs
         self.alarms: set[str] = set()  # active alarms
 
-    def agreed(self, lines: list[Interval], of: int) -> Interval | None:
-        """Return the intersection of a majority of these timelines' intervals, each widened by the allowed error at a start."""
-        return agreed_interval([line.wider(self.bound / 4) for line in lines], majority(of))
+    def agreed(self, offsets: list[Interval], clock_count: int) -> Interval | None:
+        """Return the span on which a majority of `clock_count` timelines agrees, or None. Each offset is widened by the allowed error at a
+        start.
+        """
+        return agreed_interval([line.wider(self.bound / 4) for line in offsets], majority(clock_count))
 
     def true_time(self) -> Interval | None:
         """Return the offset of true time from this node's timeline, or None if no majority agrees."""
+        # This node's own timeline votes too, with offset 0.
         return self.agreed([Interval(0.0, 0.0), *(seen.line.now() for seen in self.seen.values())], len(self.node.config["peers"]))
 
     def offset(self, name: str) -> Interval | None:
         """Return how far a node's wall clock is from true time, or None if that is unknown."""
-        true = self.true_time()
-        if true is None or (name != self.node.name and name not in self.seen):
+        true_offset = self.true_time()
+        if true_offset is None or (name != self.node.name and name not in self.seen):
             return None
         clock = self.line.jumped()[1] if name == self.node.name else self.seen[name].clock()
-        return Interval(clock.low - true.high, clock.high - true.low)
+        # Both are offsets from our timeline, so their difference is the clock's error. The bounds pair opposite ends.
+        return Interval(clock.low - true_offset.high, clock.high - true_offset.low)
 
     def offset_for_clients(self) -> Interval | None:
         """Return how far this node's wall clock is from its clients' time, or None if most of them do not agree."""
         ahead = self.agreed([line.now() for line in self.by_clients], len(self.by_clients))
         _, jumped = self.line.jumped()
+        # (timeline - clients' time) + (wall clock - timeline) = wall clock - clients' time
         return ahead and Interval(ahead.low + jumped.low, ahead.high + jumped.high)
 
     def checked_wall(self) -> float:
         """Return the wall clock. Raise a definite Failure if it may be beyond the bound."""
         wall, jumped = self.line.jumped()
-        true = self.true_time()
-        if true is None:
+        true_offset = self.true_time()
+        if true_offset is None:
             self.node.count("clock refused")
             raise Failure("no majority of nodes has reported its time to this one", definite=True)
-        off = Interval(jumped.low - true.high, jumped.high - true.low)
-        if off.most() > self.bound:
+        error = Interval(jumped.low - true_offset.high, jumped.high - true_offset.low)
+        if error.most() > self.bound:
             self.node.count("clock refused")
-            reason = f"this node's clock is {off.text()} from the majority's time, the limit is {self.bound:g} s"
+            reason = f"this node's clock is {error.text()} from the majority's time, the limit is {self.bound:g} s"
             raise Failure(reason, definite=True)
         return wall
 
@@ -95,17 +101,19 @@ class Monitor:
             self._update_alarm(name, self.offset(name), "the majority's time")
         self._update_alarm(self.node.name, self.offset_for_clients(), "its clients' time")
 
-    def _update_alarm(self, name: str, off: Interval | None, time_of: str) -> None:
-        alarm = f"{name} from {time_of}"
-        if off is None:
+    def _update_alarm(self, name: str, error: Interval | None, reference: str) -> None:
+        alarm = f"{name} from {reference}"
+        if error is None:
             return
-        if off.least() > self.bound and alarm not in self.alarms:
+        # Raise the alarm when the clock is certainly wrong, and clear it when it is certainly right. In between nothing
+        # changes.
+        if error.least() > self.bound and alarm not in self.alarms:
             self.alarms.add(alarm)
             self.node.count("clock alarms")
-            self.node.log(f"alarm: the clock of {name} is {off.text()} from {time_of}, beyond the bound of {self.bound:g} s")
-        elif off.most() <= self.bound and alarm in self.alarms:
+            self.node.log(f"alarm: the clock of {name} is {error.text()} from {reference}, beyond the bound of {self.bound:g} s")
+        elif error.most() <= self.bound and alarm in self.alarms:
             self.alarms.discard(alarm)
-            self.node.log(f"the clock of {name} is right again: {off.text()} from {time_of}")
+            self.node.log(f"the clock of {name} is right again: {error.text()} from {reference}")
 
     async def run_forever(self) -> None:
         """Measure and report periodically."""
@@ -119,7 +127,7 @@ class Monitor:
         return self.line.reading(self.node.cells.epoch)
 
     def answer_fields(self, request: Message) -> Message:
-        """Return the same reading for every answer to a client, and store the measurement that the client sent."""
+        """Return this node's clock reading, which goes into every answer to a client. Store the measurement that the client sent."""
         if "clock" in request:
             self.by_clients.append(Offset(interval_field(request, "clock", self.node), time.monotonic()))
         return {"clock": self.line.reading(self.node.cells.epoch)}
@@ -145,6 +153,6 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         node.wall = monitor.checked_wall
 
 
-def _ms(off: Interval | None) -> list[float] | None:
+def _ms(error: Interval | None) -> list[float] | None:
     """Return the interval as [lowest, highest] in milliseconds."""
-    return off and [round(edge * 1e3, 3) for edge in off]
+    return error and [round(edge * 1e3, 3) for edge in error]
