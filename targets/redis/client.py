@@ -233,6 +233,9 @@ class RedisClient(RedisObjects):
         except BaseException:
             await self._disconnect("primary")  # which discards its watched keys
             raise
+        if transaction.error is not None:  # the body caught it, but a commit would no longer be guarded
+            await self._disconnect("primary")
+            raise Definite(str(transaction.error))
         if transaction.writes:
             await self._multi_exec([("SET", KEY_PREFIX + key, json.dumps(value)) for key, value in transaction.writes.items()], True)
         elif transaction.read_keys:
@@ -301,14 +304,19 @@ class _OptimisticTransaction:
         self._client = client
         self.read_keys: set[str] = set()
         self.writes: dict[str, Any] = {}
+        self.error: Exception | None = None  # of a read; it closed the connection, and with it the watches of earlier reads
 
     async def get(self, key: str) -> Any:
         """Watch a register, then read and return its value."""
         if key in self.writes:
             return self.writes[key]
-        await self._client.ask_primary("WATCH", KEY_PREFIX + key)
+        try:
+            await self._client.ask_primary("WATCH", KEY_PREFIX + key)
+            text = await self._client.ask_primary("GET", KEY_PREFIX + key)
+        except (Definite, Indefinite) as error:
+            self.error = error
+            raise
         self.read_keys.add(key)
-        text = await self._client.ask_primary("GET", KEY_PREFIX + key)
         return None if text is None else json.loads(text)
 
     async def put(self, key: str, value: Any) -> None:

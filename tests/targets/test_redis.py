@@ -155,6 +155,26 @@ def refuse_nth_command(client, number):
     return ask
 
 
+async def test_transaction_whose_body_swallows_a_failed_read_writes_nothing(lab, monkeypatch):
+    client = await lab.client("n1")
+
+    async def fail(*words):
+        raise Indefinite("no answer")
+
+    async def body(txn):
+        await txn.get("a")
+        monkeypatch.setattr(client, "ask_primary", fail)
+        with pytest.raises(Indefinite):
+            await txn.get("b")
+        monkeypatch.undo()
+        await txn.put("a", 1)
+
+    with pytest.raises(Definite, match="no answer"):
+        await client.transaction(body)
+    assert await client.read("a") is None
+    await client.close()
+
+
 async def test_refused_drain_removes_nothing(lab, monkeypatch):
     client = await lab.client("n1")
     await client.enqueue("t-q", 1)
