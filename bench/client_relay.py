@@ -3,7 +3,7 @@
     ./dev bench client_relay [SECONDS]
 
 One server answers 1 and 16 clients, which each wait for their response, in a private network namespace. The nft rules ("marks") are the
-alternative to the relay for blocking only the run's own connections: they look up each packet's address and port. They need root, `run_nft`
+alternative to the relay for blocking only the run's own connections: they look up each packet's address and port. They need root, `nft`
 and the ports of all clients; the relay needs none of these.
 """
 

@@ -131,8 +131,10 @@ one never. `replicas`, which compares nodes, does not run on one node. "Old" is 
 "new" the newest of Debian 13, conda-forge and the makers' own wheels. The targets
 `program` and `maelstrom` have no system of their own, and are not part of it.
 
-Two runs of NATS 2.9.10 on three nodes are invalid (`register`, `visibility`). Whether the server or our client is at fault is not known, so
-do not rely on invalid verdicts about registers on that version.
+Two runs of NATS 2.9.10 on three nodes are invalid (`register`, `visibility`), so that case fails. The server breaks its documented
+compare-and-set: a replicated stream accepts two updates of the same revision
+([nats-server 4320](https://github.com/nats-io/nats-server/issues/4320), fixed in 2.9.21). Our confirmed reads use compare-and-set, so it
+shows as a stale read. `splitbrain track nats/4320` reproduces it.
 
 | system | version | measured on nodes | runs | valid | of these repeated | operations |
 |---|---|---|---|---|---|---|

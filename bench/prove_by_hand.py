@@ -142,7 +142,7 @@ def check_all_faults(system: Redis | Bare) -> dict[str, object]:
     check_fault(
         "skew", "clock", ["-p", "offset=-100s"], lambda: round(system.offset_s(), 2), lambda seen: -101.5 < float(str(seen)) < -98.5
     )
-    # A Redis round trip is delayed twice. The `start_bare_containers` case opens a new connection, which takes two or three round trips.
+    # A Redis round trip is delayed twice. The `bare` case opens a new connection, which takes two or three round trips.
     wanted = ["-p", "delay=100ms", "-p", "jitter=0ms"]
     check_fault("delay", "delay", wanted, lambda: round(system.round_trip_ms() - before_ms, 1), lambda seen: 180 < float(str(seen)) < 700)
     check_fault("kill", "kill", [], lambda: inspect_state(system.primary)["Running"], lambda seen: seen is False)

@@ -3,7 +3,7 @@
     ./dev prove look [CASE]...
 
 lost-1 to lost-3 must find acknowledged writes that a failover loses. `wait` is the control, whose writes are acknowledged only once a
-replica has them. `kill_and_heal` ends the harness with SIGKILL, and `splitbrain heal` must remove what it wrote.
+replica has them. `killed` ends the harness with SIGKILL, and `splitbrain heal` must remove what it wrote.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ silent     the service that is paused to test the message about an unresponsive 
 logins     false if the system has no password that could be wrong
 control    two shell commands that apply and revert a safe setting; with that setting a run must be valid
 
-The part `check_cleanup` checks that `splitbrain heal` removes what a killed run wrote, and keeps what a run with --keep-data wrote.
+The part `left` checks that `splitbrain heal` removes what a killed run wrote, and keeps what a run with --keep-data wrote.
 
 The part `refused` tries runs that must not start: each must exit with 254 and one sentence, and change nothing. A [[refused]] table adds
 such a case: its name `what`, the shell commands `before` and `after`, and the run's `arguments`.
