@@ -41,7 +41,7 @@ from splitbrain.harness.store.harness_log import start_log
 
 T = TypeVar("T")
 FIGURES_LIMIT_S = 2.0
-UP_LIMIT_S, DOWN_LIMIT_S, FINAL_LIMIT_S, HEAL_LIMIT_S = 120.0, 90.0, 60.0, 60.0
+UP_LIMIT_S, DOWN_LIMIT_S = 120.0, 90.0
 
 
 def orchestrate_run(setup: Setup, folder: Path, run_id: str, quiet: bool) -> int:

@@ -74,9 +74,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         await store_hint({name: message[name] for name in FIELDS})
 
     async def load_hints() -> None:
-        hints.update(
-            (text, {**dict(zip(FIELDS, json.loads(text))), **cell_state}) for text, cell_state in node.cells.states["hint"].items()
-        )
+        for text, cell_state in node.cells.states["hint"].items():
+            hints[text] = {**dict(zip(FIELDS, json.loads(text))), **cell_state}
 
     async def deliver_all() -> None:
         for name in {hint["to"] for hint in hints.values()}:

@@ -3,7 +3,7 @@
 They share one manager because they interact. For example, the file that fills a disk must be closed before the disk is remounted, and the
 disk must be filled again afterwards.
 
-Only the cluster can kill and start nodes, so a power loss takes three steps: the `inject` command freezes the nodes and shuts down their
+Only the cluster can kill and start nodes, so a power loss takes three steps: the `disk` command freezes the nodes and shuts down their
 disks, the fault backend kills the nodes, and `disk_revive` remounts the disks and reports what was lost.
 """
 
