@@ -16,12 +16,12 @@ from collections.abc import Sequence
 from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 PREFIX = "splitbrain."
-# Former names that a user's test has patched: (module, former name) -> (where it lives now, its value before the patch)
-_patched: dict[tuple[ModuleType, str], tuple[tuple[ModuleType, str], Any]] = {}
+# Former names that a user's test has patched: (module, former name) -> (where it lives now, its values before each patch)
+_patched: dict[tuple[ModuleType, str], tuple[tuple[ModuleType, str], list[Any]]] = {}
 
 
 @cache
@@ -42,6 +42,8 @@ def _find_current(module: ModuleType, name: str) -> tuple[ModuleType, str] | Non
     """Return the module and the name under which a module's former attribute lives now, or None."""
     if (module, name) in _patched:
         return _patched[module, name][0]
+    if isinstance(module, _PackageAlias):
+        return next(((each, name) for each in module._successors if hasattr(each, name)), None)
     return _find_renamed(module, name) or _find_reexported(module, name)
 
 
@@ -74,6 +76,10 @@ class _ForwardingModule(ModuleType):
     """A module of Splitbrain that also answers to its former attribute names."""
 
     def __getattr__(self, name: str) -> Any:
+        if name == "__all__":  # `from module import *`
+            prefix = f"{self.__name__.removeprefix(PREFIX)}:"
+            former = [old.removeprefix(prefix) for old in _read_table() if old.startswith(prefix)]
+            return [each for each in (*vars(self), *former) if not each.startswith("_") and hasattr(self, each)]
         if not name.startswith("__"):
             if _look_up(f"{self.__name__}.{name}"):
                 return import_module(f"{self.__name__}.{name}")
@@ -88,16 +94,15 @@ class _ForwardingModule(ModuleType):
             # Python binds each module to its package once it is loaded, whichever loader ran: that is where it gets this class.
             _adopt(value)
         elif not name.startswith("__") and name not in vars(self) and (found := _find_current(self, name)):
-            _patched.setdefault((self, name), (found, getattr(*found)))
+            _patched.setdefault((self, name), (found, []))[1].append(getattr(*found))
             return setattr(*found, value)
         return super().__setattr__(name, value)
 
     def __delattr__(self, name: str) -> None:
         # mock.patch and monkeypatch undo their patch by deleting it, since the former name is not in the module's __dict__.
-        if (self, name) not in _patched:
-            return super().__delattr__(name)
-        found, original = _patched.pop((self, name))
-        return setattr(*found, original)
+        if (patched := _patched.get((self, name))) and patched[1]:
+            return setattr(*patched[0], patched[1].pop())
+        return super().__delattr__(name)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return import_module, (self.__name__,)  # cloudpickle knows only the plain module class
@@ -112,18 +117,24 @@ def _adopt(module: ModuleType) -> None:
                 _adopt(value)
 
 
-class _PackageAlias(ModuleType):
+class _PackageAlias(_ForwardingModule):
     """A package under a former name. Python binds its imported children here, so the current package stays as it is."""
+
+    _successors: Sequence[ModuleType]
 
     def __init__(self, name: str, successors: Sequence[ModuleType]) -> None:
         super().__init__(name, successors[0].__doc__)
-        self.__path__: list[str] = []
-        self._successors = successors
+        vars(self).update(__path__=[], _successors=successors)
 
     def __getattr__(self, name: str) -> Any:
+        # Without the prefix the path is from a release in which it named a module, so that module's names come before children.
+        modules = [] if self.__name__.startswith(PREFIX) else [each for each in self._successors if "__path__" not in vars(each)]
+        for module in modules:
+            if hasattr(module, name):
+                return getattr(module, name)
         if _look_up(f"{self.__name__}.{name}"):
             return import_module(f"{self.__name__}.{name}")
-        return getattr(next((each for each in self._successors if hasattr(each, name)), self._successors[0]), name)
+        return getattr(*(_find_current(self, name) or (self._successors[0], name)))
 
 
 class _Finder:
@@ -143,6 +154,10 @@ class _Finder:
             return _PackageAlias(spec.name, successors)
         spec.loader_state = successors[0].__spec__
         return successors[0]
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code that `python -m` runs for a former path."""
+        return compile(f"import runpy; runpy.run_module({_list_successors(name)[0]!r}, run_name='__main__', alter_sys=True)", name, "exec")
 
     def exec_module(self, module: ModuleType) -> None:
         if module.__spec__ is not None and not isinstance(module, _PackageAlias):

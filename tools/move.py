@@ -7,11 +7,13 @@
     ./dev move harness.run.live:LiveView ProgressView       a function, class or constant
 
 Names are written as they are before the change. Imports, references, entry points, and dotted names and file paths in any text file are
-updated. A name that the code builds at run time is not: run `./dev types` and the tests afterwards.
+updated. Names built at run time, quoted annotations and `X = X` in a class body are not, and comments inside a rewritten import are lost:
+run `./dev lint`, `./dev types` and the tests afterwards.
 """
 
 from __future__ import annotations
 
+import keyword
 import re
 import subprocess
 import sys
@@ -43,14 +45,17 @@ def get_module(path: Path) -> str:
     return qualify(".".join(path.with_suffix("").parts).removesuffix(".__init__").removeprefix("bench."))
 
 
+def is_valid_name(name: str) -> bool:
+    """Return whether a module, function or constant may have this name."""
+    return name.isidentifier() and not keyword.iskeyword(name)
+
+
 def plan_renames(sources: Mapping[str, Source], pairs: Sequence[tuple[str, str]]) -> Renamer:
     """Return the renamer for these pairs. Exit with an error if one cannot be applied."""
     names = {qualify(old): new for old, new in pairs if ":" in old}
     requested = {qualify(old): qualify(new) for old, new in pairs if ":" not in old}
     errors = [f"there is no module {old}" for old in requested if old not in sources]
-    errors += [
-        f"{new} is not a valid name" for old, new in pairs if not all(map(str.isidentifier, [new] if ":" in old else new.split(".")))
-    ]
+    errors += [f"{new} is not a valid name" for old, new in pairs if not all(map(is_valid_name, [new] if ":" in old else new.split(".")))]
     modules: dict[str, str] = {}
     for module in sorted(sources):  # packages come before their contents, which follow them unless they are named themselves
         parent, _, base = module.rpartition(".")
@@ -60,6 +65,8 @@ def plan_renames(sources: Mapping[str, Source], pairs: Sequence[tuple[str, str]]
     for new in modules.values():
         errors += [f"{new} is or was the name of another module"] if new in taken else []
         taken.add(new)
+    for package in {new.rpartition(".")[0] for new in modules.values()} - {"", *sources, *modules.values()}:
+        errors.append(f"there is no package {package}; create its __init__.py first")
     for symbol in names:
         module, _, name = symbol.partition(":")
         if module not in sources or name not in sources[module].root.bound or (sources[module].root, name) in sources[module].imports:

@@ -125,7 +125,8 @@ class Renamer:
             names = [node.id] if isinstance(node, ast.Name) else node.names if isinstance(node, ast.Global) else [node.name]
             changes = [(node, name, self.get_local_name(source, scope.find(name), name)) for name in names]
         elif isinstance(node, ast.Attribute) and (module := self._find_module(source, node.value, scope)):
-            changes = [(node, node.attr, self.get_new_name(f"{module}:{node.attr}"))]
+            if ast.unparse(node) not in self.sources:  # a module's full dotted name is replaced as text
+                changes = [(node, node.attr, self.get_new_name(f"{module}:{node.attr}"))]
         elif isinstance(node, ast.Call) and len(node.args) > 1 and (module := self._find_module(source, node.args[0], scope)):
             changes = self._rename_strings(module, node.args[1:2])  # monkeypatch.setattr(module, "name", ...), getattr
         elif isinstance(node, ast.Assign) and isinstance(node.value, ast.List | ast.Tuple) and ast.unparse(node.targets[0]) == "__all__":

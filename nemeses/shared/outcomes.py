@@ -1,4 +1,4 @@
-"""Turns the fault backend's evidence (`plane.py`) into a fault's outcome, with the same strictness for every fault.
+"""Turns the fault backend's evidence (`fault_backend.py`) into a fault's outcome, with the same strictness for every fault.
 
 A fault that could not be verified is undone at once, so that no partly injected fault continues unnoticed.
 """

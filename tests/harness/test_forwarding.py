@@ -86,8 +86,30 @@ def test_patching_a_former_name_patches_the_current_one(path, monkeypatch):
         patch.setattr(module, "LARGE", -1)
         assert module.MIN_COLUMN_BYTES == module.LARGE == -1
     with mock.patch(f"splitbrain.{path}.LARGE", -2):
+        with mock.patch.object(module, "LARGE", -3):
+            assert module.MIN_COLUMN_BYTES == -3
         assert module.MIN_COLUMN_BYTES == -2
     assert module.MIN_COLUMN_BYTES == module.LARGE == original
+
+
+def test_patching_through_a_former_package_patches_the_current_one():
+    original = splitbrain.generators.mix
+    with mock.patch("splitbrain.harness.generators.mix", None):
+        assert splitbrain.generators.mix is None
+    assert splitbrain.generators.mix is original
+
+
+def test_a_star_import_includes_former_names():
+    run_python("from splitbrain.harness.verdict import *\nassert worst and Verdict")
+
+
+def test_a_former_modules_function_wins_over_a_later_child_module_of_the_same_name():
+    run_python("from harness.replicas import differences\nassert callable(differences)")
+
+
+def test_a_former_path_can_be_run_as_a_program():
+    done = subprocess.run([sys.executable, "-P", "-m", "splitbrain.harness.workload"], capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_names_that_never_existed_raise_the_usual_errors():

@@ -42,10 +42,12 @@ def test_wheel_installs_one_top_level_package(installed):
     assert (installed / "splitbrain" / "py.typed").is_file()  # users' type checkers read our annotations
 
 
-def test_wheel_contains_only_tracked_files(installed):
+def test_wheel_contains_exactly_the_tracked_files(installed):
     tracked = subprocess.run(["git", "ls-files"], cwd=TOP, capture_output=True, text=True).stdout.split()
     packed = {str(path.relative_to(installed / "splitbrain")) for path in (installed / "splitbrain").rglob("*") if path.is_file()}
     assert tracked and not packed - {name.removeprefix("splitbrain/") for name in tracked}
+    shipped = {name for name in tracked if name.partition("/")[0] in ("harness", "checkers", "nemeses", "workloads", "targets", "specs")}
+    assert shipped - packed <= {"harness/py.typed"} and "forwarding.tsv" in packed
 
 
 def test_a_project_may_have_folders_of_any_name(installed, tmp_path):

@@ -58,6 +58,13 @@ def test_a_bench_script_stays_in_its_folder():
     assert Path("bench/validation.py").exists() and read("bench/sweep.py") == "from validation import Proof\n"
 
 
+def test_a_fully_qualified_use_follows_its_module_into_another_package():
+    Path("splitbrain/__init__.py").touch()
+    Path("harness/full.py").write_text("import splitbrain.harness.own\n\nsplitbrain.harness.own.told()\n")
+    main(["harness.own", "harness.net.local", "harness.own:told", "tell"])
+    assert read("harness/full.py") == "import splitbrain.harness.net.local\n\nsplitbrain.harness.net.local.tell()\n"
+
+
 def test_earlier_rows_follow_later_changes():
     main(["harness.net.wire:told", "describe"])
     main(["harness.net.wire:describe", "format_error", "harness.net.wire", "harness.net.connection"])
@@ -83,6 +90,8 @@ def test_an_import_keeps_its_old_name_where_a_local_variable_has_the_new_one(cap
         ("harness.own", "harness.older", "name of another module"),
         ("harness.user:told", "new", "does not define told"),
         ("harness.net.wire:told", "other", "name of something else"),
+        ("harness.own", "harness.missing.own", "there is no package"),
+        ("harness.net.wire:told", "class", "not a valid name"),
         ("harness.net.wire:told", "a.b", "not a valid name"),
     ],
 )

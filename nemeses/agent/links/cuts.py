@@ -67,7 +67,7 @@ class Cuts:
         self.degraded: Callable[[], set[AddressPair]] = set  # pairs with a degraded link, where a missing probe proves nothing
 
     def block(self, token: str, pairs: list[Pair], places: dict[str, Place]) -> dict[str, Any]:
-        """Block these directed pairs of nodes, and return the evidence (see `plane.py`)."""
+        """Block these directed pairs of nodes, and return the evidence (see `fault_backend.py`)."""
         self._places.update(places)
         links = [self._build_link(source, destination, places) for source, destination in pairs]
         blockable = [link for link in links if not link.why_not]

@@ -93,7 +93,7 @@ class Dns:
         self.own_host = False  # the node is an ssh host, so its namespace is ours ("")
 
     def block(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Drop DNS answers to these nodes, and return the evidence (see `plane.py`)."""
+        """Drop DNS answers to these nodes, and return the evidence (see `fault_backend.py`)."""
         start = time.monotonic()
         self._faults[token] = (set(places), start)
         results, reasons = {}, []

@@ -129,7 +129,7 @@ class Resets:
         self._degraded, self._blocking_runs = degraded, blocking_runs
 
     def reset(self, pairs: list[tuple[str, str]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Reset every established connection between these pairs of nodes at both ends, and return the evidence (see `plane.py`)."""
+        """Reset every established connection between these pairs of nodes at both ends, and return the evidence (see ``FaultPlane``)."""
         start = time.monotonic()
         ports = {node: ports_of(place["netns"]) for node, place in places.items()}
         node_pairs = {tuple(sorted(pair)) for pair in pairs}

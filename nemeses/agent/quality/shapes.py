@@ -80,7 +80,7 @@ class Shapes:
         self._interruptions: dict[str, str] = {}  # fault id -> why its effect was interrupted
 
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
-        """Degrade these directed pairs of nodes, and return the evidence (see `plane.py`).
+        """Degrade these directed pairs of nodes, and return the evidence (see `fault_backend.py`).
 
         `given` is the requested quality, with the fields of `Quality` as its keys.
         """
