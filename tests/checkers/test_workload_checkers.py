@@ -8,6 +8,7 @@ from splitbrain.checkers.acts import acts_by_key, list_acts
 from splitbrain.checkers.bank import Bank
 from splitbrain.checkers.causal_reverse import CausalReverse
 from splitbrain.checkers.counter import Counter
+from splitbrain.checkers.findings import Findings
 from splitbrain.checkers.long_fork import LongFork
 from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.checkers.total_queue import TotalQueue
@@ -15,6 +16,7 @@ from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from tests.checkers.history_lines import check_lines, done, history, list_messages, put
 
@@ -49,6 +51,18 @@ def test_all_findings_are_counted_and_eight_of_a_type_are_shown():
     verdict = check_lines(UniqueIds(), [line for n in range(11) for _ in range(2) for line in done(0, "generate", n)])
     assert (verdict.counts, len(verdict.anomalies)) == ({"duplicate-id": 11}, 8)
     assert list_messages(verdict)[0].startswith("the id 0 was")
+
+
+def test_findings_that_are_not_shown_are_not_explained():
+    findings, explained = Findings("", ["lost"]), []
+
+    def explain():
+        explained.append(Anomaly("lost", "it is lost"))
+        return explained[-1]
+
+    for _ in range(11):
+        findings.add("lost", (), explain)
+    assert len(explained) == 8
 
 
 def test_only_ok_ops_have_a_result():
