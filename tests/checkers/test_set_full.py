@@ -372,3 +372,15 @@ def test_a_client_that_misses_what_it_added_or_read_itself_breaks_weaker_models_
     assert valid(others, *models) == [False, True, True, True, True, True]
     removed = [*added(1), "7 invoke remove 1", *read("[]", at="0"), *read("[1]")]
     assert valid(removed, *models) == [True] * 6
+
+
+def test_a_run_that_ended_before_its_final_phase_has_no_final_reads():
+    ops = history(*added(1), *read("[1]"))
+    assert SetFull().check(ops, CheckContext(phases=[Phase("fault", 0, 4 * 10**9)], is_run=True)).counts == {}
+
+
+def test_the_verifier_ignores_the_operations_of_other_keys():
+    one_in_a, one_in_b = '{"key": "a", "value": 1}', '{"key": "b", "value": 1}'
+    ops = history(*added(one_in_b), *added(one_in_a), '9 invoke read {"key": "a"}', '9 ok read {"key": "a", "value": []}')
+    (lost,) = [anomaly for anomaly in SetFull().check(ops, CheckContext()).anomalies if anomaly.type == "lost-write"]
+    assert lost.key == "a" and verify_witness(ops, lost)
