@@ -62,6 +62,16 @@ def test_closing_stdin_heals_at_once(lab):
 
 
 @needs_lab
+def test_nft_accepts_the_fractional_lease_of_a_slightly_busy_machine(lab):
+    program = (
+        "from splitbrain.nemeses.agent.quality.nft_intercept import Ledger, NftInterceptor\n"
+        "NftInterceptor('busy', 8.4, Ledger()).set_intercepted({('192.0.2.1', '192.0.2.2'): None})"
+    )
+    subprocess.run(["nsenter", "--net=" + lab.netns("home"), sys.executable, "-P", "-c", program], check=True)
+    assert "splitbrain_busy_held" in lab.tables()
+
+
+@needs_lab
 def test_heartbeats_keep_faults_and_silence_heals_them(lab):
     with bare_agent(lab.agent_argv()) as ask:
         ask("open", run=lab.run_id, silence_s=1.0, lease_s=3)

@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 
-from ..network.nft import AddressPair, normalize_address, run_nft
+from ..network.nft import AddressPair, format_timeout, normalize_address, run_nft
 from . import nft_elements
 
 TABLE = """table bridge {name} {{
@@ -83,7 +83,7 @@ class BridgeTable:
         by_set: dict[str, list[str]] = {name: [] for name in SETS}
         for source, destination in sorted(pairs):
             for name in ("cut6", "seen6") if ":" in source else ("cut4", "seen4"):
-                by_set[name].append(f"{source} . {destination} timeout {self.lease_s:g}s")
+                by_set[name].append(f"{source} . {destination} {format_timeout(self.lease_s)}")
         lines = [f"add element bridge {self.name} {name} {{ {', '.join(items)} }}\n" for name, items in by_set.items() if items]
         return "".join(lines)
 

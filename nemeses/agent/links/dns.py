@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from ..busy import scale_timeout
 from ..network.netns import in_netns
-from ..network.nft import NftError, NftMissing, run_nft
+from ..network.nft import NftError, NftMissing, format_timeout, run_nft
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 
@@ -145,7 +145,7 @@ class Dns:
 
     def _renew_lease(self, netns: str) -> None:
         name = table_name(self._ledger.run)
-        text = f"flush set inet {name} silent\nadd element inet {name} silent {{ {DNS_PORT} timeout {self._ledger.lease_s:g}s }}\n"
+        text = f"flush set inet {name} silent\nadd element inet {name} silent {{ {DNS_PORT} {format_timeout(self._ledger.lease_s)} }}\n"
         with in_netns(netns):
             run_nft(["-f", "-"], text)
 

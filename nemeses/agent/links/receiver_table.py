@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 
-from ..network.nft import AddressPair, NftError, normalize_address, run_nft
+from ..network.nft import AddressPair, NftError, format_timeout, normalize_address, run_nft
 from .bridge_table import SETS
 
 SshConnection = Sequence[object]  # (client address, port, server address, port), as in sshd's SSH_CONNECTION
@@ -77,7 +77,7 @@ class InetTable:
         by_set: dict[str, list[str]] = {name: [] for name in SETS}
         for source in sorted({source for source, _ in self._pairs}):
             for name in ("cut6", "seen6") if ":" in source else ("cut4", "seen4"):
-                by_set[name].append(f"{source} timeout {self.lease_s:g}s")
+                by_set[name].append(f"{source} {format_timeout(self.lease_s)}")
         lines = [f"flush set inet {self.name} {name}" for name in by_set]
         lines += [f"add element inet {self.name} {name} {{ {', '.join(items)} }}" for name, items in by_set.items() if items]
         run_nft(["-f", "-"], "\n".join(lines) + "\n")

@@ -6,6 +6,7 @@ Blocked links, degraded links and DNS faults use nft tables: on the bridge, on a
 from __future__ import annotations
 
 import ipaddress
+import math
 import shutil
 import subprocess
 
@@ -51,3 +52,8 @@ def _first_error(stderr: str) -> str:
 def normalize_address(address: str) -> str:
     """Return an IP address in canonical form, without a zone or prefix length."""
     return str(ipaddress.ip_address(address.partition("%")[0].partition("/")[0]))
+
+
+def format_timeout(lease_s: float) -> str:
+    """Return a set element's timeout clause. It is rounded up, since nft rejects the fractions that leases have on a busy machine."""
+    return f"timeout {math.ceil(lease_s)}s"

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from ..links.receiver_table import SshConnection, parse_connection, protect_commands
-from ..network.nft import AddressPair, NftError, run_nft
+from ..network.nft import AddressPair, NftError, format_timeout, run_nft
 from ..network.packet_sockets import BYPASS_MARK, pack_address
 from ..network.ports import Port
 from ..undo.changes import UNDO_FUNCTIONS
@@ -101,7 +101,7 @@ class NftEgressInterceptor:
         script += "".join(f"flush set netdev {self.table} {name}\n" for name in ("keep4", "keep6", "held4", "held6"))
         script += protect_commands("netdev", self.table, [parse_connection(each) for each in self._protected])
         for name, ip_version in (("held4", 4), ("held6", 6)):
-            items = [f"{a} . {b} timeout {self.lease_s:g}s" for a, b in sorted(pairs) if (":" in a) == (ip_version == 6)]
+            items = [f"{a} . {b} {format_timeout(self.lease_s)}" for a, b in sorted(pairs) if (":" in a) == (ip_version == 6)]
             script += f"add element netdev {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
         try:
             run_nft(["-f", "-"], script)

@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
-from ..network.nft import AddressPair, NftError, run_nft
+from ..network.nft import AddressPair, NftError, format_timeout, run_nft
 from ..network.ports import Port
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
@@ -66,7 +66,7 @@ class NftInterceptor:
             script = TABLE.format(name=self.table)
         by_family: dict[str, list[str]] = {"held4": [], "held6": []}
         for source, destination in sorted(pairs):
-            by_family["held6" if ":" in source else "held4"].append(f"{source} . {destination} timeout {self.lease_s:g}s")
+            by_family["held6" if ":" in source else "held4"].append(f"{source} . {destination} {format_timeout(self.lease_s)}")
         script += "\n".join(f"flush set bridge {self.table} {name}" for name in by_family) + "\n"
         for name, items in by_family.items():
             script += f"add element bridge {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
