@@ -73,7 +73,7 @@ async def _check_lagging_server_is_refused(lab, client):
     access = lab.access("n1")._replace(session={})
     process = lab.target.client(access)
     await process.open()
-    assert 0 < access.session["zxid"] <= client._wire.last_zxid + 2  # two sessions have begun
+    assert 0 < access.session["zxid"] <= client._connection.last_zxid + 2  # two sessions have begun
     await process.close()
     access.session["zxid"] += 1000  # seen at another server, which is ahead
     later = lab.target.client(access._replace(timeout_s=0.2))
@@ -169,7 +169,7 @@ async def _check_dump_and_cleanup(lab, client):
     lab.site.run_id = "test"
     assert await lab.target.tidy(lab.site, "other-") == 0
     assert await lab.target.tidy(lab.site, "test-") > 10
-    assert sorted(await topology.list_children(client._wire, "/")) == ["menu", "zookeeper"]
+    assert sorted(await topology.list_children(client._connection, "/")) == ["menu", "zookeeper"]
 
 
 async def _check_preflight(lab):
@@ -200,12 +200,12 @@ async def _check_acls(lab):
 
 
 async def _check_unresponsive_server(lab, client):
-    client._wire.timeout_s = 0.2
+    client._connection.timeout_s = 0.2
     lab.signal("n1")
     with pytest.raises(Indefinite, match=r"no answer within 0\.2 s"):
         await client.write("t-r", 1)
     lab.kill("n1")
-    while client._wire.connected:
+    while client._connection.connected:
         await asyncio.sleep(0.01)
     with pytest.raises(Definite, match="not sent"):
         await client.write("t-r", 2)

@@ -63,7 +63,7 @@ async def _check_preflight(lab, alone, monkeypatch):
         return f"{letters} {topology.COMMAND_DISABLED_TEXT}."
 
     for module in (topology, preflight):
-        monkeypatch.setattr(module, "word", forbidden)
+        monkeypatch.setattr(module, "send_four_letter_command", forbidden)
     found = await lab.target.survey(lab.site)
     assert set(found.roles.values()) == {preflight.UNKNOWN_ROLE} and found.trouble == "" and found.failover_s is None
     with pytest.raises(UsageError, match="zoo4 are not servers of one ensemble"):
