@@ -6,6 +6,7 @@ cause. It is matched in the English error messages of libpq, OpenSSL, PyMySQL an
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Mapping
 from typing import Any
@@ -13,6 +14,9 @@ from typing import Any
 from splitbrain.targets.preflight_errors import AccessError
 from splitbrain.targets.tls import CERTIFICATE_HINT, get_tls_files, uses_tls
 
+# In TLS 1.3 the server checks the certificate after the client's handshake has ended. If it closes before PyMySQL has written the login,
+# that write fails, and the server's alert is never read.
+CLOSED_AT_LOGIN = re.compile(r"gone away \((ssleoferror|connectionreseterror|brokenpipeerror)")
 CERTIFICATE_REQUIRED_PHRASES = ("requires a valid client certificate", "certificate required")
 CERTIFICATE_REJECTED_PHRASES = (
     "unknown ca",
@@ -34,8 +38,9 @@ def explain_tls_error(node_name: str, error: Exception, options: Mapping[str, An
             f"the certificate of {node_name} is not accepted with ca={files.ca}",
             "give the CA that signed it, or leave out -o ca",
         )
-    elif files.cert and any(phrase in text for phrase in CERTIFICATE_REJECTED_PHRASES):
+    elif files.cert and ((alerted := any(phrase in text for phrase in CERTIFICATE_REJECTED_PHRASES)) or CLOSED_AT_LOGIN.search(text)):
         message = f"{node_name} rejects the client certificate {files.cert}"
+        message += "" if alerted else ", it seems: it closed the connection right after the TLS handshake"
         hint = "give -o cert=FILE -o key=FILE of a certificate for this user that the server's CA has signed and that has not expired"
     elif any(phrase in text for phrase in CERTIFICATE_REQUIRED_PHRASES):
         message, hint = f"{node_name} wants a client certificate", CERTIFICATE_HINT

@@ -14,6 +14,7 @@ import pytest
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.sql.tls import explain_tls_error
 from splitbrain.targets.zookeeper import topology
 from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target, real_server, write_and_read
 
@@ -139,3 +140,10 @@ async def test_nats_with_client_certificates(pki, tmp_path):
         assert "wants a client certificate" in (await get_refusal("nats", site)).seen
         assert "rejects the client certificate" in (await get_refusal("nats", site, **certificate(pki, "stranger"))).seen
         await write_and_read("nats", site, **certificate(pki), ca=pki["ca.crt"])
+
+
+def test_mariadb_closing_before_the_login_is_written_names_the_client_certificate(tmp_path):
+    (tmp_path / "client.pem").touch()
+    error = OSError("2006 MySQL server has gone away (SSLEOFError(8, 'EOF occurred in violation of protocol (_ssl.c:2427)'))")
+    assert "rejects the client certificate" in str(explain_tls_error("n1", error, {"cert": str(tmp_path / "client.pem")}))
+    assert explain_tls_error("n1", error, {}) is None
