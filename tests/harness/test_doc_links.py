@@ -29,5 +29,5 @@ def test_link_targets_exist(page):
 def test_files_named_in_design_exist():
     design = (TOP / "docs" / "design.md").read_text()
     named = set(re.findall(r"`((?:harness|checkers|nemeses|workloads|targets|specs|\.ci)/[\w/.]*)`", design))
-    assert len(named) > 15
+    assert len(named) > 30
     assert [name for name in sorted(named) if not (TOP / name).exists()] == []
