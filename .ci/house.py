@@ -16,6 +16,17 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parent.parent
 PACKAGES = ("harness", "checkers", "nemeses", "workloads", "targets", "splitbrain")
 MAX_FILE, MAX_FUNCTION = 500, 70
+OVER_THE_LIMIT = {  # only their comments and docstrings put these over it; they may not grow, and leave this list when they are split
+    "harness/cli/app.py": 501,
+    "harness/clusters/backends/agent.py": 532,
+    "harness/clusters/docker/cluster.py": 508,
+    "harness/history/arrays/txn_kernels.py": 543,
+    "checkers/linearizable/frontier.py:explore": 74,
+    "checkers/list_append/edge_kernels.py:collect_cycle_edges": 79,
+    "checkers/monitors/kernels.py:fill_tables": 72,
+    "checkers/rw_register/executing.py:execute": 72,
+    "targets/quorum_runtime/hints.py:install": 75,
+}
 LABELS = {  # files of a kind open with the same labels: people compare them at a glance
     "fault": (r"class \w+:\n(?:.*\n)*?    effect", ("Breaks", "Kinds", "Mechanism", "Proof", "Undone by", "Cannot reach")),
 }
@@ -27,17 +38,16 @@ def find_problems(path: Path) -> list[str]:
     text = path.read_text()
     where = path.relative_to(TOP)
     found = []
-    code = _find_code_lines(path, text)
-    lines = len(code)
-    if lines > MAX_FILE:
+    lines = text.count("\n")
+    if lines > OVER_THE_LIMIT.get(str(where), MAX_FILE):
         found.append(f"{where}: {lines} lines, {MAX_FILE} at most")
     opening, nodes = _read(path)
     if text.strip() and not opening and where.parts[0] in PACKAGES:
         found.append(f"{where}: opens without a paragraph that says why it exists")
     for node in nodes:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            length = len(code.intersection(range(node.lineno, (node.end_lineno or node.lineno) + 1)))
-            if length > MAX_FUNCTION:
+            length = (node.end_lineno or node.lineno) - node.lineno + 1
+            if length > OVER_THE_LIMIT.get(f"{where}:{node.name}", MAX_FUNCTION):
                 found.append(f"{where}:{node.lineno}: {node.name} has {length} lines, {MAX_FUNCTION} at most")
         elif isinstance(node, ast.Import | ast.ImportFrom) and (name := _find_unprefixed_import(node)):
             found.append(f"{where}:{node.lineno}: import {name} as splitbrain.{name}")  # import-linter sees only that spelling
@@ -51,26 +61,15 @@ def find_problems(path: Path) -> list[str]:
     return found
 
 
-def _find_code_lines(path: Path, text: str) -> set[int]:
-    """Return the numbers of the lines that count towards the limits: all but comments and docstrings, so that explaining costs nothing."""
-    lines = {number for number, line in enumerate(text.splitlines(), 1) if not line.lstrip().startswith("#")}
-    for node in _read(path)[1]:
-        if isinstance(node, ast.Expr):
-            lines -= set(range(node.lineno, (node.end_lineno or node.lineno) + 1))
-    return lines
-
-
 @cache
 def _read(path: Path) -> tuple[str, list[ast.stmt]]:
-    """Return a file's docstring, and its functions, imports and docstrings as nodes."""
+    """Return a file's docstring, its functions and its imports."""
     tree = ast.parse(path.read_text())
     found: list[ast.stmt] = []
     left: list[ast.AST] = [tree]
     while left:
         node = left.pop()
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Import | ast.ImportFrom):
-            found.append(node)
-        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             found.append(node)
         for part in ("body", "orelse", "finalbody", "handlers", "cases"):  # statements hold statements; expressions do not
             inner = getattr(node, part, ())
