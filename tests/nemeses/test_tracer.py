@@ -214,6 +214,18 @@ async def test_coexists_with_clock_and_pause(lab):
     await wait_until(lambda: int((lab.data / "wal").read_text()) < 2.5e9)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("threads", ["", "import threading\nthreading.Thread(target=time.sleep, args=(60,), daemon=True).start()\n"])
+async def test_pause_that_ends_while_a_thread_is_held_leaves_nothing_stopped(lab, threads):
+    await lab.plane.open()
+    await lab.arm("before fsync #2")
+    await lab.run(threads + APPEND)
+    await lab.hit()
+    assert (await lab.plane.pause("pause", ["n1"]))["in_place"] and (await lab.plane.undo("pause"))["in_place"]
+    await lab.points.release("p")
+    assert await lab.output() == [] and (lab.data / "wal").stat().st_size == 10
+
+
 def test_numbers_of_system_calls_match_the_headers():
     tables = {"x86_64": "/usr/include/x86_64-linux-gnu/asm/unistd_64.h", "aarch64": "/usr/include/asm-generic/unistd.h"}
     for machine, path in tables.items():

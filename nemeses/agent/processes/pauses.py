@@ -40,6 +40,10 @@ class StoppedState(ProcessValue):
         """Return True if all of the process's threads are stopped by a signal."""
         return is_stopped_by_signal(process_from_key(key).pid)
 
+    def is_set(self, key: str, value: Any) -> bool:
+        """Return False for continuing. While a thread is held at a crash point or waits for a disk, a stop is under way but not shown."""
+        return bool(self.read(key) and value)
+
     def write(self, key: str, value: Any) -> None:
         """Stop or continue the process."""
         os.kill(process_from_key(key).pid, signal.SIGSTOP if value else signal.SIGCONT)
@@ -154,11 +158,11 @@ class Pauses:
         """Release our claims on these processes. Return (failures, node -> why it is still stopped)."""
         by_key = {process_key(process): (node, process) for node, processes in nodes.items() for process in processes}
         released = self._claims.release("stop", by_key)
-        # Releasing the last claim sends SIGCONT. Wait until those processes really run.
+        # Releasing the last claim sends SIGCONT. Wait until those processes really run, or are only held at a crash point.
         resumed = {key: by_key[key][1] for key, each in released.items() if each.value is False and not each.why}
         deadline = time.monotonic() + scale_timeout(CONTINUE_TIMEOUT_S)
         while (
-            still_stopped := [key for key, process in resumed.items() if process.is_alive() and is_stopped(process.pid)]
+            still_stopped := [key for key, process in resumed.items() if process.is_alive() and is_stopped_by_signal(process.pid)]
         ) and time.monotonic() < deadline:
             time.sleep(POLL_INTERVAL_S)
         for _, process in by_key.values():

@@ -349,7 +349,7 @@ def _write_value(value_kind: ValueKind, value_key: str, entries: dict[str, Entry
     """Write a value unless it is already set. Return "" on success, the reason on failure, or None if it no longer exists."""
     entry_name = f"{value_kind.name} {value_key}"
     try:
-        if value is not None and value_kind.read(value_key) != value:
+        if value is not None and not value_kind.is_set(value_key, value):
             value_kind.write(value_key, value)
         entries[entry_name]["ours"] = [value]  # the write is complete, so the previous value can no longer be in force
     except GONE_ERRORS:

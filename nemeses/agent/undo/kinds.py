@@ -26,6 +26,10 @@ class ValueKind:
         """Return the current value in a form that JSON can store."""
         raise NotImplementedError
 
+    def is_set(self, key: str, value: Any) -> bool:
+        """Return True if writing the value would change nothing."""
+        return bool(self.read(key) == value)
+
     def write(self, key: str, value: Any) -> None:
         """Set the value. Raise OSError on failure."""
         raise NotImplementedError
