@@ -30,7 +30,7 @@ RECORDS_PER_REPLY = 2000  # encoding them delays the services
 class Session:
     """Executes the harness's commands, each in the method `do_NAME`."""
 
-    def __init__(self, poller: select.epoll) -> None:
+    def __init__(self, poller: select.poll) -> None:
         self.poller = poller
         self.tracer = Tracer((), poller)
         self.polling: int | None = None  # the id of the command `poll`, which is answered at the next hit or tick
@@ -132,12 +132,12 @@ def _serve(session: Session, wakeups: int) -> None:
     """Answer notifications and commands until stdin closes. `wakeups` becomes readable on SIGCHLD: a seized thread has stopped or died."""
     next_tick = 0.0
     while True:
-        for fd, events in session.poller.poll(TICK_S):
+        for fd, events in session.poller.poll(TICK_S * 1000):
             tracer = session.tracer
             if (service := tracer.services.get(fd)) is not None:
-                if events & select.EPOLLIN:
+                if events & select.POLLIN:
                     tracer.handle_call(service)
-                elif events & select.EPOLLHUP:
+                elif events & select.POLLHUP:
                     tracer.forget(service)
             elif fd == wakeups:
                 os.read(wakeups, 4096)
@@ -161,9 +161,9 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    session = Session(select.epoll())
+    session = Session(select.poll())  # epoll does not pass on the request to wake us on the caller's CPU, which makes a call slower
     for fd in (STDIN, wakeups):
-        session.poller.register(fd, select.EPOLLIN)
+        session.poller.register(fd, select.POLLIN)
     try:
         _serve(session, wakeups)
     except KeyboardInterrupt:

@@ -70,7 +70,7 @@ class Tracer:
     suspended   no new thread is held, because the clock fault needs ptrace
     """
 
-    def __init__(self, calls: Collection[str], poller: select.epoll) -> None:
+    def __init__(self, calls: Collection[str], poller: select.poll) -> None:
         self.syscalls, self._poller = select_syscalls(calls), poller
         self.services: dict[int, Service] = {}  # by listener
         self.points: dict[str, ArmedPoint] = {}
@@ -91,7 +91,7 @@ class Tracer:
         with contextlib.suppress(OSError):  # since Linux 6.6; it halves the cost of a call
             fcntl.ioctl(listener, SET_FLAGS, SYNC_WAKE_UP)
         self.services[listener] = Service(node, start, os.path.join(data, ""), listener, pidfd, output)
-        self._poller.register(listener, select.EPOLLIN)
+        self._poller.register(listener, select.POLLIN)
         return True
 
     def forget(self, service: Service) -> None:
@@ -212,7 +212,7 @@ def _describe_call(syscall: Syscall, tid: int, arguments: tuple[int, ...], call:
 
 def _explain_refusal(tid: int) -> str:
     if not (tracer := read_status(tid, "TracerPid")):
-        return "the kernel or container forbids ptrace"
+        return "it is traced already, or the kernel or container forbids ptrace"  # a tracer outside our pid namespace is not shown
     return f"it is traced already, by {os.path.basename(_read_link(f'/proc/{tracer}/exe')) or 'another program'}"
 
 
