@@ -13,6 +13,7 @@ from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Valid
 
 SWEEP_FILE, LOG_FILE = "sweep.json", "crashes.json"  # in the sweep's folder; in that of its run
+NOT_INJECTED = "the fault was not injected"  # begins the reason of a case that reached its point, but whose fault failed
 Activity = Literal["load", "maintenance", "shutdown", "start-up", "recovery", "first start"]
 
 
@@ -32,6 +33,7 @@ FAULTS: Mapping[str, CrashFault] = {
     "torn": CrashFault("power", {"unsynced": "torn"}, "power cut with a torn write"),
     "reordered": CrashFault("power", {"unsynced": "reordered"}, "power cut with reordered writes"),
     "eio": CrashFault("io_error", {"error": "EIO"}, "EIO"),
+    "dropped": CrashFault("io_error", {"error": "EIO", "dirty": "dropped"}, "EIO that drops the data"),
     "enospc": CrashFault("io_error", {"error": "ENOSPC"}, "ENOSPC"),
 }
 
