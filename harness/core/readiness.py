@@ -82,10 +82,11 @@ async def await_recovery(
     """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line."""
     deadline = _start_ready_timeout(target)
     not_ready = await _poll_all(target, cluster, access, deadline)
+    left_s = deadline.left() if not_ready else 0.0  # the wait ends early if all that are down have exited
+    waited_s = round(deadline.limit_s - left_s, 1 if left_s else 3)
     down = await find_still_down(target, cluster, access, list(not_ready))  # a node may have come back while its probe was stuck
     unrecovered = [
-        {"node": node, "waited_s": round(deadline.limit_s, 3), "says": not_ready[node][0] + (quote_log(logs, node) if logs else "")}
-        for node in down
+        {"node": node, "waited_s": waited_s, "says": not_ready[node][0] + (quote_log(logs, node) if logs else "")} for node in down
     ]
     for fields in unrecovered:
         events.emit("not-recovered", fields)
