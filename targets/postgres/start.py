@@ -2,7 +2,8 @@
 
 A node's service runs as root, which the server refuses. The script therefore uses a user namespace in which root has another uid or, where
 that is not possible (in a container), the user postgres. The programs are expected in Debian's /usr/lib/postgresql. A new data folder is
-moved into place only when it is complete, so an interrupted start begins again.
+moved into place only when it is complete, so an interrupted start begins again. A crash while the server creates its lock file leaves
+that file empty, and the server then asks the operator to decide. The script removes it, as Debian's pg_ctlcluster does.
 
 After a promotion the old primary "must be recreated" as a standby (postgresql.org/docs/current/warm-standby-failover.html). So a server
 that was the primary first checks whether another one has been promoted.
@@ -52,6 +53,7 @@ if [ ! -d db ] || { [ ! -e db/standby.signal ] && [ -n "$primary" ]; }; then
     sync -f db
     rm -rf old
 fi
+[ ! -e db/postmaster.pid ] || [ -s db/postmaster.pid ] || rm db/postmaster.pid
 exec $as "$bin/postgres" -D "$data/db" "$@"
 """
 
