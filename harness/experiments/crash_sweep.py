@@ -25,7 +25,18 @@ from splitbrain.harness.experiments.single_run import RunEnd, execute_run, run_p
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.store.crashes import FAULTS, LOG_FILE, SWEEP_FILE, Crash, Failure, Finding, SweepLog, SweepResult, SweepSettings
+from splitbrain.harness.store.crashes import (
+    FAULTS,
+    LOG_FILE,
+    NOT_INJECTED,
+    SWEEP_FILE,
+    Crash,
+    Failure,
+    Finding,
+    SweepLog,
+    SweepResult,
+    SweepSettings,
+)
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import choose_run_label, report_write_errors
@@ -202,6 +213,8 @@ def _list_doubts(log: SweepLog, findings: Sequence[Finding]) -> Iterator[str]:
         yield "there were anomalies, but these options give up durability"
     if log.unchecked:
         yield f"the data was not checked after {format_count(len(log.unchecked), 'crash', 'crashes')}, such as {log.unchecked[0]}"
+    if failed := [case for case in coverage.not_reached if case.why.startswith(NOT_INJECTED)]:
+        yield f"{format_count(len(failed), 'crash', 'crashes')} failed, such as {failed[0].fault} {failed[0].point}: {failed[0].why}"
     if log.cut_short:
         yield f"the sweep was cut short: {log.cut_short}"
     elif coverage.not_tried:
@@ -212,4 +225,5 @@ def _list_doubts(log: SweepLog, findings: Sequence[Finding]) -> Iterator[str]:
         if not findings and not log.unchecked:
             yield "none of the chosen faults applies at any point"
     elif coverage.points_tried < MIN_REACHED * coverage.points or coverage.cases_tried < MIN_REACHED * coverage.cases:
-        yield f"only {coverage.cases_tried} of {coverage.cases} crashes could be injected"
+        example = next((f"; one that was not is {case.point}: {case.why}" for case in coverage.not_reached), "")
+        yield f"only {coverage.cases_tried} of {coverage.cases} crashes were injected{example}"

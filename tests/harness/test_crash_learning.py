@@ -11,8 +11,8 @@ from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.experiments.crash_sweep import _make_finding, decide_verdict, group_failures
 from splitbrain.harness.report.crash_sweep import format_sweep
 from splitbrain.harness.run.crashes.learning import PointLearner
-from splitbrain.harness.run.crashes.names import generalize_path
-from splitbrain.harness.store.crashes import Crash, Failure, Finding, SweepLog, SweepResult, read_crash
+from splitbrain.harness.run.crashes.names import belongs_to_glob, generalize_path
+from splitbrain.harness.store.crashes import NOT_INJECTED, Crash, Failure, Finding, SweepLog, SweepResult, read_crash
 
 RUN_ID = "abcdef"
 WRITE, SYNC = CallPattern("write", "./log"), CallPattern("fsync", "./log")
@@ -47,6 +47,9 @@ def learn(calls):
         ("WriteAheadLog", "./WriteAheadLog"),
         ("template", "./template"),
         ("a[b]*?", "./a[[]b][*][?]"),
+        ("ab/c3/0123456789abcdef0123456789ab.val", "./*/*/*.val"),
+        ("objects/fe/", "./objects/*/"),
+        ("db/ad", "./db/ad"),
         ("snap/", "./snap/"),
         ("./", "./"),
     ],
@@ -56,10 +59,17 @@ def test_a_path_becomes_a_glob_that_matches_it(path, glob):
     assert re.search(translate_glob(glob), path)
 
 
+@pytest.mark.parametrize(
+    ("path", "glob", "belongs"), [("base/16384", "./base/*", True), ("base/16384_fsm", "./base/*", False), ("ca/log", "./ca/log", True)]
+)
+def test_a_hit_must_be_on_a_file_that_the_glob_stands_for(path, glob, belongs):
+    assert belongs_to_glob(path, RUN_ID, glob) is belongs
+
+
 def test_many_appends_are_two_points_with_the_faults_that_apply():
     points = learn(record(*["write log", "fsync log"] * 500))
     assert {point: list(gap.list_faults()) for point, gap in points.items()} == {
-        "after write of `log`, before fsync of `log`": ["kill", "lost", "torn", "reordered", "eio"],
+        "after write of `log`, before fsync of `log`": ["kill", "lost", "torn", "reordered", "eio", "dropped"],
         "after fsync of `log`, before write of `log`": ["lost", "enospc"],
     }
 
@@ -138,6 +148,8 @@ def test_a_loss_while_idle_explains_the_other_power_cuts_but_no_kill():
         (SweepLog(COVERED, cut_short="the tracer died"), None, "unknown"),
         (SweepLog(Coverage(10, 7, 20, 17)), None, "unknown"),
         (SweepLog(Coverage(10, 10, 20, 19, not_tried=[Missed("p", "kill", "the time was up")])), None, "unknown"),
+        (SweepLog(Coverage(10, 9, 20, 19, [Missed("p", "kill", "it matched only once")])), None, True),
+        (SweepLog(Coverage(10, 10, 20, 19, [Missed("p", "EIO", f"{NOT_INJECTED}: the disk is busy")])), None, "unknown"),
         (SweepLog(Coverage(1, 1, 2, 2), silent=True), None, "unknown"),
         (SweepLog(COVERED, silent=True), None, "unknown"),  # all its points are in start-up
         (SweepLog(), None, "unknown"),

@@ -58,6 +58,14 @@ def test_faults_land_on_their_points_and_the_replay_hits_the_same(tmp_path):
     assert list_points(replay["path"]) == points
 
 
+def test_partition_isolates_the_node_that_reaches_the_point(tmp_path):
+    line = 'line = [{ when = "after sync log #3 on n2", times = 1, fault = "partition", target = "n2", for = "1s" }]'
+    results = json.loads(splitbrain(*run_schedule(line, tmp_path, "--time-limit", 3, "--json")).stdout)
+    assert results["valid"] is True, results["reason"]
+    assert list_points(results["path"]) == [("after fdatasync of log on n2", 1)]
+    assert results["coverage"]["faults"]["partition"]["exercised"] == 1
+
+
 def test_pattern_that_matches_nothing_is_unknown_although_another_line_fired(tmp_path):
     results = json.loads(splitbrain(*run_schedule(ONE_MISSES, tmp_path, "--time-limit", 4, "--json")).stdout)
     assert results["valid"] == "unknown" and len(list_points(results["path"])) == 1

@@ -121,7 +121,10 @@ def _format(verdict: FixVerdict, folder: Path, plan: Plan) -> str:
     left_out = {"without a verdict": series.unknown, "with another anomaly": series.other}
     lines += [f"  not counted: {format_count(count, 'run')} {why}" for why, count in left_out.items() if count]
     command = f"splitbrain run {shlex.quote(str(folder))}"
-    if verdict.valid == "unknown" and series.clean and verdict.needed is None:
+    if plan.crash and series.unknown and not series.rate.tried and not series.other:
+        sweep = ["splitbrain search", shlex.quote(str(folder / "plan.toml")), "--crash-points", *series.system_changes]
+        lines.append(f"  if the fix has removed this crash point, sweep again: {' '.join(sweep)}")
+    elif verdict.valid == "unknown" and series.clean and verdict.needed is None:
         lines.append(f"  measure it before the fix: {' '.join([command, *series.test_changes])} --repeat {max(10, 2 * series.clean)}")
     elif verdict.valid is not True and verdict.needed is not None:
         same = " ".join([command, *([] if series.shown else series.system_changes), *series.test_changes])

@@ -22,7 +22,7 @@ from splitbrain.harness.cli.options import check_budget, check_seed, normalize_l
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.registry import check_consistency, find
-from splitbrain.harness.core.util.formatting import escape_lines
+from splitbrain.harness.core.util.formatting import escape_lines, format_count
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.store.plan import Plan, check_attach, locate_files
 from splitbrain.harness.store.results import make_error_results
@@ -55,6 +55,8 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
         if (suite := find_suite(options, explicit)) is not None:
             return _run_scenarios(suite, options, explicit)
         plan, commands_allowed = _build_plan(options, explicit)
+        if "nodes" in explicit and not plan.attach and not plan.urls:
+            warn_about_node_count(plan)
     except SplitbrainError as error:
         partial_plan = Plan(
             str(options["target"]), workload=options["workload"], nemesis=split_list_option(options["nemesis"]), compose=options["compose"]
@@ -64,6 +66,15 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
     html, confirmed = not options.get("no_html"), bool(options.get("yes"))
     return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed)
+
+
+def warn_about_node_count(plan: Plan) -> None:
+    """Print a warning if the target will not have as many nodes as `--nodes` asks for."""
+    from splitbrain.harness.store.resolve import make_target
+
+    target = make_target(plan)
+    if (count := len(target.node_names(plan.nodes))) != plan.nodes:
+        print(f"warning: --nodes {plan.nodes} is ignored, since {target.name} has {format_count(count, 'node')}", file=sys.stderr)
 
 
 def _separate_urls(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:

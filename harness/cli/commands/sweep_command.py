@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.commands.run_command import validate_plan
+from splitbrain.harness.cli.commands.run_command import validate_plan, warn_about_node_count
 from splitbrain.harness.cli.options import parse_duration_option, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, UsageError
@@ -57,7 +57,7 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, T
     name = str(options["target"])
     replay = Replay(Path(name)) if name.endswith(".toml") else None
     given = replay.plan if replay is not None else Plan(name, nodes=0)
-    if given.attach or given.cluster == "ssh" or "://" in name:
+    if given.attach or (options["cluster"] if "cluster" in explicit else given.cluster) in ("ssh", "kubernetes") or "://" in name:
         hint = "name the target, so that it starts a copy of its own with --cluster local or docker"
         raise UsageError("a sweep of crash points deletes its nodes' data, so it cannot use a running system", way_out=hint)
     plan = msgspec.structs.replace(given, nemesis=[], schedule="", steps=[], crash={}, keep=False, rate=1000.0, concurrency="1")
@@ -76,6 +76,8 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, T
     if not plan.workload and DEFAULT_WORKLOAD in target.workloads and supports_workload(target.client_class(), DEFAULT_WORKLOAD):
         plan.workload = DEFAULT_WORKLOAD
     validate_plan(plan)
+    if "nodes" in explicit:
+        warn_about_node_count(plan)
     return plan, target
 
 

@@ -23,7 +23,7 @@ from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.crashes.learning import PointLearner
 from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashOutcome, CrashRunner
-from splitbrain.harness.store.crashes import FAULTS, LOG_FILE, Crash, Failure, SweepLog, SweepSettings
+from splitbrain.harness.store.crashes import FAULTS, LOG_FILE, NOT_INJECTED, Crash, Failure, SweepLog, SweepSettings
 from splitbrain.harness.store.files import replace_file
 
 MAX_FIRST_START_POINTS = 30  # each case needs a new data folder, which takes seconds for a system with more points than this
@@ -129,8 +129,10 @@ class Campaign:
         if len(misses) >= PATIENCE or (misses and self._runner.stop.is_set()):
             return misses[0]
         crash = case.plan
-        needs_new_data = case.point in self._needs_new_data or (attempt > 0 and crash.during != "recovery")
+        needs_new_data = case.point in self._needs_new_data or attempt > 0
         outcome = await self._try(crash, needs_new_data)
+        if outcome.missed.startswith(NOT_INJECTED):  # the point's other faults may work
+            return outcome.missed
         if outcome.missed:
             misses.append(outcome.missed)
             return misses[0]

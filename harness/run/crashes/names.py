@@ -1,6 +1,6 @@
 """Turns a file's path into a glob that also matches its successors, and the same file in another run.
 
-Numbers, hashes, UUIDs, temporary names and the run's id become `*`: `wal/0000-01ab.wal` gives `./wal/*.wal`.
+Numbers, hashes, their two-digit folders, UUIDs, temporary names and the run's id become `*`: `wal/0000-01ab.wal` gives `./wal/*.wal`.
 """
 
 from __future__ import annotations
@@ -9,9 +9,12 @@ import glob
 import re
 from functools import lru_cache
 
+from splitbrain.harness.core.protocols.points import translate_glob
+
 WILDCARD = "\0"  # until the rest is escaped; no path has it
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _TEMPORARY = re.compile(r"(?<![A-Za-z])(tmp\.?)(?:[a-z0-9_]{8}|[A-Za-z0-9]{6}|[A-Za-z0-9]{10})(?![A-Za-z0-9])")  # Python, Rust, mktemp
+_HASH_FOLDER = re.compile(r"(?<![^/])(?!db/)[a-f]{2}(?=/)")  # as in objects/ab/cdef01; one with a digit counts as a number
 _VERSIONED_SUFFIX = re.compile(r"\.(sqlite3|h5|bz2|lz4)")  # a format's name, unlike .log2
 _WORD = re.compile(r"\.?[A-Za-z0-9]+")
 _HEX = re.compile(r"[0-9a-f]+|[0-9A-F]+")
@@ -26,8 +29,18 @@ def generalize_path(path: str, run_id: str) -> str:
     if not path:
         return ""
     text = _UUID.sub(WILDCARD, path.removeprefix("./").replace(run_id, WILDCARD))
+    text = _HASH_FOLDER.sub(WILDCARD, text)
     text = _WORD.sub(_generalize_word, _TEMPORARY.sub(rf"\1{WILDCARD}", text))
     return "./" + glob.escape(re.sub(f"{WILDCARD}([-_]?{WILDCARD})+", WILDCARD, text)).replace(WILDCARD, "*")
+
+
+def belongs_to_glob(path: str, run_id: str, learned: str) -> bool:
+    """Return whether a path that a learned glob matches is one of the files that it stands for. `*` also matches `1_fsm`, which is not.
+
+    A stored glob may have a name where `generalize_path` has a wildcard.
+    """
+    own = generalize_path(path, run_id)
+    return own == learned or bool(re.search(translate_glob(own), learned.removeprefix("./")))
 
 
 def _generalize_word(match: re.Match[str]) -> str:

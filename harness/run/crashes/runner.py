@@ -31,13 +31,13 @@ from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.crashes.checks import check_session
-from splitbrain.harness.run.crashes.names import generalize_path
+from splitbrain.harness.run.crashes.names import belongs_to_glob
 from splitbrain.harness.run.crashes.needs import get_effect
 from splitbrain.harness.run.crashes.session import Session
 from splitbrain.harness.run.final_wait import wait_until_in_sync
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.store.crashes import FAULTS, Crash
+from splitbrain.harness.store.crashes import FAULTS, NOT_INJECTED, Crash
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.results import Results
 
@@ -224,13 +224,12 @@ class CrashRunner:
                 await asyncio.wait({waiting, activity}, return_when=asyncio.FIRST_COMPLETED)
             finally:
                 is_held = not waiting.cancel()
-            if is_held and generalize_path((hit := waiting.result()).path, self.run_id) == crash.point.pattern.path:
+            if is_held and belongs_to_glob((hit := waiting.result()).path, self.run_id, crash.point.pattern.path):
                 return hit
-            # The glob `*` of numbered files also matches `*_fsm`, which is another point.
             key, old_key = await self._arm(crash) if is_held else "", key
             instead = await self.points.release(old_key)
             if not key:
-                return f"it was not hit; {instead or 'it came only after the activity had ended'}"
+                return instead or "it came only after the activity had ended"
 
     async def _strike(self, crash: Crash, hit: Hit, activity: asyncio.Task[str]) -> str:
         """Inject the fault while the node is held, and end the activity."""
@@ -268,12 +267,13 @@ class CrashRunner:
         value = {**value, "nodes": [self.node], "result": result.result, "evidence": result.evidence}
         value |= {"point": {**msgspec.to_builtins(hit), "says": hit.says}} if hit is not None else {}
         self.session.record(LINE, result.op_type, kind, {**value, "mechanism": result.evidence.get("mechanism", "")}, result.why)
-        return "" if result.result == "injected" else f"the fault was not injected: {result.why}"
+        return "" if result.result == "injected" else f"{NOT_INJECTED}: {result.why}"
 
     def _make_token(self, index: int) -> str:
         return f"{self._first_event}-{index}"  # each session counts its operations from 0
 
     async def _stop_nodes(self, nodes: list[str], graceful: bool) -> None:
+        self.session.reconnect()  # a server may wait for its clients to leave, as PostgreSQL does
         self._stopped = self._stopped or f"stop-{self.events.now()}"
         await (self.plane.stop(self._stopped, nodes, scale_limit(STOP_LIMIT_S)) if graceful else self.plane.kill(self._stopped, nodes))
 

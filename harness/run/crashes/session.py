@@ -10,7 +10,7 @@ from typing import Any
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.basic import EXHAUSTED
 from splitbrain.harness.core.generators.core import Answer, Context, Generator, Thread
-from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.workload import Workload
@@ -21,7 +21,7 @@ from splitbrain.harness.run.load_driver import FINAL_LIMIT_S, LARGE_READ_TIMEOUT
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.journal import Journal
 
-MAX_FAILED_OPS = 3  # in a row; the node is then down or refuses writes, and more load would only wait for the clients' backoff
+MAX_FAILED_OPS = 3  # in a row without an answer; the node is then down, and more load would only wait for the clients' backoff
 
 
 class Session:
@@ -94,7 +94,8 @@ class Session:
         if self.is_loading and op.type == INVOKE:
             self.invoked_at.append(time.monotonic_ns())
         elif self.is_loading:
-            self._failed_in_a_row = 0 if op.type == OK or op.error is None else self._failed_in_a_row + 1
+            is_answered = op.type != INFO and not str(op.error).startswith("no-client")  # an empty queue fails a dequeue too
+            self._failed_in_a_row = 0 if is_answered else self._failed_in_a_row + 1
             self.acknowledged += op.type == OK and op.f not in self.workload.read_only
 
     async def close(self) -> None:

@@ -1,0 +1,190 @@
+"""Tests whole sweeps of crash points, and the repeats of what they find, through the command line."""
+
+import contextlib
+import json
+import os
+import shlex
+import signal
+from pathlib import Path
+
+import pytest
+
+from testkit.nemeses.disk_lab import needs_disks
+from tests.harness.runs import find_marked_pids, splitbrain, start_command, wait_until_false
+
+EXAMPLES = Path(__file__).parents[2] / "examples" / "crashes"
+
+IN_PLACE = """
+from pathlib import Path
+class Store:
+    survives = "kill"
+    def __init__(self, folder):
+        self.folder = Path(folder)
+    def put(self, key, value):
+        (self.folder / key).write_text(value)
+    def get(self, key):
+        return (self.folder / key).read_text() or None if (self.folder / key).exists() else None
+"""
+RENAMING = IN_PLACE.replace(
+    "(self.folder / key).write_text(value)", "(new := self.folder / 'new').write_text(value); new.rename(self.folder / key)"
+)
+MAPPED = """
+import mmap, os
+class Store:
+    survives = "kill"
+    def __init__(self, folder):
+        fd = os.open(f"{folder}/log", os.O_CREAT | os.O_RDWR)
+        os.posix_fallocate(fd, 0, 1 << 26)
+        self.map = mmap.mmap(fd, 1 << 26)
+        self.map.seek(self.map.find(b"\\0"))
+    def append(self, value):
+        self.map.write(f"{value}\\n".encode())
+    def values(self):
+        return self.map[: self.map.tell()].splitlines()
+"""
+TRACED = f"""{RENAMING}
+import ctypes, os, signal
+if child := os.fork():
+    os._exit(os.waitpid(child, 0)[1] > 0)
+ctypes.CDLL(None).ptrace(0, 0, 0, 0)
+"""
+QUEUE = """
+import sqlite3
+class Store:
+    survives = "kill"
+    def __init__(self, folder):
+        self.db = sqlite3.connect(f"{folder}/db", isolation_level=None)
+        self.db.execute("pragma synchronous = off")
+        self.db.execute("create table if not exists q (value)")
+    def enqueue(self, value):
+        self.db.execute("insert into q values (?)", (value,))
+    def dequeue(self):
+        return self.db.execute("select (select value from q order by rowid)").fetchone()[0]
+    def ack(self, value):
+        self.db.execute("delete from q where value = ?", (value,))
+"""
+
+
+def list_arguments(folder, store, *options):
+    if "\n" in store:
+        (folder / "store.py").write_text(store)
+        store = folder / "store.py"
+    return ["search", "embedded", "-o", f"store={store}", "--crash-points", "--seed", 1, "--store", folder / "runs", *options]
+
+
+def is_tracer(pid):
+    with contextlib.suppress(OSError):
+        command = Path(f"/proc/{pid}/cmdline").read_bytes()
+        return b"\0trace\0" in command and b"heartbeat.py" not in command
+
+
+def sweep(folder, store, *options):
+    done = splitbrain(*list_arguments(folder, store, "--json", *options), timeout=280)
+    result = json.loads(done.stdout)
+    assert done.returncode == {True: 0, False: 1, "unknown": 2}[result["valid"]]
+    return result
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@needs_disks
+@pytest.mark.parametrize(
+    ("store", "faults", "summary"),
+    [
+        ("rename.py:Broken", "power", "power cut between two operations"),
+        ("directory.py:Broken", "power", "power cut between two operations"),
+        ("append.py:Broken", "power", "power cut with a torn write after write of `log`, before fsync of `log`"),
+        ("fsync_error.py:Broken", "eio,lost", "EIO from fsync of"),
+        ("fsync_error.py:Retried", "io_error,lost", "EIO that drops the data from fsync of `tmp`"),
+    ],
+)
+def test_classic_mistake_is_found_and_confirmed(tmp_path, store, faults, summary):
+    result = sweep(tmp_path, f"{EXAMPLES}/{store}", "--nemesis", faults, "--stop-on-anomaly")
+    [finding] = result["findings"]
+    assert result["valid"] is False and finding["confirmed"] and finding["summary"].startswith(summary)
+    assert "possible on ext4" in finding["state"]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@needs_disks
+def test_corrected_store_survives_every_fault_at_every_point(tmp_path):
+    result = sweep(tmp_path, f"{EXAMPLES}/fsync_error.py:Fixed")
+    assert result["valid"] is True and result["coverage"]["cases_tried"] == result["coverage"]["cases"]
+    assert result["points"]["after write of `tmp`, before fsync of `tmp`"] == ["kill", "lost", "torn", "reordered", "eio", "dropped"]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+def test_fix_that_removes_the_point_is_shown_by_the_hinted_sweep(tmp_path):
+    [finding] = sweep(tmp_path, IN_PLACE, "--stop-on-anomaly")["findings"]
+    assert finding["summary"].startswith("kill after write of `*-set-*`, before write of `*-set-*`")
+    (tmp_path / "fixed.py").write_text(RENAMING)
+    after = splitbrain("run", finding["run"], "-o", f"store={tmp_path / 'fixed.py'}", "--repeat", 1)
+    assert after.returncode == 2
+    hinted = splitbrain(*shlex.split(after.stdout.partition("sweep again: splitbrain ")[2].splitlines()[0]), cwd=tmp_path)
+    assert hinted.returncode == 0 and hinted.stdout.startswith("VALID"), hinted.stdout + hinted.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@needs_disks
+def test_finding_repeats_and_its_fix_becomes_believable(tmp_path):
+    [finding] = sweep(tmp_path, f"{EXAMPLES}/directory.py:Broken", "--nemesis", "lost", "--stop-on-anomaly")["findings"]
+    before = splitbrain("run", finding["run"], "--repeat", 3)
+    assert before.returncode == 1 and "in 3 of 3 runs" in before.stdout and "--repeat 3" in before.stdout
+    fix = ["run", finding["run"], "-o", f"store={EXAMPLES}/directory.py:Fixed", "--repeat"]
+    assert splitbrain(*fix, 1).returncode == 2
+    after = splitbrain(*fix, 3)
+    assert after.returncode == 0 and "a fix is believable at 95 %" in after.stdout, after.stdout + after.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+def test_empty_dequeues_do_not_end_the_load_and_more_nodes_get_a_warning(tmp_path):
+    done = splitbrain(*list_arguments(tmp_path, QUEUE, "--workload", "ack-queue", "--nodes", 3))
+    assert done.returncode == 0, done.stdout
+    assert done.stderr.startswith("warning: --nodes 3 is ignored, since embedded has 1 node")
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    ("store", "reason"), [(MAPPED, "mmap and io_uring are not seen"), (TRACED, "it is traced already")], ids=["mmap", "traced"]
+)
+def test_store_that_cannot_be_crashed_at_its_writes_is_unknown(tmp_path, store, reason):
+    result = sweep(tmp_path, store)
+    assert result["valid"] == "unknown" and reason in result["reason"]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@pytest.mark.timing
+def test_death_of_the_tracer_gives_unknown_and_leaves_nothing(tmp_path):
+    marker = f"SWEEP_TEST={tmp_path}"
+    harness = start_command(*list_arguments(tmp_path, QUEUE, "--workload", "ack-queue"), env={"SWEEP_TEST": str(tmp_path)})
+    try:
+        assert harness.stderr.readline().startswith("learned")
+        [tracer] = [pid for pid in find_marked_pids(marker) if is_tracer(pid)]
+        os.kill(tracer, signal.SIGKILL)
+        output, errors = harness.communicate(timeout=100)
+    finally:
+        harness.kill()
+    assert harness.returncode == 2 and output.startswith("UNKNOWN") and "tracer" in output and "Traceback" not in errors
+    assert wait_until_false(lambda: find_marked_pids(marker), 10)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--nemesis", "partition"], "has no fault 'partition'"),
+        (["--nemesis", "power"], "promises to survive only a kill"),
+        (["--jobs", "2"], "--jobs does not apply"),
+        (["--cluster", "kubernetes"], "cannot use a running system"),
+        (["--cluster", "ssh"], "cannot use a running system"),
+    ],
+)
+def test_bad_input_is_one_sentence_and_a_hint(tmp_path, options, message):
+    done = splitbrain(*list_arguments(tmp_path, IN_PLACE, *options))
+    error, hint = done.stderr.splitlines()
+    assert done.returncode == 254 and message in error and hint.startswith("hint: ") and not (tmp_path / "runs").exists()
