@@ -44,7 +44,7 @@ PROGRAMS = {
     "milvus-lite": Program(
         "vector store",
         "kill",
-        "No data loss after process crash",
+        "duplicate data produced by replaying WAL(1) is eliminated",
         f"{GITHUB}/milvus-io/milvus-lite/blob/main/docs/wal-design.md",
         "bench/programs/milvus_store.py",
         "-w removes=0.2",
@@ -71,7 +71,7 @@ PROGRAMS = {
         "all writes to the Sqlite database will be synchronized",
         f"{GITHUB}/coleifer/huey/blob/master/docs/api.rst",
         "bench/programs/huey_store.py",
-        "--workload total-queue",
+        "--workload ack-queue",
     ),
     "diskcache": Program(
         "key-value store (`Index`)",

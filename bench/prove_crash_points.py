@@ -3,7 +3,8 @@
     ./dev prove crash_points [CASE...] [--runs=10] [--jobs=1] [--local] [--again]
 
 An affected version should lose writes in nine runs of ten, each within 30 s. A fixed one must be valid every time, which it is only if all
-its points were hit. The slowdown compares the throughput of saturating clients in alternating runs with and without `record = true`.
+its points were hit. The slowdown compares the throughput in alternating runs with and without `record = true`: under the load with
+which a sweep learns its points (`learning-*`), and with clients that saturate the machine (`slowdown-*`).
 
 etcd 3.5.16 comes from Debian 13, so it runs in Docker, unless `--local` says that this machine can get that package.
 """
@@ -21,7 +22,7 @@ from typing import Any
 
 from validation import Validation, read_int_option, run_splitbrain, select_cases
 
-SINGLE_MEMBER = "etcd --nodes 1 --schedule bench/schedules/etcd-14370.toml --time-limit 7"
+SINGLE_MEMBER = "etcd --nodes 1 --schedule kill-before-wal-write --time-limit 7"
 THREE_MEMBERS = "etcd -o log_level=debug --schedule bench/schedules/etcd-13766.toml --time-limit 9"
 BUGS = {
     "14370-affected": f"{SINGLE_MEMBER} -o version=3.5.1",
@@ -29,9 +30,15 @@ BUGS = {
     "13766-affected": f"{THREE_MEMBERS} -o version=3.5.1",
     "13766-fixed": f"{THREE_MEMBERS} -o version=3.5.16 --cluster {'local' if '--local' in sys.argv else 'docker'}",
 }
-SYSTEMS = {"slowdown-etcd": "etcd --nodes 3", "slowdown-postgres": "postgres --nodes 1"}
+SWEEP_LOAD, SATURATION = "--nodes 1 --concurrency 1 --rate 1000", "--concurrency 12 --rate 100000"
+SYSTEMS = {
+    "learning-etcd": f"etcd {SWEEP_LOAD}",
+    "learning-postgres": f"postgres {SWEEP_LOAD}",
+    "slowdown-etcd": f"etcd --nodes 3 {SATURATION}",
+    "slowdown-postgres": f"postgres --nodes 1 {SATURATION}",
+}
 FOUND_SHARE, FOUND_WITHIN_S, MAX_SLOWDOWN = 0.9, 30.0, 0.2
-PAIRS, LOAD_S = 4, 4
+PAIRS, LOAD_S = 5, 4
 
 
 def run_set_workload(arguments: str, seed: int, store: str) -> tuple[dict[str, Any], float]:
@@ -64,11 +71,11 @@ def repeat_bug(case: str) -> dict[str, Any]:
 
 
 def measure_throughput(system: str, record: bool, seed: int) -> tuple[float, float]:
-    """Return the acknowledged writes and the recorded calls per second, while the clients saturate the system."""
+    """Return the acknowledged writes and the recorded calls per second."""
     with tempfile.TemporaryDirectory() as store:
         schedule = Path(store, "schedule.toml")
         schedule.write_text(f"record = {str(record).lower()}\n")
-        results, _ = run_set_workload(f"{system} --schedule {schedule} --rate 100000 --concurrency 12 --time-limit {LOAD_S}", seed, store)
+        results, _ = run_set_workload(f"{system} --schedule {schedule} --time-limit {LOAD_S}", seed, store)
         if results["valid"] is not True:
             sys.exit(f"{system}: the run is not valid: {results['reason']}")
 

@@ -20,12 +20,13 @@ from typing import Any
 
 from program_list import CONTROLS, PROGRAMS, Program
 from prove_applications import Setup, run_checked, run_setup
-from validation import TOP, Validation, read_int_option, select_cases
+from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
 
 ADAPTERS, INSTALLED = TOP / "bench" / "programs", TOP / "build" / "programs"
 PYTHON, WEED, STORE = INSTALLED / "venv" / "bin" / "python", INSTALLED / "seaweedfs" / "bin" / "weed", INSTALLED / "store"
 SEAWEEDFS_VERSION = "4.18"
 SWEEP_LIMIT_S = 3600  # --seconds=N shortens it
+REPEATS = 3
 VERDICTS = {True: "valid", False: "invalid"}
 
 
@@ -60,15 +61,24 @@ def sweep_store(program: Program, version: str) -> dict[str, Any]:
         return {"passed": False, "exit": done.returncode}
     result = json.loads(done.stdout)
     report = (Path(result["path"]) / "report.txt").read_text()
-    findings = [{key: finding[key] for key in ("summary", "anomaly", "confirmed")} for finding in result["findings"]]
+    findings = [{key: finding[key] for key in ("summary", "anomaly", "confirmed", "unpromised")} for finding in result["findings"]]
+    for finding, row in zip(result["findings"], findings, strict=True):
+        row["repeats"] = count_repeats(finding["run"]) if finding["confirmed"] and not finding["unpromised"] else None
     return {
         "passed": done.returncode == (1 if program.finds else 0) and all(point in report for point in program.finds),
         "version": version,
         "run_s": round(result["seconds"]),
+        "limit_s": limit_s,
         "verdict": VERDICTS.get(result["valid"], "unknown"),
-        "coverage": {key: result["coverage"][key] for key in ("points", "points_tried", "cases", "cases_tried")},
+        "coverage": {key: result["coverage"][key] for key in ("points", "points_tried", "cases", "cases_tried", "optional_tried")},
         "findings": findings,
     }
+
+
+def count_repeats(run: str) -> list[int]:
+    """Repeat a finding's crash, and return in how many runs its anomaly appeared, of how many."""
+    _, output, _ = run_splitbrain("run", run, "--repeat", str(REPEATS), "--json")
+    return [json.loads(next(line for line in output.splitlines() if line.startswith("{")))["series"]["shown"], REPEATS]
 
 
 def main() -> int:

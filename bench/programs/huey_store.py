@@ -1,4 +1,4 @@
-"""Huey's queue in SQLite."""
+"""Huey's queue in SQLite. Huey's dequeue deletes at once, so it serves as the acknowledgement of an element that was first only read."""
 
 from huey.storage import SqliteStorage
 
@@ -14,4 +14,8 @@ class Store:
         self.queue.enqueue(value.encode())
 
     def dequeue(self):
-        return self.queue.dequeue()
+        return next(iter(self.queue.enqueued_items(limit=1)), None)
+
+    def ack(self, value):
+        if self.queue.dequeue() != value:
+            raise SystemExit("Huey's dequeue did not return the first element")

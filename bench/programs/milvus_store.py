@@ -11,7 +11,7 @@ FIELDS = [
 
 class Store:
     survives = "kill"
-    source = "Milvus Lite's docs/wal-design.md: 'Durability: No data loss after process crash'"
+    source = "Milvus Lite's docs/wal-design.md: 'No data loss after process crash', and duplicates from a replay are 'eliminated'"
 
     def __init__(self, folder):
         self.database, self.inserts = MilvusLite(folder), 0
