@@ -1,4 +1,4 @@
-"""Checks that a sweep finds five classic crash bugs and passes their corrections, and that crash states lose nothing that was synced.
+"""Checks that a sweep finds four classic crash bugs and passes their corrections, and that crash states lose nothing that was synced.
 
     ./dev prove crash_bugs [CASE...] [--runs=10]
 
@@ -31,7 +31,6 @@ from testkit.nemeses.crash_model import check_state, write_randomly
 from testkit.nemeses.disk_lab import lab
 
 STORES = [f"{name}.py:{version}" for name in ("rename", "directory", "append", "fsync_error") for version in ("Broken", "Fixed")]
-STORES.append("fsync_error.py:Retried")
 CUTS = 100
 
 

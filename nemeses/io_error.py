@@ -2,14 +2,11 @@
 
 Breaks        error handling: a write that is acknowledged although it, or its fsync, has failed; a log that goes on after a gap.
 Kinds         error = "EIO" or "ENOSPC". With `when = "before fsync wal/*"` that call fails; otherwise the next sync in the data folder.
-              dirty = "kept": after a failed sync the data is still unsynced. "dropped": the file's unsynced blocks get their old
-              content back, or zeros, so a second sync succeeds without the data ("fsyncgate").
-Mechanism     the call is answered through seccomp and does nothing. To drop data, the node is frozen, and those blocks are copied from the
-              device into the file. Only on a disk that the run has created. At the end the node is killed and started, as an operator
-              would do.
+Mechanism     the call is answered through seccomp and does nothing: a write writes no byte, and a sync leaves the data unsynced. Only on a
+              disk that the run has created. At the end the node is killed and started, as an operator would do.
 Proof         the thread is held before the call. Exercised: the call returned the error. The evidence names a file system that behaves so.
 Undone by     heal, the run's end. It is not an anomaly if the node exits by itself meanwhile; it is started again.
-Cannot reach  short writes; a sync that drops only a part of the data; dropped data that stays readable in the page cache.
+Cannot reach  a failed sync after which Linux drops the unsynced data, so that a second sync succeeds without writing it; short writes.
 """
 
 from __future__ import annotations
@@ -35,7 +32,6 @@ REAL_CAUSES = {  # (is it a write, error) -> where such a call fails and changes
     (False, "EIO"): ("ext4", "the disk fails to flush its cache"),
     (False, "ENOSPC"): ("btrfs", "it cannot reserve space for the transaction"),
 }
-FAILED_WRITEBACK = ("ext4", "the disk rejects the write and the pages are evicted")
 
 
 class IoError:
@@ -45,8 +41,8 @@ class IoError:
     effect: ClassVar[str] = FAILED_CALL_EFFECT
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "one write or fsync fails with EIO or ENOSPC; the node is restarted when the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {"error": "EIO", "dirty": "kept"}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"error": ("EIO", "ENOSPC"), "dirty": ("kept", "dropped")}
+    params: ClassVar[Mapping[str, Any]] = {"error": "EIO"}
+    choices: ClassVar[Mapping[str, Sequence[str]]] = {"error": ("EIO", "ENOSPC")}
     fails: ClassVar[tuple[str, ...]] = ("write", *SYNC_CALLS)  # the calls before which a line's point may be
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
@@ -59,27 +55,23 @@ class IoError:
         if mechanism is None or not mechanism.works:
             raise Unsupported(mechanism.why if mechanism else "this cluster cannot trace system calls")
         if view.hit is not None:
-            return await self._fail(plane, token, view.hit, params)
+            return await self._fail(plane, token, view.hit, params["error"])
         key = f"{self.name} {token}"
         await plane.points.arm(key, NEXT_SYNC, targets)
         try:
             hit = await asyncio.wait_for(plane.points.wait(key), scale_limit(SYNC_TIMEOUT_S))
-            return await self._fail(plane, token, hit, params)
+            return await self._fail(plane, token, hit, params["error"])
         except TimeoutError:
             return Outcome("skipped", f"there was no sync to fail: {await plane.points.release(key)}")
         finally:
             await plane.points.release(key)
 
-    async def _fail(self, plane: FaultPlane, token: str, hit: Hit, params: Mapping[str, Any]) -> Outcome:
+    async def _fail(self, plane: FaultPlane, token: str, hit: Hit, error: str) -> Outcome:
         if hit.moment != "before" or hit.call not in self.fails:
             return Outcome("skipped", f"only a write or sync that has not run can fail, and the point is {hit.says}")
-        error = params["error"]
-        drop = params.get("dirty") == "dropped" and hit.call in SYNC_CALLS and not hit.path.endswith("/")
-        evidence = await plane.fail_call(token, hit, getattr(errno, error), drop)
-        dropped = evidence.get("dropped_bytes")
-        file_system, cause = FAILED_WRITEBACK if dropped else REAL_CAUSES[hit.call == "write", error]
-        effect = f"dropped {dropped:,} bytes of unsynced blocks" if dropped else "did nothing"
-        says = f"{describe_call(hit.call, hit.path)} failed with {error} and {effect}; possible on {file_system}, when {cause}"
+        evidence = await plane.fail_call(token, hit, getattr(errno, error))
+        file_system, cause = REAL_CAUSES[hit.call == "write", error]
+        says = f"{describe_call(hit.call, hit.path)} failed with {error} and did nothing; possible on {file_system}, when {cause}"
         evidence["nodes"][hit.node]["state"] = {"file_system": file_system, "says": says}  # reported like the state after a power loss
         return await proved(plane, token, evidence)
 

@@ -31,16 +31,6 @@ class Broken:
         return [(path.name, path.read_bytes()) for path in self.folder.iterdir() if path.name != "tmp"]
 
 
-class Retried(Broken):
-    """A second fsync is trusted, although Linux may have dropped the data at the first ("fsyncgate")."""
-
-    def sync(self, fd):
-        try:
-            os.fsync(fd)
-        except OSError:
-            os.fsync(fd)
-
-
 class Fixed(Broken):
     def sync(self, fd):
         try:

@@ -33,7 +33,6 @@ FAULTS: Mapping[str, CrashFault] = {
     "torn": CrashFault("power", {"unsynced": "torn"}, "power cut with a torn write"),
     "reordered": CrashFault("power", {"unsynced": "reordered"}, "power cut with reordered writes"),
     "eio": CrashFault("io_error", {"error": "EIO"}, "EIO"),
-    "dropped": CrashFault("io_error", {"error": "EIO", "dirty": "dropped"}, "EIO that drops the data"),
     "enospc": CrashFault("io_error", {"error": "ENOSPC"}, "ENOSPC"),
 }
 

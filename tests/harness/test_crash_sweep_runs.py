@@ -95,7 +95,6 @@ def sweep(folder, store, *options):
         ("directory.py:Broken", "power", "power cut between two operations"),
         ("append.py:Broken", "power", "power cut with a torn write after write of `log`, before fsync of `log`"),
         ("fsync_error.py:Broken", "eio,lost", "EIO from fsync of"),
-        ("fsync_error.py:Retried", "io_error,lost", "EIO that drops the data from fsync of `tmp`"),
     ],
 )
 def test_classic_mistake_is_found_and_confirmed(tmp_path, store, faults, summary):
@@ -111,7 +110,7 @@ def test_classic_mistake_is_found_and_confirmed(tmp_path, store, faults, summary
 def test_corrected_store_survives_every_fault_at_every_point(tmp_path):
     result = sweep(tmp_path, f"{EXAMPLES}/fsync_error.py:Fixed")
     assert result["valid"] is True and result["coverage"]["cases_tried"] == result["coverage"]["cases"]
-    assert result["points"]["after write of `tmp`, before fsync of `tmp`"] == ["kill", "lost", "torn", "reordered", "eio", "dropped"]
+    assert result["points"]["after write of `tmp`, before fsync of `tmp`"] == ["kill", "lost", "torn", "reordered", "eio"]
 
 
 @pytest.mark.slow

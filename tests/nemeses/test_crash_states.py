@@ -91,21 +91,6 @@ async def test_rename_survives_without_its_data(tmp_path):
             assert state["says"].endswith("state kept 0 of 3 unsynced bytes; possible on ext4 mounted with noauto_da_alloc")
 
 
-async def test_failed_writeback_reverts_exactly_the_unsynced_blocks(tmp_path):
-    async with lab(tmp_path, 1) as disk_lab:
-        rng, path = Random(1), disk_lab.path("n1", "table")
-        for _ in range(10):
-            path.write_bytes(synced := rng.randbytes(rng.randrange(3 * unsynced.CHUNK)))
-            await prepare(disk_lab)
-            with path.open("r+b") as file:
-                for _ in range(4):  # overwrites, appends and holes
-                    file.seek(rng.randrange(4 * unsynced.CHUNK))
-                    file.write(rng.randbytes(rng.randrange(1, 20_000)))
-            size = path.stat().st_size
-            evidence = await disk_lab.plane.ask("disk_drop", token="1", nodes=await disk_lab.plane.places(["n1"]), path="table")
-            assert evidence["in_place"] and evidence["dropped_bytes"] and path.read_bytes() == synced.ljust(size, b"\0")
-
-
 async def test_gap_never_begins_inside_a_sector(tmp_path):
     content, folder = Random(1).randbytes(4 * 4096), os.open(tmp_path, os.O_RDONLY)
     for seed in range(30):

@@ -186,7 +186,7 @@ class AgentBackend(AgentSession):
             ((name, settings),) = what.items()
             return {"mechanism": self._mechanisms[effect].name, **await self._disks.inject(token, nodes, name, settings)}
 
-    async def fail_call(self, token: str, hit: Hit, errno: int, drop: bool = False) -> Evidence:
+    async def fail_call(self, token: str, hit: Hit, errno: int) -> Evidence:
         """Make the call before which a thread is held fail when it is released. Undoing it restarts the node."""
 
         async def undo() -> Evidence:
@@ -200,9 +200,7 @@ class AgentBackend(AgentSession):
             if not await self.points.fail(hit.key, errno):
                 return {**evidence, "in_place": False, "why": f"the thread of {hit.node} is no longer held"}
             self.owe(token, undo, [hit.node])
-            if not drop:
-                return {**evidence, "in_place": True}
-            return {**evidence, **await self.ask("disk_drop", token=token, nodes=await self.places([hit.node]), path=hit.path)}
+            return {**evidence, "in_place": True}
 
     async def settle_disks(self) -> None:
         """Sync the nodes' disks, so that a power fault loses only later data."""

@@ -138,11 +138,8 @@ class FaultPlane(Protocol):
         """Break the nodes' disks in one way, given as NAME=setting (effect "disk:NAME"). Evidence as for pause."""
         ...
 
-    async def fail_call(self, token: str, hit: Hit, errno: int, drop: bool = False) -> Evidence:
-        """Make the call before which a thread is held return this error when it is released. The undo restarts the node.
-
-        With `drop`, the unsynced data of its file is lost. Evidence: "dropped_bytes".
-        """
+    async def fail_call(self, token: str, hit: Hit, errno: int) -> Evidence:
+        """Make the call before which a thread is held return this error when it is released. The undo restarts the node."""
         ...
 
     async def settle_disks(self) -> None:

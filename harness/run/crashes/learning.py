@@ -56,8 +56,6 @@ class Gap:
             yield from ("torn", "reordered")
         if following == "write" or following in SYNC_CALLS:
             yield "enospc" if following == "write" else "eio"
-        if following in SYNC_CALLS and (self.has_unsynced or is_mapped) and self.before is not None and not self.before.path.endswith("/"):
-            yield "dropped"
 
     def measure_wait(self, invoked_at: Sequence[int]) -> tuple[int, int, float]:
         """Return how many operations came before its first occurrence, and the most operations and seconds between two."""

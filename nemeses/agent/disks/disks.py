@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import os
 import time
 from functools import partial
 from typing import Any
@@ -20,11 +19,10 @@ from ..processes.pauses import Pauses
 from ..undo.ledger import Ledger
 from . import damage, slow, volumes
 from .damageable import DamageableFiles
-from .failed_writeback import drop_dirty_pages
-from .files import FileSnapshot, compare_snapshots, open_file, opened_folder, snapshot_files
+from .files import FileSnapshot, compare_snapshots, opened_folder, snapshot_files
 from .full import BLOCK_SIZE, DiskFiller
 from .ownership import NotPermitted, open_damageable_files
-from .shutdown import Finish, remount_disk, require_own_device, shut_down
+from .shutdown import Finish, remount_disk, shut_down
 from .slow import DiskThrottler
 from .unsynced import CachedFile, restore_part
 
@@ -51,7 +49,6 @@ class Disks:
             "disk_close": lambda ask: self.close(ask["token"]),
             "disk_revive": lambda ask: self.remount(ask["token"], ask["nodes"]),
             "disk_flush": lambda ask: self.flush(ask["nodes"]),
-            "disk_drop": lambda ask: self.drop_unsynced(ask["token"], ask["nodes"], ask["path"]),
         }
 
     def mechanisms(self, volume_report: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
@@ -139,22 +136,6 @@ class Disks:
                 with contextlib.suppress(FileNotFoundError), opened_folder(place, "disk") as fd:
                     volumes.flush([f"/proc/self/fd/{fd}"])
         return {}
-
-    def drop_unsynced(self, token: str, places: Places, path: str) -> dict[str, Any]:
-        """Fail the writeback of one node's file, with the node frozen. Return {"in_place", "dropped_bytes"?, "why"?}."""
-        ((node, place),) = places.items()
-        try:
-            if not (frozen := self._pauses.pause(token, places))["in_place"]:
-                return {"in_place": False, "why": frozen["why"]}
-            with opened_folder(place) as folder, open(open_file(folder, path, os.O_RDWR), "rb") as file:
-                device = require_own_device(self._ledger.run, place, file.fileno())
-                return {"in_place": True, "dropped_bytes": drop_dirty_pages(file.fileno(), device)}
-        except FileNotFoundError:  # it is open but deleted, so no restart can miss its data
-            return {"in_place": True, "dropped_bytes": 0}
-        except OSError as error:
-            return {"in_place": False, "why": f"{node}: the unsynced data of {path} cannot be dropped: {error.strerror}"}
-        finally:
-            self._pauses.undo(token)
 
     def _fill(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
         fillers = self._full.setdefault(token, {})

@@ -56,18 +56,13 @@ def save_unsynced(folder: int) -> dict[str, CachedFile]:
             if status.st_ino in seen or not _may_be_dirty(fd, 0, status.st_size):
                 continue
             seen.add(status.st_ino)  # a hard link is the same file
-            offsets = list_dirty_chunks(fd)
+            offsets = [offset for offset in range(0, status.st_size, CHUNK) if _may_be_dirty(fd, offset, CHUNK)]
             if min(status.st_size, len(offsets) * CHUNK) <= budget:
                 saved[path] = CachedFile(status.st_size, {offset: os.pread(fd, CHUNK, offset) for offset in offsets})
                 budget -= sum(map(len, saved[path].chunks.values()))
         finally:
             os.close(fd)
     return saved
-
-
-def list_dirty_chunks(fd: int) -> list[int]:
-    """Return the offsets of a file's chunks that may have unsynced data."""
-    return [offset for offset in range(0, os.fstat(fd).st_size, CHUNK) if _may_be_dirty(fd, offset, CHUNK)]
 
 
 def _may_be_dirty(fd: int, offset: int, length: int) -> bool:
