@@ -105,6 +105,12 @@ def test_syncs_of_unchanged_files_add_no_points_and_no_point_is_learned_twice():
     assert learner.learn(calls) == []
 
 
+def test_points_of_the_first_start_are_learned_again_in_a_recovery():
+    learner, calls = PointLearner(RUN_ID), record("truncate snapshot", "write snapshot", "fsync snapshot")
+    first = learner.learn(calls, remember=False)
+    assert first and learner.learn(calls) == first
+
+
 def fail(anomaly, fault, after=None, before=None, then=""):
     crash = Crash(fault=fault, after=after, before=before, then=then)
     return Failure(crash.describe(), crash, anomaly, "12 acknowledged writes lost", "1.jsonl")

@@ -99,7 +99,8 @@ class Campaign:
         return True
 
     def _add_points(self, activity: Crash, calls: Sequence[Call], invoked_at: Sequence[int] = ()) -> None:
-        gaps = self._learner.learn(calls, again=activity.during == "maintenance")  # the same calls, but they rewrite old data
+        again = activity.during == "maintenance"  # the same calls, but they rewrite old data
+        gaps = self._learner.learn(calls, again, remember=activity.during != "first start")
         is_slow = activity.during == "first start" and len(gaps) > MAX_FIRST_START_POINTS
         if is_slow and not self._settings.thorough:
             self._log.notes.append(f"the {len(gaps)} points of the first start, before any data exists, are tried only with --for")

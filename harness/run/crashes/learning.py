@@ -73,12 +73,15 @@ class PointLearner:
         self._run_id = run_id
         self._known: set[Sides] = set()
 
-    def learn(self, calls: Sequence[Call], again: bool = False) -> list[Gap]:
-        """Return the new points in a sequence of calls, in the order of their first occurrence. With `again`, known ones count as new."""
+    def learn(self, calls: Sequence[Call], again: bool = False, remember: bool = True) -> list[Gap]:
+        """Return the new points in a sequence of calls, in the order of their first occurrence. With `again`, known ones count as new.
+
+        Without `remember`, they can be learned again later: a crash during the first start has no data to lose, but one in a recovery has.
+        """
         gaps, known = self._find_gaps(calls), set() if again else self._known
         pairs = [*(sides for sides, gap in gaps.items() if not gap.is_chance), *self._known]
         new = [gap for sides, gap in gaps.items() if sides not in known and not _is_covered(sides, pairs)]
-        self._known.update((gap.after, gap.before) for gap in new)
+        self._known.update((gap.after, gap.before) for gap in new if remember)
         return new
 
     def _find_gaps(self, calls: Sequence[Call]) -> dict[Sides, Gap]:
