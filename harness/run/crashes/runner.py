@@ -161,7 +161,7 @@ class CrashRunner:
         if not isinstance(hit, Hit):
             return problem or missed
         if crash.then and not missed:
-            await self._follow_failed_call(crash)
+            missed = await self._follow_failed_call(crash)
         await self._take_calls()
         return missed
 
@@ -243,13 +243,16 @@ class CrashRunner:
         finally:
             await self.points.release(hit.key)
 
-    async def _follow_failed_call(self, crash: Crash) -> None:
-        """Crash the node before a later sync can make up for the one that failed. After a failed write, first write behind it."""
+    async def _follow_failed_call(self, crash: Crash) -> str:
+        """Crash the node before a later sync can make up for the one that failed. After a failed write, first write behind it.
+
+        Return "", or why the node still runs.
+        """
         is_write = crash.before is not None and crash.before.call == "write"
         if is_write and crash.during != "first start" and (await self.cluster.status(self.node)).running:
             await self.session.load(FEW_OPS)
-        if (await self.cluster.status(self.node)).running:
-            await self._inject(crash.then, crash, None)
+        missed = await self._inject(crash.then, crash, None) if (await self.cluster.status(self.node)).running else ""
+        return missed if missed and (await self.cluster.status(self.node)).running else ""  # it may have exited by itself meanwhile
 
     async def _inject(self, name: str, crash: Crash, hit: Hit | None) -> str:
         """Inject a fault on the node, and record it. Return "", or why it is not in effect."""
