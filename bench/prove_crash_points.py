@@ -22,7 +22,7 @@ from typing import Any
 
 from validation import Validation, read_int_option, run_splitbrain, select_cases
 
-SINGLE_MEMBER = "etcd --nodes 1 --schedule kill-before-wal-write --time-limit 7"
+SINGLE_MEMBER = "etcd --nodes 1 --schedule bench/schedules/etcd-14370.toml --time-limit 7"
 THREE_MEMBERS = "etcd -o log_level=debug --schedule bench/schedules/etcd-13766.toml --time-limit 9"
 BUGS = {
     "14370-affected": f"{SINGLE_MEMBER} -o version=3.5.1",
