@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import zipfile
+from importlib.machinery import PathFinder
 from pathlib import Path
 
 import pytest
@@ -134,7 +135,10 @@ def test_entry_points_are_those_that_importlib_finds(site, monkeypatch):
         (site / folder).mkdir(parents=True)
         (site / folder / "METADATA").write_text(f"Name: {name}\nVersion: 2\n")
         (site / folder / "entry_points.txt").write_text(f"[splitbrain.formats]\n{name} = os\n")
-    monkeypatch.setattr(sys, "path", [str(site), str(site / "missing"), str(site / "later"), *sys.path])
+    # An earlier test may have imported a package that adds a finder, as importlib_metadata does.
+    finders = [finder for finder in sys.meta_path if finder is PathFinder or not hasattr(finder, "find_distributions")]
+    monkeypatch.setattr(sys, "meta_path", finders)
+    monkeypatch.setattr(sys, "path", [str(site), str(site / "missing"), str(site / "later"), *filter(os.path.isdir, sys.path)])
     expected = sorted(entry_points._ask_importlib())
     monkeypatch.setattr(entry_points, "_ask_importlib", None)
     assert sorted(entry_points.list_entry_points()) == expected and len(expected) > 50
