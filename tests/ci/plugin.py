@@ -14,7 +14,7 @@ from tests.ci import durations, retries, selection, skips
 FAILURES_KEY = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
 PLAN_KEY = "splitbrain/share"  # key in pytest's cache: the selection of --share, passed from a worker to the controller
 UNMEASURED_S = 30.0  # assumed time of a case that is marked `slow` and has no stored time
-SLOW_MARKERS = ("slow", "smoke", "kubernetes")
+SLOW_MARKERS = ("slow", "long", "smoke", "kubernetes")
 OUT_OF_TIME = "out of time"
 STARTED = pytest.StashKey[float]()
 
