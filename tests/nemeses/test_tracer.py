@@ -1,6 +1,7 @@
 """Tests the tracer on real programs: which calls it sees, where it holds a thread, and that it leaves nothing behind."""
 
 import asyncio
+import contextlib
 import errno
 import os
 import shutil
@@ -36,12 +37,13 @@ while True:
     time.sleep(0.002)
 """
 EVERY_CALL = """
-import mmap, socket
+import ctypes, mmap, socket
 os.mkdir("sub")
 folder, fd = os.open("sub", os.O_RDONLY), os.open("sub/a", os.O_CREAT | os.O_RDWR)
 os.write(fd, b"x"), os.pwrite(fd, b"x", 1), os.writev(fd, [b"x"]), os.pwritev(fd, [b"x"], 0)
 os.ftruncate(fd, 10), os.truncate("sub/a", 20)
-os.fdatasync(fd), os.fsync(folder), os.fsync(os.open(".", os.O_RDONLY)), mmap.mmap(fd, 10).flush()
+os.fdatasync(fd), os.fsync(folder), os.fsync(os.open(".", os.O_RDONLY)), (mapped := mmap.mmap(fd, 10)).flush()
+assert ctypes.CDLL(None).msync(ctypes.byref(ctypes.c_char.from_buffer(mapped)), 10, 1) == 0  # MS_ASYNC
 os.rename("sub/a", os.path.abspath("sub/b")), os.rename("b", b"\\xff", src_dir_fd=folder, dst_dir_fd=folder)
 os.unlink(b"\\xff", dir_fd=folder), os.rmdir("sub")
 outside = os.open("../data-outside", os.O_CREAT | os.O_WRONLY)
@@ -122,6 +124,20 @@ async def test_one_call_fails(lab):
     assert await lab.points.fail("p", errno.ENOSPC)
     await lab.points.release("p")
     assert await lab.output() == [f"1 {errno.ENOSPC}"] and await lab.points.has_failed("p")
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+async def test_failed_call_is_exercised_only_if_the_program_got_the_error(lab, is_released, monkeypatch):
+    await lab.plane.open()
+    monkeypatch.setattr(lab.plane, "_injecting", lambda effect: contextlib.nullcontext())  # the lab's node has no disk of its own
+    await lab.arm("before sync #2")
+    await lab.run(APPEND + "time.sleep(60)")
+    assert (await lab.plane.fail_call("fault", await lab.hit(), errno.EIO))["in_place"]
+    if is_released:
+        await lab.points.release("p")
+        await wait_until(lambda: (lab.data / "wal").stat().st_size == 10)
+    evidence = await lab.plane.undo("fault")
+    assert evidence["exercised"] is is_released and evidence["started_again"] == ["n1"]
 
 
 async def test_point_armed_while_down_catches_the_next_start(lab):

@@ -193,7 +193,7 @@ class AgentBackend(AgentSession):
             has_failed = await self.points.has_failed(hit.key)
             was_up = (await self.host.status(hit.node)).running
             await self.host.kill([hit.node])  # the node is among those that may exit, so `undo` starts it
-            return {"exercised": has_failed, "in_place": True, "was_up": was_up}
+            return {"exercised": has_failed, "in_place": True, "call_failed": has_failed, "was_up": was_up}
 
         async with self._injecting(FAILED_CALL_EFFECT):
             evidence: Evidence = {"mechanism": self._mechanisms[FAILED_CALL_EFFECT].name, "nodes": {hit.node: {"pids": [hit.pid]}}}
@@ -226,7 +226,9 @@ class AgentBackend(AgentSession):
         # Last, with the causes removed, restart the services that exited on their own under this fault.
         parts += await self._disks.end_allowed_exits(token)
         parts += await self._restart_exited(token)
-        return merge_undo_evidence(parts)
+        evidence = merge_undo_evidence(parts)
+        evidence["exercised"] = evidence.get("call_failed", evidence["exercised"])  # that fault's undo restarts the node in any case
+        return evidence
 
     async def heal(self, closing: bool = False) -> Evidence:
         """Undo everything, start all nodes, and check that nothing is left. With `closing`, also refuse all later injections.

@@ -82,6 +82,7 @@ class CrashRunner:
         self._active: list[tuple[int, Fault]] = []  # the faults to heal, by the index of their injection
         self._maintained: set[str] = set()  # the actions that this session's data has been through
         self._stopped = ""  # the fault id under which the nodes were stopped for a start-up
+        self._unexercised = ""  # why a fault of the current crash turned out to have done nothing, when it was healed
 
     def open_session(self, path: Path) -> None:
         """Begin a history, for nodes that have no data of an earlier one."""
@@ -121,24 +122,26 @@ class CrashRunner:
 
     async def try_crash(self, crash: Crash) -> CrashOutcome:
         """Carry out a crash and check the data. For a crash during the first start, the nodes must have been wiped."""
-        outcome = CrashOutcome()
-        outcome.missed = await self._provoke(crash, outcome)
+        outcome, self._unexercised = CrashOutcome(), ""
+        missed = await self._provoke(crash, outcome)
         is_up = await self._restart(is_first=crash.during == "first start")
+        outcome.missed = missed or self._unexercised
         if is_up and (crash.during == "first start" or not self.session.acknowledged):  # a queue may begin with several dequeues
             await self.session.load(4 * FEW_OPS)
         outcome.results = await self._read_and_check(is_up)
         outcome.recovery_calls = await self._take_calls()
         # A partial write may be skipped by the first recovery, and hide what is written behind it from the second.
         if outcome.results.valid is True and not outcome.missed and not set(crash.faults) <= set(PLAIN_FAULTS):
-            outcome.results = await self.check_again()
+            await self.check_again(outcome)
         await self.sync_disks()
         return outcome
 
-    async def check_again(self) -> Results:
-        """Write more, kill the idle node, and check its data."""
+    async def check_again(self, outcome: CrashOutcome) -> None:
+        """Write more, kill the idle node, check its data, and update the outcome."""
         await self.session.load(FEW_OPS)
-        await self._inject("kill", Crash(), None)
-        return await self._read_and_check(await self._restart())
+        missed = await self._crash_unless_down("kill", Crash())
+        outcome.results = await self._read_and_check(await self._restart())
+        outcome.missed = missed if outcome.results.valid is True else ""
 
     async def _provoke(self, crash: Crash, outcome: CrashOutcome) -> str:
         """Bring the node to the crash's point and inject its fault. Return "", or why that did not happen."""
@@ -251,7 +254,11 @@ class CrashRunner:
         is_write = crash.before is not None and crash.before.call == "write"
         if is_write and crash.during != "first start" and (await self.cluster.status(self.node)).running:
             await self.session.load(FEW_OPS)
-        missed = await self._inject(crash.then, crash, None) if (await self.cluster.status(self.node)).running else ""
+        return await self._crash_unless_down(crash.then, crash)
+
+    async def _crash_unless_down(self, name: str, crash: Crash) -> str:
+        """Inject a fault that ends the node's processes. Return "", or why the node still runs."""
+        missed = await self._inject(name, crash, None) if (await self.cluster.status(self.node)).running else ""
         return missed if missed and (await self.cluster.status(self.node)).running else ""  # it may have exited by itself meanwhile
 
     async def _inject(self, name: str, crash: Crash, hit: Hit | None) -> str:
@@ -298,6 +305,8 @@ class CrashRunner:
             result = await fault.heal(self.plane, self._make_token(index))
             value = {"of": index, "result": result.result, "evidence": result.evidence}
             self.session.record(LINE, result.op_type, "heal", value, result.why)
+            if result.evidence.get("call_failed") is False:
+                self._unexercised = f"{NOT_INJECTED}: the node ended before its call could fail"
         if stopped:
             await self.plane.undo(stopped)
 

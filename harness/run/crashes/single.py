@@ -23,10 +23,10 @@ async def run_single_crash(runner: CrashRunner) -> None:
         events.phase("healthy")
         events.phase("fault")
         outcome = await runner.try_crash(crash)
+        if not outcome.missed and crash.fault and outcome.results is not None and outcome.results.valid is True:
+            await runner.check_again(outcome)  # damage may show only at the next restart, where a sweep has its next crash
         if outcome.missed:
             events.emit("lost", {"says": f"{crash.describe()} was not tested: {outcome.missed}"})
-        elif crash.fault and outcome.results is not None and outcome.results.valid is True:
-            await runner.check_again()  # damage may show only at the next restart, where a sweep has its next crash
         events.phase("heal")
         down = [event for event in events.seen if event["event"] == "not-recovered"]
         session.record(NEMESIS, INVOKE, "heal", {"of": "all"})

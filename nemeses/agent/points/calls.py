@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from .syscalls import Syscall
 
-AT_FDCWD = -100
+AT_FDCWD, MS_SYNC = -100, 4
 PATH_MAX, MAX_TEXT_BYTES, MAX_VECTOR = 4096, 1 << 16, 1024
 NO_OFFSET = (1 << 64) - 1  # pwritev2 with -1 writes at the file's position
 DELETED = " (deleted)"
@@ -28,8 +28,8 @@ def decode_call(syscall: Syscall, tid: int, arguments: Sequence[int], data: str,
         return call, "", ""
     if layout in ("path", "path at"):
         return _decode_paths(call, tid, arguments if layout == "path at" else (AT_FDCWD, arguments[0], AT_FDCWD, arguments[1]), data)
-    if layout == "address":
-        path = _make_relative(_find_mapped_file(tid, arguments[0]), data)
+    if layout == "address":  # without MS_SYNC, msync does nothing on Linux
+        path = _make_relative(_find_mapped_file(tid, arguments[0]), data) if arguments[2] & MS_SYNC else ""
         return (call, path, "") if path else None
     fd = _get_descriptor(syscall, arguments)
     link = f"/proc/{tid}/fd/{fd}"
