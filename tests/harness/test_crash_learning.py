@@ -111,6 +111,15 @@ def test_points_of_the_first_start_are_learned_again_in_a_recovery():
     assert first and learner.learn(calls) == first
 
 
+def test_a_pair_that_first_came_by_chance_is_learned_again_when_it_is_regular():
+    lines = [*["write a", "fsync a"] * 20, *["write b", "fsync b"] * 20]
+    learner, mixed = PointLearner(RUN_ID), record(*lines, threads=[1] * 40 + [2] * 40)
+    [chance] = [gap for gap in learner.learn(mixed) if gap.is_chance]
+    assert learner.learn(mixed) == []
+    [regular] = learner.learn(record("fsync a", "write b"))
+    assert (regular.after, regular.before, regular.is_chance) == (chance.after, chance.before, False)
+
+
 def fail(anomaly, fault, after=None, before=None, then=""):
     crash = Crash(fault=fault, after=after, before=before, then=then)
     return Failure(crash.describe(), crash, anomaly, "12 acknowledged writes lost", "1.jsonl")

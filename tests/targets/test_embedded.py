@@ -195,7 +195,7 @@ def test_store_that_cannot_be_opened_after_a_kill_is_a_finding(tmp_path):
     (tmp_path / "locked.py").write_text(STALE_LOCK)
     output, results = run_store(tmp_path, "locked.py", '[[line]]\nat = "0s"\nfault = "kill"\nfor = "100ms"\n')
     assert results["valid"] is False and "the store cannot be opened: FileExistsError" in output
-    assert all(anomaly["witness"]["waited_s"] < 29 for anomaly in results["anomalies"] if anomaly["type"] == "not-recovered")
+    assert max(anomaly["witness"]["waited_s"] for anomaly in results["anomalies"] if anomaly["type"] == "not-recovered") < 29
 
 
 @pytest.mark.slow

@@ -72,6 +72,7 @@ class PointLearner:
     def __init__(self, run_id: str) -> None:
         self._run_id = run_id
         self._known: set[Sides] = set()
+        self._by_chance: set[Sides] = set()  # their cases are optional, so they are learned again if they turn out to be regular
 
     def learn(self, calls: Sequence[Call], again: bool = False, remember: bool = True) -> list[Gap]:
         """Return the new points in a sequence of calls, in the order of their first occurrence. With `again`, known ones count as new.
@@ -81,7 +82,9 @@ class PointLearner:
         gaps, known = self._find_gaps(calls), set() if again else self._known
         pairs = [*(sides for sides, gap in gaps.items() if not gap.is_chance), *self._known]
         new = [gap for sides, gap in gaps.items() if sides not in known and not _is_covered(sides, pairs)]
-        self._known.update((gap.after, gap.before) for gap in new if remember)
+        new = [gap for gap in new if again or not gap.is_chance or (gap.after, gap.before) not in self._by_chance]
+        for gap in new if remember else ():
+            (self._by_chance if gap.is_chance else self._known).add((gap.after, gap.before))
         return new
 
     def _find_gaps(self, calls: Sequence[Call]) -> dict[Sides, Gap]:
