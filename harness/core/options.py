@@ -21,6 +21,7 @@ class Option(NamedTuple):
     choices  the allowed values; empty allows any value of its type
     kind     its type, if that is not the default's
     secret   it may only be given as `env:NAME`, so that it is not stored with the run
+    is_load  it changes the test's load, not the system, so changing it cannot show that a bug is fixed
     """
 
     default: Any
@@ -28,6 +29,7 @@ class Option(NamedTuple):
     choices: tuple[Any, ...] = ()
     kind: type | None = None
     secret: bool = False
+    is_load: bool = False
 
     def read(self, name: str, value: Any) -> Any:
         """Convert a text or TOML value to the option's type. Raise UsageError, saying what is allowed, if it is invalid."""

@@ -43,8 +43,10 @@ class Embedded(Target):
         "python": Option("", "interpreter that runs the store, such as that of a virtual environment (default: Splitbrain's own)"),
         "settings": Option("{}", "keyword arguments for the store's constructor, as a JSON object"),
         "survives": Option("", "what acknowledged writes must survive (default: as the store declares)", ("", *SURVIVED)),
-        "keys": Option(0, f"keep the set in this many keys that are overwritten (default: {DEFAULT_KEYS} if the store has only `get`)"),
-        "value_size": Option("5000..10000", "size of the values in bytes, or a range"),
+        "keys": Option(
+            0, f"keep the set in this many keys that are overwritten (default: {DEFAULT_KEYS} if the store has only `get`)", is_load=True
+        ),
+        "value_size": Option("5000..10000", "size of the values in bytes, or a range", is_load=True),
     }
     workloads: ClassVar[Sequence[str]] = ("set", "register", "ack-queue", "total-queue")
     workload_options: ClassVar[Mapping[str, Mapping[str, Any]]] = {"ack-queue": {"abandoned": 0.0}}

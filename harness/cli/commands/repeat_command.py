@@ -18,6 +18,7 @@ import msgspec
 from splitbrain.harness.cli.stored_verdict import read_results, reject_scenario_run
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, UsageError
 from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines, format_count
 from splitbrain.harness.experiments.fix_check import MAX_RUNS, FixVerdict, Series, Symptom, append_series, decide_fixed, read_series
 from splitbrain.harness.experiments.single_run import RunEnd, run_plan
@@ -89,7 +90,9 @@ def _describe_changes(plan: Plan, folder: Path, explicit: set[str]) -> Series:
     changed_fields = [name for name in TEST_FIELDS if name in explicit and getattr(plan, name) != getattr(stored, name)]
     changed_fields += [name for name in ("nemesis", "schedule") if name in explicit and name not in changed_fields]  # not the recorded ones
     test = [f"--{name.replace('_', '-')} {_format_value(getattr(plan, name))}".removesuffix(" true") for name in changed_fields]
-    system = list_options("-o", plan.target_options, stored.target_options)
+    of_load = {name for name, option in load_target_class(plan.target).options.items() if option.is_load}
+    system = list_options("-o", {name: value for name, value in plan.target_options.items() if name not in of_load}, stored.target_options)
+    test += list_options("-o", {name: value for name, value in plan.target_options.items() if name in of_load}, stored.target_options)
     return Series(system, [*test, *list_options("-w", plan.workload_options, stored.workload_options)])
 
 
