@@ -39,7 +39,7 @@ PROGRAMS = {
         "Chroma durably persists each collection to disk",
         f"{GITHUB}/chroma-core/chroma/blob/main/docs/mintlify/guides/performance/single-node.mdx",
         "bench/programs/chroma_store.py",
-        finds=("index_metadata.pickle",),
+        finds=("index_metadata.pickle", "before write of `*/link_lists.bin`"),
     ),
     "milvus-lite": Program(
         "vector store",

@@ -212,7 +212,7 @@ def _list_doubts(log: SweepLog, findings: Sequence[Finding]) -> Iterator[str]:
     if log.waived and any(finding.unpromised == log.waived for finding in findings):
         yield "there were anomalies, but these options give up durability"
     if log.unchecked:
-        yield f"the data was not checked after {format_count(len(log.unchecked), 'crash', 'crashes')}, such as {log.unchecked[0]}"
+        yield f"the check was inconclusive after {format_count(len(log.unchecked), 'crash', 'crashes')}, such as {log.unchecked[0]}"
     if failed := [case for case in coverage.not_reached if case.why.startswith(NOT_INJECTED)]:
         yield f"{format_count(len(failed), 'crash', 'crashes')} failed, such as {failed[0].fault} {failed[0].point}: {failed[0].why}"
     if log.cut_short:

@@ -162,7 +162,7 @@ def _resolve_crash_effects(setup: Setup, sweep: SweepSettings | None) -> frozens
     if plan.nemesis or plan.schedule or plan.steps:
         raise UsageError("a run that repeats a crash of a sweep can have no other faults", way_out="leave out --nemesis and --schedule")
     check_points_supported(plan, setup.cluster)
-    faults = sweep.faults if sweep else read_crash(plan.crash).needs
+    faults = sweep.needs if sweep else read_crash(plan.crash).needs
     if why := next(filter(None, (explain_unpromised(fault, setup.target) for fault in faults)), ""):
         raise UsageError(f"{setup.target.name} cannot be tested with this crash: {why}", way_out="repeat it with its own options")
     return list_crash_effects(faults, record=sweep is not None)

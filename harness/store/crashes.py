@@ -123,11 +123,27 @@ def read_crash(table: Mapping[str, Any]) -> Crash:
 
 
 class SweepSettings(NamedTuple):
-    """What a sweep needs besides a plan: its keys of FAULTS, its time limit, and whether time that is left goes to optional cases."""
+    """What a sweep needs besides a plan.
+
+    faults       the keys of FAULTS to try at each point
+    limit_s      its time limit
+    thorough     whether time that is left goes to optional cases
+    after_error  the crash that follows a call that fails; only a power cut shows that a failed sync was ignored
+    """
 
     faults: tuple[str, ...]
     limit_s: float
     thorough: bool = False
+    after_error: str = "lost"
+
+    def choose_follow_up(self, fault: str) -> str:
+        """Return the crash that follows a fault, or "" if the fault is a crash itself."""
+        return self.after_error if FAULTS[fault].kind == "io_error" else ""
+
+    @property
+    def needs(self) -> list[str]:
+        """The faults that its cluster must be ready for."""
+        return [*self.faults, *filter(None, map(self.choose_follow_up, self.faults))]
 
 
 class Failure(msgspec.Struct, omit_defaults=True):

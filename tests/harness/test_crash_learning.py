@@ -70,7 +70,7 @@ def test_many_appends_are_two_points_with_the_faults_that_apply():
     points = learn(record(*["write log", "fsync log"] * 500))
     assert {point: list(gap.list_faults()) for point, gap in points.items()} == {
         "after write of `log`, before fsync of `log`": ["kill", "lost", "torn", "reordered", "eio"],
-        "after fsync of `log`, before write of `log`": ["lost", "enospc"],
+        "after fsync of `log`, before write of `log`": ["kill", "lost", "enospc"],
     }
 
 

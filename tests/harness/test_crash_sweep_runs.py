@@ -28,6 +28,42 @@ class Store:
 RENAMING = IN_PLACE.replace(
     "(self.folder / key).write_text(value)", "(new := self.folder / 'new').write_text(value); new.rename(self.folder / key)"
 )
+SYNCED_IN_PLACE = "import os" + IN_PLACE.replace(
+    "(self.folder / key).write_text(value)", "file = open(self.folder / key, 'w'); file.write(value); file.flush(); os.fsync(file)"
+)
+STALE_FILE = RENAMING.replace(
+    "(new := self.folder / 'new').write_text", "(new := self.folder / 'new').touch(exist_ok=False); new.write_text"
+)
+COMMAND = "import subprocess" + IN_PLACE.replace(
+    "(self.folder / key).write_text(value)",
+    """subprocess.run(["sh", "-c", "cat > new; rm -f $0; mv new $0", key], input=value, text=True, cwd=self.folder, check=True)""",
+)
+# A log that ignores failed writes, and whose `rewrite` is not atomic.
+LOG = """
+import contextlib, os
+class Store:
+    survives = "{survives}"
+    def __init__(self, folder):
+        self.path = folder + "/log"
+        self.fd = os.open(self.path, os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        os.fsync(os.open(folder, os.O_RDONLY))
+        was_busy = os.path.exists(self.path + ".busy")
+        {opening}
+    def append(self, value):
+        open(self.path + ".busy", "w").close()
+        with contextlib.suppress(OSError):
+            os.write(self.fd, value.encode() + b"\\n")
+        os.fsync(self.fd)
+        os.unlink(self.path + ".busy")
+    def values(self):
+        return open(self.path).read().split("\\n")[:-1]
+    def compact(self):
+        {compaction}
+    def rewrite(self):
+        text = open(self.path, "rb").read()
+        os.ftruncate(self.fd, 0)
+        os.write(self.fd, text)
+"""
 MAPPED = """
 import mmap, os
 class Store:
@@ -65,6 +101,10 @@ class Store:
 """
 
 
+def make_log(survives="kill", opening="pass", compaction="pass"):
+    return LOG.format(survives=survives, opening=opening, compaction=compaction)
+
+
 def list_arguments(folder, store, *options):
     if "\n" in store:
         (folder / "store.py").write_text(store)
@@ -94,7 +134,7 @@ def sweep(folder, store, *options):
         ("rename.py:Broken", "power", "power cut between two operations"),
         ("directory.py:Broken", "power", "power cut between two operations"),
         ("append.py:Broken", "power", "power cut with a torn write after write of `log`, before fsync of `log`"),
-        ("fsync_error.py:Broken", "eio,lost", "EIO from fsync of"),
+        ("fsync_error.py:Broken", "io_error", "EIO from fsync of"),
     ],
 )
 def test_classic_mistake_is_found_and_confirmed(tmp_path, store, faults, summary):
@@ -111,6 +151,49 @@ def test_corrected_store_survives_every_fault_at_every_point(tmp_path):
     result = sweep(tmp_path, f"{EXAMPLES}/fsync_error.py:Fixed")
     assert result["valid"] is True and result["coverage"]["cases_tried"] == result["coverage"]["cases"]
     assert result["points"]["after write of `tmp`, before fsync of `tmp`"] == ["kill", "lost", "torn", "reordered", "eio"]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    ("store", "summary"),
+    [
+        (SYNCED_IN_PLACE, "kill after fsync of `*-set-*`, before write of `*-set-*`"),
+        (COMMAND, "kill before rename of `new` to `*-set-*`"),
+        (make_log(compaction="self.rewrite()"), "kill after truncate of `log`, before write of `log`, during compact"),
+        (make_log(opening="self.rewrite()"), "kill after truncate of `log`, before write of `log`, during "),
+        (make_log(opening="was_busy and self.rewrite()"), "kill after truncate of `log`, before write of `log`, during recovery"),
+    ],
+    ids=["open truncates", "command", "compaction", "start-up", "recovery"],
+)
+def test_window_that_a_kill_must_hit_is_found(tmp_path, store, summary):
+    [finding] = sweep(tmp_path, store, "--stop-on-anomaly")["findings"]
+    assert finding["confirmed"] and finding["anomaly"] == "lost-write" and finding["summary"].startswith(summary)
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@needs_disks
+def test_ignored_write_error_is_found(tmp_path):
+    [finding] = sweep(tmp_path, make_log(survives="power"), "--nemesis", "enospc", "--stop-on-anomaly")["findings"]
+    assert finding["confirmed"] and finding["summary"].startswith("ENOSPC from write of `log`")
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
+    result = sweep(tmp_path, STALE_FILE)
+    assert result["valid"] == "unknown" and "no write succeeded after the restart; the last error was" in result["reason"]
+    assert "FileExistsError" in result["reason"]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+def test_another_load_is_no_fix(tmp_path):
+    [finding] = sweep(tmp_path, IN_PLACE, "--stop-on-anomaly")["findings"]
+    after = splitbrain("run", finding["run"], "-o", "value_size=100", "-o", "python=python3", "--repeat", 1, "--json")
+    series = json.loads(after.stdout)["series"]
+    assert (series["system_changes"], series["test_changes"]) == (["-o python=python3"], ["-o value_size=100"])
 
 
 @pytest.mark.slow

@@ -39,7 +39,8 @@ def sweep_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     limit_s = parse_duration_option(options["for_"])
     plan, target = _build_plan(options, explicit)
     faults, notes = _choose_faults(split_list_option(options["nemesis"]), target)
-    result, code = run_sweep(plan, SweepSettings(faults, limit_s, "for_" in explicit), options["name"], notes, _say)
+    settings = SweepSettings(faults, limit_s, "for_" in explicit, "kill" if explain_unpromised("lost", target) else "lost")
+    result, code = run_sweep(plan, settings, options["name"], notes, _say)
     if code in (EXIT_USAGE, EXIT_INTERNAL) and not result.coverage.cases_tried and not result.findings:
         return code  # the run has printed its error
     print(mask(msgspec.json.encode(result).decode()) if options["json"] else format_sweep(result), flush=True)

@@ -69,12 +69,12 @@ class Campaign:
     async def _learn(self) -> bool:
         """Do each activity without a fault, and add its cases. Return False if even the load has an anomaly."""
         runner = self._runner
-        await runner.require_faults(self._settings.faults)
+        await runner.require_faults(self._settings.needs)
         await runner.sync_disks()
         load = Crash(max_ops=FEW_OPS, max_s=self._plan.time_limit)
         outcome = await self._try(load)
         if not runner.session.acknowledged:
-            error = next((f"; the last error was: {op.error}" for op in reversed(runner.session.ops) if op.error), "")
+            error = runner.session.describe_last_error()
             raise SetupError(f"no write succeeded without any fault{error}", way_out=f"read the logs in {runner.folder / 'logs'}")
         if self._is_spoiled:
             return False
@@ -115,10 +115,8 @@ class Campaign:
             self._sweep.add(self._make_cases(crash, list(gap.list_faults()), cost, is_slow or gap.is_chance))
 
     def _make_cases(self, crash: Crash, faults: Sequence[str], cost: int, optional: bool = False) -> Iterator[Case[Crash]]:
-        chosen = self._settings.faults
-        for fault in (name for name in faults if name in chosen):
-            then = ("lost" if "lost" in chosen else "kill") if FAULTS[fault].kind == "io_error" else ""
-            planned = replace(crash, fault=fault, then=then, seed=self._rng.randrange(1 << 31))
+        for fault in (name for name in faults if name in self._settings.faults):
+            planned = replace(crash, fault=fault, then=self._settings.choose_follow_up(fault), seed=self._rng.randrange(1 << 31))
             yield Case(crash.describe_point(), FAULTS[fault].words, cost, planned, optional)
 
     def _has_time(self, case: Case[Crash]) -> bool:
@@ -139,7 +137,7 @@ class Campaign:
             return misses[0]
         misses.clear()
         if outcome.results is not None and outcome.results.valid == "unknown":
-            return f"the data could not be checked: {outcome.results.reason}"
+            return f"the check was inconclusive: {outcome.results.reason}"
         if attempt > 0:
             self._needs_new_data.add(case.point)
         self._log.points.setdefault(case.point, []).append(crash.fault)

@@ -1,13 +1,12 @@
 """Finds the distinct crash points in a node's recorded calls, and the faults that apply to each.
 
-A point is the gap between two calls that follow each other in one process. Crashing anywhere in the gap leaves the same files, so there is
-one case per gap and fault, at the gap's end. Files with the same glob (`names.py`) count as one, so a thousand appends give two points:
-(write, fsync) and (fsync, write).
+A point is the gap between two calls that follow each other in one process. There is one case per gap and fault, at the gap's end, when
+any calls that are not traced have had their effect too. Files with the same glob (`names.py`) count as one, so a thousand appends give
+two points: (write, fsync) and (fsync, write).
 
 Unrelated threads interleave by chance. Their calls make no pair, and get a point with one side only if they are in no pair at all.
 
-Which faults apply depends on what is not synced yet. Nothing can be torn after an fsync, for example, and a kill after it leaves what a
-kill before it does.
+Which faults apply depends on what is not synced yet. Nothing can be torn after an fsync, for example.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ class Gap:
     def list_faults(self) -> Iterator[str]:
         """Yield the faults that can leave a state here which they leave at no neighbouring point."""
         last, following = self.after.call if self.after else "", self.before.call if self.before else ""
-        if last not in SYNC_CALLS:
+        if last not in SYNC_CALLS or following:  # the gap may hide an open that creates or empties a file
             yield "kill"
         yield "lost"
         if self.has_unsynced and last in FOLDER_CALLS:

@@ -18,6 +18,7 @@ from random import Random
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported, summarize_error
 from splitbrain.harness.core.node_roles import list_serving_nodes
@@ -44,6 +45,7 @@ from splitbrain.harness.store.results import Results
 log = logging.getLogger(__name__)
 FEW_OPS = 5  # before and after each activity, so that there is something to lose
 STOP_LIMIT_S, ACTION_LIMIT_S = 10.0, 60.0
+WRITE_LIMIT_S, WRITE_POLL_S = 3.0, 0.2  # for the first write after a restart
 QUICK_POLL_S, QUICK_POLLS_FOR_S = 0.01, 3.0  # most stores are back long before the usual probe is repeated
 PLAIN_FAULTS = ("", "kill", "lost")  # they leave no partial write behind
 LINE = f"{NEMESIS}:0"
@@ -55,12 +57,14 @@ class CrashOutcome:
 
     missed          why its fault was not injected, or ""
     results         the verdict after it
+    unwritable      why that is unknown although the data is intact, or ""
     calls           the node's calls during the activity
     recovery_calls  those from its restart until its data had been read
     """
 
     missed: str = ""
     results: Results | None = None
+    unwritable: str = ""
     calls: list[Call] = field(default_factory=list)
     recovery_calls: list[Call] = field(default_factory=list)
 
@@ -130,11 +134,30 @@ class CrashRunner:
             await self.session.load(4 * FEW_OPS)
         outcome.results = await self._read_and_check(is_up)
         outcome.recovery_calls = await self._take_calls()
+        if outcome.results.valid is True and crash.fault:
+            await self._check_writes(outcome)
         # A partial write may be skipped by the first recovery, and hide what is written behind it from the second.
         if outcome.results.valid is True and not outcome.missed and not set(crash.faults) <= set(PLAIN_FAULTS):
             await self.check_again(outcome)
         await self.sync_disks()
         return outcome
+
+    async def _check_writes(self, outcome: CrashOutcome) -> None:
+        """Make the outcome unknown if no write succeeds any more, as with a stale lock file, or invalid if failed writes damaged data."""
+        session, deadline = (
+            self.session,
+            time.monotonic() + scale_limit(WRITE_LIMIT_S) + 2 * self.setup.failover_s * (len(self.serving) > 1),
+        )
+        earlier = session.acknowledged
+        while session.acknowledged == earlier and time.monotonic() < deadline and not self.stop.is_set():
+            await session.load(FEW_OPS)
+            await asyncio.sleep(WRITE_POLL_S if session.acknowledged == earlier else 0)
+        if session.acknowledged > earlier or self.stop.is_set():
+            return
+        problem = f"no write succeeded after the restart{session.describe_last_error()}"
+        outcome.results = await self._read_and_check(is_up=True)
+        if outcome.results.valid is True:
+            outcome.results, outcome.unwritable = replace(outcome.results, valid="unknown", reason=problem), problem
 
     async def check_again(self, outcome: CrashOutcome) -> None:
         """Write more, kill the idle node, check its data, and update the outcome."""

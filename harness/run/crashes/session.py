@@ -75,6 +75,10 @@ class Session:
         if (final := self.workload.final()) is not None:
             await self._interpreter.run(final, scale_limit(FINAL_LIMIT_S), tune_gc=False)
 
+    def describe_last_error(self) -> str:
+        """Return a clause with the newest error of an operation, or ""."""
+        return next((f"; the last error was: {op.error}" for op in reversed(self.ops) if op.error), "")
+
     def reconnect(self) -> None:
         """Make each client open a new connection at once, after the node was restarted."""
         for worker in self._workers:

@@ -27,6 +27,8 @@ async def run_single_crash(runner: CrashRunner) -> None:
             await runner.check_again(outcome)  # damage may show only at the next restart, where a sweep has its next crash
         if outcome.missed:
             events.emit("lost", {"says": f"{crash.describe()} was not tested: {outcome.missed}"})
+        elif outcome.unwritable:
+            events.emit("lost", {"says": outcome.unwritable})
         events.phase("heal")
         down = [event for event in events.seen if event["event"] == "not-recovered"]
         session.record(NEMESIS, INVOKE, "heal", {"of": "all"})
