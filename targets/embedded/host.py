@@ -17,6 +17,7 @@ import importlib.util
 import json
 import os
 import selectors
+import signal
 import socket
 import subprocess
 import sys
@@ -313,6 +314,8 @@ def main() -> None:
     with open(sys.argv[1]) as file:
         config = json.load(file)
     sys.path[:] = [folder for folder in sys.path if folder != os.path.dirname(os.path.realpath(__file__))]
+    if os.getpid() == 1:  # in a container; Linux drops a signal for this process unless it has a handler
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     sync_own_disk(config["folder"])
     try:
         store = open_store(config)

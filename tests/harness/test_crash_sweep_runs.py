@@ -11,6 +11,7 @@ import pytest
 
 from testkit.nemeses.disk_lab import needs_disks
 from tests.harness.runs import find_marked_pids, splitbrain, start_command, wait_until_false
+from tests.nemeses.docker_marks import DOCKER
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "crashes"
 
@@ -185,6 +186,12 @@ def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
     result = sweep(tmp_path, STALE_FILE)
     assert result["valid"] == "unknown" and "no write succeeded after the restart; the last error was" in result["reason"]
     assert "FileExistsError" in result["reason"]
+
+
+@pytest.mark.parametrize("cluster", [pytest.param("docker", marks=[*DOCKER, pytest.mark.long])])
+def test_sweep_in_a_container_finds_and_confirms(tmp_path, cluster):
+    result = sweep(tmp_path, make_log(opening="self.rewrite()"), "--cluster", cluster, "--stop-on-anomaly")
+    assert result["valid"] is False and result["findings"][0]["summary"].startswith("kill after truncate of `log`")
 
 
 @pytest.mark.slow
