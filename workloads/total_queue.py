@@ -30,6 +30,8 @@ from splitbrain.workloads.interactive import Steps, run_steps
 
 DELIVERY = Option("at-least-once", "delivery guarantee to check", ("at-least-once", "exactly-once"))
 BACKLOG = Option(50, "approximate maximum queue length")
+NOT_DELIVERED = "nothing was delivered"
+MAX_EMPTY = 10  # after more empty dequeues in a row, the queue counts as empty
 
 
 class TotalQueueWorkload(Workload):
@@ -135,7 +137,7 @@ class AckQueueWorkload(TotalQueueWorkload):
     def complete(self, op: Op, answer: Any) -> Completion:
         """Return the completion. An empty delivery fails: it shows nothing, since another client may hold the element."""
         if op.f == "dequeue" and answer is None:
-            return Completion(FAIL, None, "nothing was delivered")
+            return Completion(FAIL, None, NOT_DELIVERED)
         if op.f != "ack":
             return super().complete(op, answer)
         self.unacknowledged.pop(int(op.process) % self.context.concurrency, None)
@@ -150,16 +152,25 @@ class _Load(Generator):
     """Generates the queue's operations.
 
     `put` counts the enqueues, and `inside` the elements known to be in the queue. `given` maps a process to the element that it
-    acknowledges next.
+    acknowledges next. `empty` counts the dequeues in a row that got nothing: the rest may have been lost, drained, or taken by crashed
+    dequeues, and the load would otherwise never enqueue again.
     """
 
-    __slots__ = ("acks", "backlog", "given", "inside", "n", "put", "seed")
+    __slots__ = ("acks", "backlog", "empty", "given", "inside", "n", "put", "seed")
 
     def __init__(
-        self, seed: int, backlog: int, acks: bool, n: int = 0, put: int = 0, inside: int = 0, given: Mapping[Any, Any] | None = None
+        self,
+        seed: int,
+        backlog: int,
+        acks: bool,
+        n: int = 0,
+        put: int = 0,
+        inside: int = 0,
+        given: Mapping[Any, Any] | None = None,
+        empty: int = 0,
     ) -> None:
         self.seed, self.backlog, self.acks, self.n, self.put, self.inside = seed, backlog, acks, n, put, inside
-        self.given = given or {}
+        self.given, self.empty = given or {}, empty
 
     def _replace(self, **changed: Any) -> _Load:
         return _Load(**{name: changed.get(name, getattr(self, name)) for name in self.__slots__})
@@ -178,9 +189,11 @@ class _Load(Generator):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == FAIL and event.f == "ack":  # retry, because no other client gets the element meanwhile
             return self._replace(given={**self.given, event.process: event.value})
-        if event.type != OK or event.f == "ack" or (event.f == "dequeue" and event.value is None):
+        if event.f == "dequeue" and event.value is None and (event.type == OK or event.error == NOT_DELIVERED):
+            return self._replace(empty=self.empty + 1) if self.empty < MAX_EMPTY else self._replace(inside=0, empty=0)
+        if event.type != OK or event.f == "ack":
             return self
         if event.f == "enqueue":
             return self._replace(inside=self.inside + 1)
         given = {**self.given, event.process: event.value} if self.acks else self.given
-        return self._replace(inside=self.inside - 1, given=given)
+        return self._replace(inside=self.inside - 1, given=given, empty=0)
