@@ -281,11 +281,20 @@ class CrashRunner:
 
     async def _crash_unless_down(self, name: str, crash: Crash) -> str:
         """Inject a fault that ends the node's processes. Return "", or why the node still runs."""
-        missed = await self._inject(name, crash, None) if (await self.cluster.status(self.node)).running else ""
-        return missed if missed and (await self.cluster.status(self.node)).running else ""  # it may have exited by itself meanwhile
+        if not (await self.cluster.status(self.node)).running:
+            return ""
+        result = await self._record_injection(name, crash, None)
+        # It may exit by itself at this very moment, as many do after an error. Undoing the fault that came too late has then started it.
+        reports = result.evidence.get("nodes", {}).values()
+        was_down = result.result == "skipped" and bool(reports) and not any(report.get("pids") for report in reports)
+        return "" if was_down or not (await self.cluster.status(self.node)).running else _explain_miss(result)
 
     async def _inject(self, name: str, crash: Crash, hit: Hit | None) -> str:
-        """Inject a fault on the node, and record it. Return "", or why it is not in effect."""
+        """Inject a fault on the node. Return "", or why it is not in effect."""
+        return _explain_miss(await self._record_injection(name, crash, hit))
+
+    async def _record_injection(self, name: str, crash: Crash, hit: Hit | None) -> Outcome:
+        """Inject a fault on the node, and add it to the history."""
         kind, given, _ = FAULTS[name]
         fault: Fault = find("faults", kind)()
         params = {**fault.params, **given}
@@ -300,7 +309,7 @@ class CrashRunner:
         value = {**value, "nodes": [self.node], "result": result.result, "evidence": result.evidence}
         value |= {"point": {**msgspec.to_builtins(hit), "says": hit.says}} if hit is not None else {}
         self.session.record(LINE, result.op_type, kind, {**value, "mechanism": result.evidence.get("mechanism", "")}, result.why)
-        return "" if result.result == "injected" else f"{NOT_INJECTED}: {result.why}"
+        return result
 
     def _make_token(self, index: int) -> str:
         return f"{self._first_event}-{index}"  # each session counts its operations from 0
@@ -383,6 +392,10 @@ class CrashRunner:
 
     async def _take_calls(self) -> list[Call]:
         return [call for call in await self.points.take_calls() if call.node == self.node]
+
+
+def _explain_miss(result: Outcome) -> str:
+    return "" if result.result == "injected" else f"{NOT_INJECTED}: {result.why}"
 
 
 async def _list_nothing() -> list[str]:
