@@ -144,11 +144,8 @@ class CrashRunner:
 
     async def _check_writes(self, outcome: CrashOutcome) -> None:
         """Make the outcome unknown if no write succeeds any more, as with a stale lock file, or invalid if failed writes damaged data."""
-        session, deadline = (
-            self.session,
-            time.monotonic() + scale_limit(WRITE_LIMIT_S) + 2 * self.setup.failover_s * (len(self.serving) > 1),
-        )
-        earlier = session.acknowledged
+        session, earlier = self.session, self.session.acknowledged
+        deadline = time.monotonic() + scale_limit(WRITE_LIMIT_S) + (2 * self.setup.failover_s if len(self.serving) > 1 else 0)
         while session.acknowledged == earlier and time.monotonic() < deadline and not self.stop.is_set():
             await session.load(FEW_OPS)
             await asyncio.sleep(WRITE_POLL_S if session.acknowledged == earlier else 0)
