@@ -135,11 +135,11 @@ def test_entry_points_are_those_that_importlib_finds(site, monkeypatch):
         (site / folder).mkdir(parents=True)
         (site / folder / "METADATA").write_text(f"Name: {name}\nVersion: 2\n")
         (site / folder / "entry_points.txt").write_text(f"[splitbrain.formats]\n{name} = os\n")
-    # An earlier test may have imported a package that adds a finder, as importlib_metadata does.
-    finders = [finder for finder in sys.meta_path if finder is PathFinder or not hasattr(finder, "find_distributions")]
-    monkeypatch.setattr(sys, "meta_path", finders)
     monkeypatch.setattr(sys, "path", [str(site), str(site / "missing"), str(site / "later"), *filter(os.path.isdir, sys.path)])
     expected = sorted(entry_points._ask_importlib())
+    # An earlier test may have imported a package that replaces the standard finder, as importlib_metadata does.
+    finders = [finder for finder in sys.meta_path if finder is PathFinder or not hasattr(finder, "find_distributions")]
+    monkeypatch.setattr(sys, "meta_path", finders)
     monkeypatch.setattr(entry_points, "_ask_importlib", None)
     assert sorted(entry_points.list_entry_points()) == expected and len(expected) > 50
     formats = {each.name: each.load() for each in expected if "tickets" in each.package and each.group == "splitbrain.formats"}
