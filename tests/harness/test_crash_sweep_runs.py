@@ -185,7 +185,7 @@ def test_ignored_write_error_is_found(tmp_path):
 def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
     result = sweep(tmp_path, STALE_FILE)
     assert result["valid"] == "unknown" and "no write succeeded after the restart; the last error was" in result["reason"]
-    assert "FileExistsError" in result["reason"]
+    assert "FileExistsError" in result["reason"] and "inconclusive after 2 crashes" in result["reason"]
 
 
 @pytest.mark.parametrize("cluster", [pytest.param("docker", marks=[*DOCKER, pytest.mark.long])])

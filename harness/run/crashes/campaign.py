@@ -167,7 +167,8 @@ class Campaign:
             _say(f"{failure.description}: {failure.effect}")
         elif results.valid == "unknown":
             self._is_evidence = True
-            self._log.unchecked.append(f"{crash.describe()}: {results.reason}")
+            if not any(line.startswith(f"{crash.describe()}: ") for line in self._log.unchecked):  # a case gets a second attempt
+                self._log.unchecked.append(f"{crash.describe()}: {results.reason}")
         self._previous = crash if crash.fault and not outcome.missed else self._previous
         return outcome
 
