@@ -24,7 +24,7 @@ import sys
 import traceback
 import zlib
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, ClassVar
 
 BATCH = 3  # records in an atomic batch
 MAX_REPORTED = 5  # damaged values that one answer describes
@@ -230,7 +230,13 @@ def describe_error(error: BaseException) -> str:
 class ProgramStore:
     """A store in any language: a child process that answers one JSON line for each method call."""
 
-    ARGUMENTS = {"put": ("key", "value"), "get": ("key",), "delete": ("key",), "put_many": ("pairs",), "append_many": ("values",)}  # noqa: RUF012
+    ARGUMENTS: ClassVar[dict[str, tuple[str, ...]]] = {
+        "put": ("key", "value"),
+        "get": ("key",),
+        "delete": ("key",),
+        "put_many": ("pairs",),
+        "append_many": ("values",),
+    }
 
     def __init__(self, program: str, folder: str, settings: dict[str, Any]) -> None:
         self._process = subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
