@@ -131,7 +131,7 @@ async def test_failed_call_is_exercised_only_if_the_program_got_the_error(lab, i
     await lab.plane.open()
     monkeypatch.setattr(lab.plane, "_injecting", lambda effect: contextlib.nullcontext())  # the lab's node has no disk of its own
     await lab.arm("before sync #2")
-    await lab.run(APPEND + "time.sleep(60)")
+    await lab.run(APPEND + "import signal; signal.pause()")
     assert (await lab.plane.fail_call("fault", await lab.hit(), errno.EIO))["in_place"]
     if is_released:
         await lab.points.release("p")
