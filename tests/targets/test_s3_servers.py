@@ -121,6 +121,9 @@ def test_heal_removes_only_what_runs_have_left(store):
     for key in ("splitbrain-abc125-r0", "splitbrain-notes"):
         store.call("put_object", Key=key, Body=b"1")
     endpoint = f"http://{store.site.address(store.site.nodes[2])}:8333"
-    done = splitbrain("heal", f"s3://app:{SECRET}@shop?endpoint={endpoint}", "--all")
+    heal = ["heal", f"s3://app:{SECRET}@shop?endpoint={endpoint}", "--all"]
+    refused = splitbrain(*heal)  # no run on this machine wrote that object
+    assert refused.returncode == 254 and "add --yes" in refused.stderr and "splitbrain-abc125-r0" in store.list_keys("")
+    done = splitbrain(*heal, "--yes")
     assert done.returncode == 0 and store.list_keys("") == ["picture", "splitbrain-notes"], done.stdout + done.stderr
     store.call("delete_object", Key="splitbrain-notes")
