@@ -39,6 +39,7 @@ if [ ! -d db ]; then
     $as mariadb-install-db --no-defaults --datadir="$data/new" --auth-root-authentication-method=normal --skip-test-db \\
         --extra-file="$data/users.sql" --innodb-log-file-size=32M >install.log 2>&1 || { cat install.log; exit 1; }
     [ -z "$state" ] || printf 'version: 2.1\\nuuid: %s\\nseqno: 0\\nsafe_to_bootstrap: 1\\n' "$state" | $as tee new/grastate.dat >/dev/null
+    sync -f new
     mv new db
     sync -f db
 fi

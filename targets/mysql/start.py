@@ -26,6 +26,7 @@ if [ ! -d db ]; then
     printf "create user root@'%%';\\ngrant all on *.* to root@'%%' with grant option;\\n" >users.sql
     "$mysqld" --no-defaults --user=root --datadir="$data/new" --initialize-insecure --init-file="$data/users.sql" \\
         --secure-file-priv=NULL --innodb-redo-log-capacity=32M --innodb-flush-log-at-trx-commit=0 --skip-innodb-doublewrite
+    sync -f new
     mv new db
     sync -f db
 fi

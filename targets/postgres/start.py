@@ -47,6 +47,7 @@ if [ ! -d db ] || { [ ! -e db/standby.signal ] && [ -n "$primary" ]; }; then
     else
         until $as "$bin/pg_basebackup" -h "$primary" -U postgres -D new -R -X stream -c fast --no-sync; do rm -rf new; sleep 0.3; done
     fi
+    sync -f new
     rm -rf old
     [ ! -d db ] || mv db old
     mv new db

@@ -28,10 +28,12 @@ PERSISTENCE_SETTINGS: Mapping[str, Mapping[str, str]] = {
 }
 # Arguments: the data and configuration folders; the server and its cli; the primary's host and port; the line of INFO
 # that shows all replicas connected; then, for n1 of a Redis Cluster, the addresses from which it creates the cluster.
+# The servers rewrite their configuration, so it is copied only once; a crash must not leave a partial copy.
 # The file "whole" records that this setup is done, so that a restart skips it.
 START_SCRIPT = """data=$1 conf=$2 server=$3 cli=$4 primary=$5 port=$6 whole=$7; shift 7
 for file in redis sentinel; do
-    [ ! -f "$conf/$file.conf" ] || [ -f "$data/$file.conf" ] || cp "$conf/$file.conf" "$data/$file.conf"
+    [ -f "$conf/$file.conf" ] && [ ! -f "$data/$file.conf" ] || continue
+    cp "$conf/$file.conf" "$data/new.conf" && sync "$data/new.conf" && mv "$data/new.conf" "$data/$file.conf"
 done
 if [ -f "$data/sentinel.conf" ]; then (
     until [ -f "$data/whole" ] || "$cli" -h "$primary" -p "$port" info replication | grep -q "$whole"; do sleep 0.1; done
