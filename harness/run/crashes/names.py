@@ -15,6 +15,7 @@ WILDCARD = "\0"  # until the rest is escaped; no path has it
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _TEMPORARY = re.compile(r"(?<![A-Za-z])(tmp\.?)(?:[a-z0-9_]{8}|[A-Za-z0-9]{6}|[A-Za-z0-9]{10})(?![A-Za-z0-9])")  # Python, Rust, mktemp
 _HASH_FOLDER = re.compile(r"(?<![^/])(?!db/)[a-f]{2}(?=/)")  # as in objects/ab/cdef01; one with a digit counts as a number
+_HEX_SUFFIX = re.compile(r"(?<![^/])(log|snapshot)\.(?!db$)[a-f]+$")  # ZooKeeper's log.ea follows log.e9; other such suffixes name formats
 _VERSIONED_SUFFIX = re.compile(r"\.(sqlite3|h5|bz2|lz4)")  # a format's name, unlike .log2
 _WORD = re.compile(r"\.?[A-Za-z0-9]+")
 _HEX = re.compile(r"[0-9a-f]+|[0-9A-F]+")
@@ -29,7 +30,7 @@ def generalize_path(path: str, run_id: str) -> str:
     if not path:
         return ""
     text = _UUID.sub(WILDCARD, path.removeprefix("./").replace(run_id, WILDCARD))
-    text = _HASH_FOLDER.sub(WILDCARD, text)
+    text = _HEX_SUFFIX.sub(rf"\1.{WILDCARD}", _HASH_FOLDER.sub(WILDCARD, text))
     text = _WORD.sub(_generalize_word, _TEMPORARY.sub(rf"\1{WILDCARD}", text))
     return "./" + glob.escape(re.sub(f"{WILDCARD}([-_]?{WILDCARD})+", WILDCARD, text)).replace(WILDCARD, "*")
 
