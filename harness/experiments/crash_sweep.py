@@ -41,7 +41,7 @@ from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import choose_run_label, report_write_errors
 
-MAX_CONFIRMATION_RUNS = 5  # per finding
+MAX_SUSPECTS = 5  # the crashes that are repeated for one finding
 MAX_OPS_TO_FREQUENT_POINT = 15
 MIN_REACHED = 0.8  # the share of the points, and of the cases, below which the verdict is unknown
 NOTHING_ACKNOWLEDGED = "the crash came during the first start, before any write was acknowledged"
@@ -129,7 +129,8 @@ def _make_finding(failures: list[Failure], waived: str) -> Finding:
     first = failures[0]
     is_unborn = first.crash.during == "first start" and first.anomaly in ("not-recovered", "unexpected-exit") and first.crash.fault
     is_empty = not any(failure.has_data for failure in failures)
-    unpromised = NOTHING_ACKNOWLEDGED if is_unborn and is_empty else waived if first.crash.fault else ""
+    has_restart = first.crash.fault or first.crash.during in ("shutdown", "start-up")  # a store without persistence needs no crash
+    unpromised = NOTHING_ACKNOWLEDGED if is_unborn and is_empty else waived if has_restart else ""
     return Finding(f"{first.description}: {first.effect}", first.anomaly, failures, crash=first.description, unpromised=unpromised)
 
 
@@ -151,32 +152,58 @@ def _list_suspects(failures: Sequence[Failure], faults: Sequence[str]) -> Iterat
 
 
 def _merge_repeated(findings: Sequence[Finding]) -> list[Finding]:
-    """Join the findings that turned out to be the same crash with the same anomaly."""
-    merged: dict[tuple[str, str], Finding] = {}
+    """Join the findings that turned out to be the same crash with the same anomaly, or a recovery from that crash."""
+    confirmed = {(finding.crash, finding.anomaly) for finding in findings if finding.confirmed}
+    groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
-        if (first := merged.setdefault((finding.crash, finding.anomaly), finding)) is not finding:
-            kept, dropped = (finding, first) if finding.confirmed and not first.confirmed else (first, finding)
-            kept.failures += dropped.failures
-            merged[finding.crash, finding.anomaly] = kept
-    return list(merged.values())
+        cause = finding.failures[0].crash.cause
+        crash = cause.describe() if cause is not None and (cause.describe(), finding.anomaly) in confirmed else finding.crash
+        groups.setdefault((crash, finding.anomaly), []).append(finding)
+    merged = []
+    for (crash, _), group in groups.items():
+        best = max(group, key=lambda each: (each.confirmed, each.crash == crash, not each.intermittent))
+        merged.append(replace(best, failures=[failure for each in group for failure in each.failures]))
+    return merged
 
 
 def _confirm(finding: Finding, plan: Plan, settings: SweepSettings, say: Callable[[str], None]) -> None:
-    """Repeat single crashes until one has the finding's anomaly, and then describe the finding by that run."""
-    for crash in itertools.islice(_list_suspects(finding.failures, settings.faults), MAX_CONFIRMATION_RUNS):
+    """Repeat single crashes until one has the finding's anomaly twice in a row, and describe the finding by its run.
+
+    Once is proof, but the user needs a command that repeats it: two tasks may share a point, and only one of them have the bug.
+    """
+    for crash in itertools.islice(_list_suspects(finding.failures, settings.faults), MAX_SUSPECTS):
         say(f"confirming: {crash.describe()}")
         try:
-            end = run_plan(replace(copy.deepcopy(plan), crash=msgspec.json.decode(msgspec.json.encode(crash))), quiet=True)
+            folder, effect = _run_crash(plan, crash, finding.anomaly)
+            finding.run = finding.run or str(folder)
+            if not effect:
+                continue
+            if not finding.confirmed:  # before the second run, which may be interrupted
+                _adopt_run(finding, crash, folder, effect)
+            if finding.unpromised or _run_crash(plan, crash, finding.anomaly)[1]:
+                _adopt_run(finding, crash, folder, effect)
+                finding.intermittent = False
+                return
+            finding.intermittent = True
         except SetupError as error:
             say(str(error))
             return
-        if end.exit_code == EXIT_INTERRUPTED:
-            raise KeyboardInterrupt
-        finding.run = finding.run or str(end.folder)
-        if end.results is not None and end.results.valid is False and finding.anomaly in end.results.broken and _was_hit(end.folder, crash):
-            finding.confirmed, finding.run, finding.state = True, str(end.folder), _describe_disk(end.folder)
-            finding.crash, finding.summary = crash.describe(), f"{crash.describe()}: {describe_effect(end.results)}"
-            return
+
+
+def _run_crash(plan: Plan, crash: Crash, anomaly: str) -> tuple[Path, str]:
+    """Do a run with only this crash. Return its folder, and the effect if the crash caused this anomaly, or else ""."""
+    end = run_plan(replace(copy.deepcopy(plan), crash=msgspec.json.decode(msgspec.json.encode(crash))), quiet=True)
+    if end.exit_code == EXIT_INTERRUPTED:
+        raise KeyboardInterrupt
+    if end.results is not None and end.results.valid is False and anomaly in end.results.broken and _was_hit(end.folder, crash):
+        return end.folder, describe_effect(end.results)
+    return end.folder, ""
+
+
+def _adopt_run(finding: Finding, crash: Crash, folder: Path, effect: str) -> None:
+    """Make a run the finding's proof."""
+    finding.confirmed, finding.run, finding.state = True, str(folder), _describe_disk(folder)
+    finding.crash, finding.summary = crash.describe(), f"{crash.describe()}: {effect}"
 
 
 def _list_injections(run: Path) -> list[dict[str, Any]]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.report.summary import format_labelled
-from splitbrain.harness.store.crashes import SWEEP_FILE, Finding, SweepResult
+from splitbrain.harness.store.crashes import INCONCLUSIVE, SWEEP_FILE, Finding, SweepResult
 
 MAX_LISTED, MAX_REASON_CHARS = 5, 80
 
@@ -30,7 +30,9 @@ def format_sweep(result: SweepResult, in_full: bool = False) -> str:
     if coverage.optional:
         optional = f"{coverage.optional_tried} of {coverage.optional} crashes at rare interleavings or a long first start"
         lines.append(format_labelled("optional", optional + ("" if coverage.optional_tried else "; --for gives them time")))
-    lines += _format_list("not reached", _describe_missed(coverage.not_reached, in_full), limit)
+    for label, is_inconclusive in (("not checked", True), ("not reached", False)):
+        cases = [case for case in coverage.not_reached if case.why.startswith(INCONCLUSIVE) == is_inconclusive]
+        lines += _format_list(label, _describe_missed(cases, in_full), limit)
     lines += _format_list("not tried", _describe_missed(coverage.not_tried, in_full), limit)
     lines += _format_list("note", result.notes, None)
     lines.append(format_labelled("stored in", f"{result.path}: {SWEEP_FILE}, report.txt"))
@@ -62,7 +64,9 @@ def _format_finding(finding: Finding, limit: int | None) -> Iterator[str]:
     yield from _format_list("also", others, limit)
     run = shlex.quote(finding.run)
     if finding.confirmed:
-        yield format_labelled("run again", f"splitbrain run {run}")
+        if finding.intermittent:
+            yield format_labelled("intermittent", "a second run with this crash did not have the anomaly")
+        yield format_labelled("run again", f"splitbrain run {run}{' --repeat 10' if finding.intermittent else ''}")
         yield format_labelled("full evidence", f"splitbrain explain {run}")
         return
     yield format_labelled("not confirmed", f"it was seen only among other crashes; the history is {finding.failures[0].history}")

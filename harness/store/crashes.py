@@ -14,6 +14,7 @@ from splitbrain.harness.core.verdict import SCHEMA_VERSION, Valid
 
 SWEEP_FILE, LOG_FILE = "sweep.json", "crashes.json"  # in the sweep's folder; in that of its run
 NOT_INJECTED = "the fault was not injected"  # begins the reason of a case that reached its point, but whose fault failed
+INCONCLUSIVE = "the check was inconclusive"  # begins that of a case whose fault was injected, but whose data had no verdict
 Activity = Literal["load", "maintenance", "shutdown", "start-up", "recovery", "first start"]
 
 
@@ -172,6 +173,7 @@ class Finding(msgspec.Struct):
     confirmed    whether a run with only that crash had the same anomaly; `run` is its folder
     state        what the crash left on the disk, and which file system allows that
     unpromised   why it breaks no promise, or ""
+    intermittent whether a second run with that crash lacked the anomaly
     """
 
     summary: str
@@ -182,6 +184,7 @@ class Finding(msgspec.Struct):
     run: str = ""
     state: str = ""
     unpromised: str = ""
+    intermittent: bool = False
 
 
 class SweepLog(msgspec.Struct):

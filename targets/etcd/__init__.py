@@ -99,6 +99,10 @@ class Etcd(Database):
     detect_instance = staticmethod(attached.detect_etcd)
     inspect_system = staticmethod(attached.inspect_etcd)
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        return "with -o unsafe_no_fsync=true, a crash may lose acknowledged writes" if self.opt["unsafe_no_fsync"] else ""
+
     def recipe(self) -> Recipe:
         """Return the recipe for the chosen version: Debian's package or the PyPI wheel."""
         return RECIPES[self.opt["version"]]

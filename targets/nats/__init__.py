@@ -104,6 +104,10 @@ class Nats(Database):
             names = [each["config"]["name"].removeprefix("KV_") for each in await streams.list_streams(connection)]
         return find_run_ids(names, streams.STREAM_PREFIX)
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        return "" if self.opt["sync"] == "always" else "without -o sync=always, a power cut may lose acknowledged messages"
+
     def recipe(self) -> Recipe:
         """Return the recipe for the chosen version: Debian's package or a wheel with the server."""
         return start.RECIPES[self.opt["version"]]

@@ -70,6 +70,10 @@ class OrderService(Target):
         """Return True for instances of the application; clients do not connect to the databases."""
         return node.role == APPLICATION
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        return "" if self.opt["appendfsync"] == "always" else "without -o appendfsync=always, a crash may lose acknowledged writes"
+
     def recipe(self) -> Recipe:
         """Return Debian's Redis (its server is a symlink into redis-tools), Python, and the application's files."""
         return Recipe(apt=("redis-server", "redis-tools"), python=True, files=program_files(PATTERN_FOLDER), binaries=("redis-server",))

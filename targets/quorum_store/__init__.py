@@ -116,6 +116,10 @@ class QuorumStore(Target):
                 way_out="omit them, or use -o mode=lww",
             )
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        return "with -o fsync=never, a power cut may lose acknowledged writes" if self.opt["fsync"] == "never" else ""
+
     def recipe(self) -> Recipe:
         """Return Python and the files of the node's program."""
         return Recipe(python=True, files=program_files(PATTERN_FOLDER))

@@ -110,6 +110,10 @@ class RabbitMQ(Database):
         """Describe the run's queues."""
         return [f"queues named {topology.QUEUE_PREFIX}{prefix}* in the virtual host {self.opt['vhost']}"]
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        return "with -o queue=stream, a power cut may lose confirmed messages" if self.opt["queue"] == "stream" else ""
+
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's package."""
         return start.RECIPE

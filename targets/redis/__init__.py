@@ -123,6 +123,13 @@ class Redis(Database):
         client.used_keys = self._used_keys if is_by_url(self.opt) else None
         return client
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        if self.opt["persistence"] != "aof-always":
+            return "without -o persistence=aof-always, a restart may lose acknowledged writes"
+        has_failover = self.opt["topology"] in ("sentinel", "cluster")
+        return "a failover may lose acknowledged writes; -o topology=single has none" if has_failover else ""
+
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's packages."""
         return start.RECIPES[self.opt["program"]]

@@ -92,6 +92,10 @@ class S3(Database):
         if options.get("endpoint") and not is_by_url(options):
             raise UsageError("the option endpoint needs a URL", way_out="splitbrain run s3://BUCKET -o endpoint=https://HOST:PORT")
 
+    def explain_write_loss(self) -> str:
+        """Return why the store that a run starts is not durable."""
+        return "SeaweedFS is started with its defaults, which do not sync a write before acknowledging it"
+
     def recipe(self) -> Recipe:
         """Return the recipe for the chosen version or image of SeaweedFS."""
         return choose_recipe(self.opt, start.RECIPES[self.opt["version"]])

@@ -80,6 +80,10 @@ class Zookeeper(Database):
     inspect_system = staticmethod(preflight.inspect_zookeeper)
     find_primaries = staticmethod(topology.find_primaries)
 
+    def explain_write_loss(self) -> str:
+        """Return which option gives up durability, or ""."""
+        return "" if self.opt["fsync"] else "with -o fsync=false, a power cut may lose acknowledged writes"
+
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's packages."""
         return start.RECIPE

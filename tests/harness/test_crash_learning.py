@@ -1,6 +1,7 @@
 """What a sweep of crash points learns from recorded calls, how it groups failures, and its verdict."""
 
 import re
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -8,11 +9,22 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import Call, CallPattern, translate_glob
 from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.experiments.crash_sweep import _make_finding, decide_verdict, group_failures
+from splitbrain.harness.experiments import crash_sweep
+from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, decide_verdict, group_failures
 from splitbrain.harness.report.crash_sweep import format_sweep
 from splitbrain.harness.run.crashes.learning import PointLearner
 from splitbrain.harness.run.crashes.names import belongs_to_glob, generalize_path
-from splitbrain.harness.store.crashes import NOT_INJECTED, Crash, Failure, Finding, SweepLog, SweepResult, read_crash
+from splitbrain.harness.store.crashes import (
+    INCONCLUSIVE,
+    NOT_INJECTED,
+    Crash,
+    Failure,
+    Finding,
+    SweepLog,
+    SweepResult,
+    SweepSettings,
+    read_crash,
+)
 
 RUN_ID = "abcdef"
 WRITE, SYNC = CallPattern("write", "./log"), CallPattern("fsync", "./log")
@@ -52,6 +64,10 @@ def learn(calls):
         ("db/ad", "./db/ad"),
         ("snap/", "./snap/"),
         ("./", "./"),
+        ("version-2/log.ea", "./version-*/log.*"),
+        ("version-2/snapshot.f", "./version-*/snapshot.*"),
+        ("snapshot.db", "./snapshot.db"),
+        ("index.cfe", "./index.cfe"),
     ],
 )
 def test_a_path_becomes_a_glob_that_matches_it(path, glob):
@@ -151,6 +167,33 @@ def test_a_loss_while_idle_explains_the_other_power_cuts_but_no_kill():
     assert group_failures([cut, kill, idle]) == [[kill], [idle, cut]]
 
 
+@pytest.mark.parametrize("is_confirmed", [True, False])
+def test_a_finding_during_recovery_joins_that_of_its_first_crash_once_this_is_confirmed(is_confirmed):
+    idle = fail("lost-write", "lost")
+    twice = Failure("twice", Crash("recovery", "lost", before=RENAME, cause=idle.crash), "lost-write", "", "2.jsonl")
+    findings = [_make_finding([twice], ""), _make_finding([idle], "")]
+    findings[0].confirmed, findings[1].confirmed = True, is_confirmed
+    merged = [(finding.crash, finding.failures) for finding in _merge_repeated(findings)]
+    assert merged == ([(idle.description, [twice, idle])] if is_confirmed else [("twice", [twice]), (idle.description, [idle])])
+
+
+@pytest.mark.parametrize(
+    ("shown", "run", "point", "intermittent"),
+    [("yy", "0", 0, False), ("ynyy", "2", 1, False), ("nynynnn", "1", 1, True), ("nnnnn", "0", None, False)],
+)
+def test_a_crash_that_repeats_twice_in_a_row_is_preferred(monkeypatch, shown, run, point, intermittent):
+    runs = enumerate(shown)
+    monkeypatch.setattr(crash_sweep, "_run_crash", lambda *_: next((Path(str(n)), "lost" if each == "y" else "") for n, each in runs))
+    monkeypatch.setattr(crash_sweep, "_describe_disk", lambda run: "")
+    failures = [fail("lost-write", "kill", WRITE, RENAME), fail("lost-write", "kill", RENAME, SYNC_FOLDER)]
+    finding = _make_finding(failures, "")
+    crash_sweep._confirm(finding, None, SweepSettings(("kill",), 60), print)
+    assert (finding.confirmed, finding.run, finding.intermittent, list(runs)) == (point is not None, run, intermittent, [])
+    assert finding.crash == failures[point or 0].description
+    text = format_sweep(SweepResult("store", False, "", 3.0, COVERED, [finding], {}, []))
+    assert ("intermittent" in text, "--repeat 10" in text) == (intermittent, intermittent)
+
+
 @pytest.mark.parametrize(
     ("log", "finding", "valid"),
     [
@@ -191,6 +234,12 @@ def test_the_report_names_the_point_the_coverage_and_the_command():
     assert "splitbrain run 'store/a b'" in text
     assert "it did not occur" in text
     assert "\x1b" not in text
+
+
+def test_a_crash_with_an_inconclusive_check_is_not_listed_as_not_reached():
+    coverage = Coverage(1, 0, 1, 0, not_reached=[Missed("before fsync of `log`", "kill", f"{INCONCLUSIVE}: no read succeeded")])
+    text = format_sweep(SweepResult("store", "unknown", "", 3.0, coverage, [], {}, []))
+    assert "not checked" in text and "no read succeeded" in text and "not reached" not in text
 
 
 def test_a_crash_survives_a_plan():

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import shlex
+import shutil
 import signal
 from pathlib import Path
 
@@ -186,6 +187,34 @@ def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
     result = sweep(tmp_path, STALE_FILE)
     assert result["valid"] == "unknown" and "no write succeeded after the restart; the last error was" in result["reason"]
     assert "FileExistsError" in result["reason"] and "inconclusive after 2 crashes" in result["reason"]
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
+@pytest.mark.parametrize("is_atomic", [True, False])
+def test_store_in_another_language_is_swept(tmp_path, is_atomic):
+    rename = "fs.renameSync("
+    source = (EXAMPLES / "files.js").read_text()
+    (store := tmp_path / "files.js").write_text(
+        source if is_atomic else source.replace(rename, f"fs.rmSync(`${{folder}}/${{key}}`, {{force: true}}); {rename}")
+    )
+    store.chmod(0o755)
+    result = sweep(tmp_path, str(store), "--stop-on-anomaly")
+    assert result["valid"] is is_atomic
+    assert [each["summary"].partition(" of ")[0] for each in result["findings"]] == ([] if is_atomic else ["kill after unlink"])
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
+@pytest.mark.timing
+@pytest.mark.skipif(not shutil.which("redis-server"), reason="needs redis-server")
+@pytest.mark.parametrize(("persistence", "valid"), [("aof-always", True), ("none", "unknown")])
+def test_server_is_swept_and_held_to_what_its_options_promise(tmp_path, persistence, valid):
+    options = ["-o", "topology=single", "-o", f"persistence={persistence}", "--nemesis", "kill", "--stop-on-anomaly"]
+    result = json.loads(splitbrain("search", "redis", "--crash-points", *options, "--store", tmp_path, "--json", timeout=280).stdout)
+    assert result["valid"] == valid, result["reason"]
+    assert ["-o persistence=aof-always" in each["unpromised"] for each in result["findings"]] == ([] if valid is True else [True])
 
 
 @pytest.mark.parametrize("cluster", [pytest.param("docker", marks=[*DOCKER, pytest.mark.long])])

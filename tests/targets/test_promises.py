@@ -67,6 +67,27 @@ def test_a_run_expects_what_the_manual_promises(target, workload, options, model
     assert expected_model(target, workload, **options) == model
 
 
+@pytest.mark.parametrize(
+    ("name", "durable", "lossy"),
+    [
+        ("redis", {"persistence": "aof-always", "topology": "single"}, {"persistence": "aof", "topology": "single"}),
+        ("redis", {"persistence": "aof-always", "topology": "replicas"}, {"persistence": "aof-always", "topology": "sentinel"}),
+        ("nats", {"sync": "always"}, {}),
+        ("zookeeper", {}, {"fsync": False}),
+        ("etcd", {}, {"unsafe_no_fsync": True}),
+        ("quorum_store", {}, {"fsync": "never"}),
+        ("order_service", {}, {"appendfsync": "everysec"}),
+        ("rabbitmq", {}, {"queue": "stream"}),
+        ("postgres", {}, {"commit": "off"}),
+        ("opensearch", {}, {"durability": "async"}),
+        ("mongodb", {}, {"w": "1"}),
+    ],
+)
+def test_options_that_give_up_durability_are_declared(name, durable, lossy):
+    cls = find("targets", name)
+    assert [bool(cls(read_target_options(cls, options)).explain_write_loss()) for options in (durable, lossy)] == [False, True]
+
+
 def test_user_target_may_omit_or_override_model():
     class Silent(Target):
         name = "silent"

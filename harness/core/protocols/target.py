@@ -427,6 +427,10 @@ class Target:
         """
         return {}
 
+    def explain_write_loss(self) -> str:
+        """Return why these settings may lose acknowledged writes, or "". A sweep's anomalies after a restart then give unknown."""
+        return next((row.says for row in self.promises if row.loses_writes and row.applies(self.settings())), "")
+
     def settings(self) -> Mapping[str, Any]:
         """Return what the conditions of `promises` are matched against: its options. Override it to add facts, such as the product."""
         return self.opt

@@ -23,7 +23,7 @@ from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.crashes.learning import PointLearner
 from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashOutcome, CrashRunner
-from splitbrain.harness.store.crashes import FAULTS, LOG_FILE, NOT_INJECTED, Crash, Failure, SweepLog, SweepSettings
+from splitbrain.harness.store.crashes import FAULTS, INCONCLUSIVE, LOG_FILE, NOT_INJECTED, Crash, Failure, SweepLog, SweepSettings
 from splitbrain.harness.store.files import replace_file
 
 MAX_FIRST_START_POINTS = 30  # each case needs a new data folder, which takes seconds for a system with more points than this
@@ -48,8 +48,8 @@ class Campaign:
 
     async def run(self) -> None:
         """Learn and sweep. The log is stored as far as the sweep got, even if this raises."""
-        target, log = self._runner.target, self._log
-        log.waived = next((row.says for row in target.promises if row.loses_writes and row.applies(target.settings())), "")
+        log = self._log
+        log.waived = self._runner.target.explain_write_loss()
         log.cut_short = "it was interrupted"
         self._open_session()
         try:
@@ -137,7 +137,7 @@ class Campaign:
             return misses[0]
         misses.clear()
         if outcome.results is not None and outcome.results.valid == "unknown":
-            return f"the check was inconclusive: {outcome.results.reason}"
+            return f"{INCONCLUSIVE}: {outcome.results.reason}"
         if attempt > 0:
             self._needs_new_data.add(case.point)
         self._log.points.setdefault(case.point, []).append(crash.fault)
