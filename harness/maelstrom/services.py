@@ -8,7 +8,8 @@ lin-tso  a timestamp oracle that counts up from 0
 Requests and replies are those of the lin-kv workload, and `cas` may have create_if_not_exists. All random choices derive from the seed.
 
 As in Maelstrom, only requests make seq-kv and lww-kv fresher; waiting does not. In Maelstrom, a node that relies on a single late read of
-seq-kv fails only by chance. Here, after QUIET_PERIOD_S without a change, a lagging node's first request never sees the newest state.
+seq-kv fails only by chance. Here, after QUIET_PERIOD_S without a change, a lagging node's first request for each key does not see the
+newest state.
 """
 
 from __future__ import annotations
@@ -80,7 +81,7 @@ class SequentialKv:
     def __init__(self, random: Random, clock: Clock) -> None:
         self.random, self.clock = random, clock
         self.changed = 0.0  # when the newest state began
-        self.asked_late: set[str] = set()  # nodes that have sent a request more than QUIET_PERIOD_S after that
+        self.asked_late: set[tuple[str, bytes]] = set()  # (node, key) of the requests more than QUIET_PERIOD_S after that
         self.versions: dict[bytes, list[tuple[int, Any]]] = {}  # key -> (state, value) for the retained states and the one before them
         self.last = 0  # the number of the newest state
         self.seen: dict[str, int] = {}  # node -> the state that it saw last
@@ -88,7 +89,7 @@ class SequentialKv:
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
         """Answer from a state that this node may see. A request that would change that state is applied to the newest state instead."""
         key = _canonical_json(body.get("key"))
-        state = self._choose_state(src)
+        state = self._choose_state(src, key)
         current = self._value(key, state)
         answer, value = apply_request(body, current)
         if value is not MISSING and (current is MISSING or _canonical_json(value) != _canonical_json(current)):
@@ -107,12 +108,12 @@ class SequentialKv:
         self.seen[src] = state
         return answer
 
-    def _choose_state(self, src: str) -> int:
+    def _choose_state(self, src: str, key: bytes) -> int:
         """Choose a random retained state that is not older than the one the node saw last."""
         oldest, newest = max(self.seen.get(src, 0), self.last - RETAINED_STATES + 1), self.last
-        # A node's first request after a quiet period does not get the newest state, unless the node has already seen it.
-        if self.clock() - self.changed > QUIET_PERIOD_S and src not in self.asked_late:
-            self.asked_late.add(src)
+        # Per key, because a node that reads several keys would otherwise catch up before it reaches the one that changed.
+        if self.clock() - self.changed > QUIET_PERIOD_S and (src, key) not in self.asked_late:
+            self.asked_late.add((src, key))
             newest = max(oldest, newest - 1)
         return self.random.randint(oldest, newest)
 

@@ -79,6 +79,17 @@ def test_seq_kv_gets_fresher_by_requests_and_not_by_waiting(seed):
     assert store.answer("n3", read("x"))["value"] == 9  # a write first
 
 
+def test_seq_kv_stays_stale_through_one_late_read_of_each_key_and_then_catches_up():
+    for seed in range(50):
+        times = [0.0]
+        store = SequentialKv(Random(seed), lambda times=times: times[-1])
+        for key, value in (("a", 1), ("b", 1), ("c", 1), ("c", 2)):
+            store.answer("n1", write(key, value))
+        times.append(5.0)
+        assert [store.answer("n2", read(key)).get("value") for key in "abc"][-1] != 2
+        assert [store.answer("n2", read("c")).get("value") for _ in range(30)][-1] == 2
+
+
 def test_seq_kv_applies_changes_to_the_newest_state():
     for seed in range(50):
         store = SequentialKv(Random(seed), lambda: 0.0)

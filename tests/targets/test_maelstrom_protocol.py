@@ -103,7 +103,8 @@ def test_rate_zero_sends_no_request_and_gives_unknown(tmp_path):
 @pytest.mark.cluster
 @pytest.mark.slow
 def test_a_counter_that_trusts_one_read_of_seq_kv_is_caught(tmp_path):
-    code, results, _ = run(tmp_path, "g-counter", NODES / "counter.py", "--node-count", 5, "--time-limit", 2, "--rate", 100, "stale")
+    # The bug cannot show if every node reads after the last add, which is unlikely with this many nodes.
+    code, results, _ = run(tmp_path, "g-counter", NODES / "counter.py", "--node-count", 10, "--time-limit", 2, "--rate", 100, "stale")
     assert code == 1 and "counter-out-of-bounds" in results["counts"]
 
 
