@@ -41,7 +41,7 @@ from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import choose_run_label, report_write_errors
 
-MAX_SUSPECTS = 5  # the crashes that are repeated for one finding
+MAX_SUSPECTS = 6  # the crashes that are repeated for one finding
 MAX_OPS_TO_FREQUENT_POINT = 15
 MIN_REACHED = 0.8  # the share of the points, and of the cases, below which the verdict is unknown
 NOTHING_ACKNOWLEDGED = "the crash came during the first start, before any write was acknowledged"
@@ -144,6 +144,8 @@ def _list_suspects(failures: Sequence[Failure], faults: Sequence[str]) -> Iterat
     had_option = "metadata" in faults and any(FAULTS[name].kind == "power" for name in first.faults)
     if had_option and "metadata" not in first.faults:
         yield replace(first, noauto_da_alloc=True)
+    # The same fault at another point comes first: a harsher fault would be blamed for what this one does alone.
+    yield from [failure.crash for failure in failures[1:] if failure.crash.fault == first.fault][:1]
     yield from [failure.crash for failure in failures if failure.crash.fault != first.fault][:1]
     yield from filter(None, [failures[0].previous])
     for attempt in itertools.count(1):

@@ -177,9 +177,19 @@ def test_a_finding_during_recovery_joins_that_of_its_first_crash_once_this_is_co
     assert merged == ([(idle.description, [twice, idle])] if is_confirmed else [("twice", [twice]), (idle.description, [idle])])
 
 
+def test_the_simplest_fault_is_repeated_at_a_second_point_before_a_harsher_one():
+    failures = [
+        fail("lost-write", "lost", WRITE, SYNC),
+        fail("lost-write", "lost", RENAME, WRITE),
+        fail("lost-write", "eio", WRITE, SYNC, "lost"),
+    ]
+    suspects = crash_sweep._list_suspects(failures, ("lost", "eio"))
+    assert [next(suspects) for _ in failures] == [failure.crash for failure in failures]
+
+
 @pytest.mark.parametrize(
     ("shown", "run", "point", "intermittent"),
-    [("yy", "0", 0, False), ("ynyy", "2", 1, False), ("nynynnn", "1", 1, True), ("nnnnn", "0", None, False)],
+    [("yy", "0", 0, False), ("ynyy", "2", 1, False), ("nynynnnn", "1", 1, True), ("nnnnnn", "0", None, False)],
 )
 def test_a_crash_that_repeats_twice_in_a_row_is_preferred(monkeypatch, shown, run, point, intermittent):
     runs = enumerate(shown)
