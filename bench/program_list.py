@@ -102,7 +102,7 @@ PROGRAMS = {
         "In case of a crash or an hardware failure …, it will be possible to resume indexing from this point",
         f"{GITHUB}/quickwit-oss/tantivy/blob/main/src/indexer/index_writer.rs",
         "bench/programs/tantivy_store.py",
-        finds=("power cut between two operations", "ENOSPC from write of"),
+        finds=("power cut after rename of `.tmp*` to `meta.json`", "ENOSPC from write of"),
     ),
     "SeaweedFS": Program(
         "volume server, with `fsync=true`",
