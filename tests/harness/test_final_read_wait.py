@@ -79,7 +79,7 @@ def test_data_never_replicated_is_reported_missing_on_that_node(tmp_path, target
     limit_s = 1.0 if ended == "limit" else 30.0  # a standstill must not race with the limit
     verdict, wait, _, printed = run_set_workload(tmp_path, target, LaggingDatabase(1e9), final_wait=limit_s)
     [found] = verdict.at_end
-    assert wait["ended"] == ended and 0.5 < wait["waited_s"] < 2 * limit_s
+    assert wait["ended"] == ended and 0.5 < wait["waited_s"] < 2
     assert found.on_no_node == 0 < found.on_some_nodes == found.not_on["n3"] == found.acknowledged - 3
     assert verdict.counts == {"lost-write": found.on_some_nodes}
     if target is TargetWithInSync:
