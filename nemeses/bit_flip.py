@@ -16,21 +16,19 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, byte_range_error, fixed_minority, inject_damage, restart_damaged
+from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
 
 
-class BitFlip:
+class BitFlip(Fault):
     """Flip bits in files."""
 
     name: ClassVar[str] = "bit_flip"
     effect: ClassVar[str] = "disk:damage"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "single bits are flipped in a node's files"
-    params: ClassVar[Mapping[str, Any]] = {**PARAMS, "count": 8}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = RANGES
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
+    options: ClassVar = {**DAMAGE_OPTIONS, "count": DAMAGE_OPTIONS["count"]._replace(default=8)}
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the byte range is empty, otherwise an empty string."""

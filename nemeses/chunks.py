@@ -15,23 +15,26 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, byte_range_error, fixed_minority, inject_damage, restart_damaged
+from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
 
 
-class Chunks:
+class Chunks(Fault):
     """Copy or restore parts of files."""
 
     name: ClassVar[str] = "chunks"
     effect: ClassVar[str] = "disk:damage"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "chunks of files are overwritten with other chunks, or rolled back to an earlier state"
-    params: ClassVar[Mapping[str, Any]] = {**PARAMS, "how": "copy", "age": 2.0, "chunk_kib": 4}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {**RANGES, "age": (0, 30)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {**CHOICES, "how": ("copy", "restore")}
-    times: ClassVar[Sequence[str]] = ("age",)
+    options: ClassVar = {
+        **DAMAGE_OPTIONS,
+        "how": Option("copy", "copy another chunk over it, or restore its earlier content", ("copy", "restore")),
+        "age": Option(2.0, "how old the restored content is", bounds=(0, 30), is_time=True),
+        "chunk_kib": DAMAGE_OPTIONS["chunk_kib"]._replace(default=4),
+    }
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the byte range is empty, otherwise an empty string."""

@@ -17,22 +17,23 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, is_client_group
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Interruption
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import PAIRS
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.partition_shapes import one_way
 
 
-class Clients:
+class Clients(Fault):
     """Block the links between clients and nodes."""
 
     name: ClassVar[str] = "clients"
     effect: ClassVar[str] = EFFECT
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Interruption(),)
     title: ClassVar[str] = "clients cannot reach nodes: requests, responses or both are dropped"
-    params: ClassVar[Mapping[str, Any]] = {"lost": "both", "pairs": []}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"lost": ("both", "requests", "answers")}
+    options: ClassVar = {"lost": Option("both", "which messages are lost", ("both", "requests", "answers")), "pairs": PAIRS}
     of_clients: ClassVar[bool] = True  # `pairs` may name clients
 
     def nonsense(self, params: Mapping[str, Any]) -> str:

@@ -18,8 +18,9 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import ClockChange, FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
@@ -27,30 +28,22 @@ SHAPES = ("bump", "drift", "strobe", "reset")
 AMPLITUDE_S = (0.3, 3.0)  # last-write-wins loses writes if the offset exceeds an operation's duration; large offsets stall waits
 
 
-class Clock:
+class Clock(Fault):
     """Skew wall clocks."""
 
     name: ClassVar[str] = "clock"
     effect: ClassVar[str] = "clock"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a service's wall clock is skewed: bump, drift, strobe, reset"
-    params: ClassVar[Mapping[str, Any]] = {
-        "shape": "bump",
-        "offset": "1s",
-        "rate": 1.5,
-        "amplitude": "1s",
-        "period": "400ms",
-        "real": False,
+    options: ClassVar = {
+        "shape": Option("bump", "how the clock is wrong", SHAPES),
+        "offset": Option("1s", "offset of a bump", bounds=(-1e9, 1e9), is_time=True),
+        "rate": Option(1.5, "speed of a drifting clock; 1 is correct", bounds=(0, 1000)),
+        "amplitude": Option("1s", "offset of a strobe while it is on", bounds=(-1e9, 1e9), is_time=True),
+        "period": Option("400ms", "period of a strobe", bounds=(0.002, 86400), is_time=True),
+        "real": Option(False, "bump the system clock of an ssh host"),
     }
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {
-        "offset": (-1e9, 1e9),
-        "rate": (0, 1000),
-        "amplitude": (-1e9, 1e9),
-        "period": (0.002, 86400),
-    }
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"shape": SHAPES}
     long: ClassVar[bool] = True  # random schedules let it last long, so that other faults overlap it
-    times: ClassVar[frozenset[str]] = frozenset({"offset", "amplitude", "period"})  # converted to seconds before `inject` gets them
 
     def __init__(self) -> None:
         self._active_faults: dict[str, list[str]] = {}  # fault id -> its nodes, so that a reset can end it

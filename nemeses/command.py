@@ -21,8 +21,9 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster, Completed
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
@@ -32,16 +33,18 @@ MAX_LINE_CHARS = 200
 REDACTED = "***"
 
 
-class Command:
+class Command(Fault):
     """Run a command."""
 
     name: ClassVar[str] = "command"
     effect: ClassVar[str] = "command"
     title: ClassVar[str] = "your own shell command, run in a node or on this machine; only in schedules"
-    params: ClassVar[Mapping[str, Any]] = {"run": "", "where": "node", "limit": "10s", "leaves": ""}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"where": ("node", "beside")}
-    times: ClassVar[frozenset[str]] = frozenset({"limit"})
+    options: ClassVar = {
+        "run": Option("", "the shell command"),
+        "where": Option("node", "run it in the node, or on this machine", ("node", "beside")),
+        "limit": Option("10s", "how long it may take", bounds=(0.1, 50), is_time=True),
+        "leaves": Option("", "description of the state that it leaves behind"),
+    }
     instant: ClassVar[bool] = True
 
     @staticmethod

@@ -15,24 +15,26 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, degrade_links, sample_links
+from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
-class Delay:
+class Delay(Fault):
     """Delay packets."""
 
     name: ClassVar[str] = "delay"
     effect: ClassVar[str] = "shape:delay"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "packets are delayed: latency and jitter"
-    params: ClassVar[Mapping[str, Any]] = {"delay": "50ms", "jitter": "10ms", **PARAMS}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"delay": (0, 60), "jitter": (0, 60)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    times: ClassVar[frozenset[str]] = frozenset({"delay", "jitter"})  # converted to seconds before `inject` gets them
+    options: ClassVar = {
+        "delay": Option("50ms", "delay of each packet", bounds=(0, 60), is_time=True),
+        "jitter": Option("10ms", "largest random deviation from the delay", bounds=(0, 60), is_time=True),
+        **LINK_OPTIONS,
+    }
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if both delay and jitter are 0, otherwise ""."""

@@ -14,22 +14,21 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.node_by_node import delete_pods
 
 
-class Delete:
+class Delete(Fault):
     """Delete the pods of nodes, and wait for their replacements."""
 
     name: ClassVar[str] = "delete"
     effect: ClassVar[str] = "delete"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "pods are deleted, and replaced by their controller (Kubernetes only)"
-    params: ClassVar[Mapping[str, Any]] = {"grace": "10s"}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"grace": (1, 30)}
-    times: ClassVar[frozenset[str]] = frozenset({"grace"})
+    options: ClassVar = {"grace": Option("10s", "time from SIGTERM to SIGKILL", bounds=(1, 30), is_time=True)}
     instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:

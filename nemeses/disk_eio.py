@@ -17,21 +17,21 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
-class DiskEio:
+class DiskEio(Fault):
     """Make the disk fail while the node runs."""
 
     name: ClassVar[str] = "disk_eio"
     effect: ClassVar[str] = "disk:eio"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "the disk fails: I/O errors (EIO) until the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {"journal": "lost"}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"journal": ("lost", "written")}
+    options: ClassVar = {"journal": Option("lost", "whether the file system's journal survives", ("lost", "written"))}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose mostly one node, often the primary, whose disk matters most."""

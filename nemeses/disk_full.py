@@ -17,21 +17,21 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
-class DiskFull:
+class DiskFull(Fault):
     """Fill the disk."""
 
     name: ClassVar[str] = "disk_full"
     effect: ClassVar[str] = "disk:full"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "the disk is full: no space left on device"
-    params: ClassVar[Mapping[str, Any]] = {"left_bytes": 4096}  # one block of a log
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"left_bytes": (0, 1e12)}
+    options: ClassVar = {"left_bytes": Option(4096, "space that is left at first; the default is one block of a log", bounds=(0, 1e12))}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, often the primary, or sometimes a minority."""

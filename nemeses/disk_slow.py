@@ -16,21 +16,24 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
-class DiskSlow:
+class DiskSlow(Fault):
     """Throttle the disk."""
 
     name: ClassVar[str] = "disk_slow"
     effect: ClassVar[str] = "disk:slow"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "the disk is slow: throughput and IOPS are limited"
-    params: ClassVar[Mapping[str, Any]] = {"kib_per_s": 64, "ops_per_s": 0}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"kib_per_s": (0, 1e9), "ops_per_s": (0, 1e9)}
+    options: ClassVar = {
+        "kib_per_s": Option(64, "KiB per second; 0 means no limit", bounds=(0, 1e9)),
+        "ops_per_s": Option(0, "operations per second; 0 means no limit", bounds=(0, 1e9)),
+    }
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if neither limit is set, otherwise ""."""

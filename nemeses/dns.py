@@ -17,19 +17,18 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
-class Dns:
+class Dns(Fault):
     """Make name resolution fail."""
 
     name: ClassVar[str] = "dns"
     effect: ClassVar[str] = "dns"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "DNS lookups fail in a node"
-    params: ClassVar[Mapping[str, Any]] = {}
     everywhere: ClassVar[bool] = True  # applies to all nodes if none is selected
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:

@@ -19,22 +19,22 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
 
-class Fds:
+class Fds(Fault):
     """Limit the number of file descriptors."""
 
     name: ClassVar[str] = "fds"
     effect: ClassVar[str] = "limit:fds"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node runs out of file descriptors: it cannot open files or connections"
-    params: ClassVar[Mapping[str, Any]] = {"left": 0}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"left": (0, 1e6)}
+    options: ClassVar = {"left": Option(0, "descriptors that may still be opened", bounds=(0, 1e6))}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random nodes, and leave them either no free descriptor or a few for the first connections."""

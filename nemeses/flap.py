@@ -16,27 +16,29 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, affected_pairs
+from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, affected_pairs
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 PERIOD_FRACTIONS = (0.2, 1.0)  # as a fraction of the failover time, so that the link changes during an election
 MIN_PERIOD_S = 0.2
 
 
-class Flap:
+class Flap(Fault):
     """Take links down and up repeatedly."""
 
     name: ClassVar[str] = "flap"
     effect: ClassVar[str] = "flap"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "links go down and up repeatedly"
-    params: ClassVar[Mapping[str, Any]] = {"period": "500ms", "up": 0.5, **PARAMS}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"period": (0.1, 3600), "up": (0.01, 0.99)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    times: ClassVar[frozenset[str]] = frozenset({"period"})  # converted to seconds before `inject` gets it
+    options: ClassVar = {
+        "period": Option("500ms", "length of one cycle of down and up", bounds=(0.1, 3600), is_time=True),
+        "up": Option(0.5, "share of the period during which the links are up", bounds=(0.01, 0.99)),
+        **LINK_OPTIONS,
+    }
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node's links or a single link, and a period below the failover time."""

@@ -18,8 +18,9 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, CallPattern, Hit, Point, describe_call
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -34,20 +35,19 @@ REAL_CAUSES = {  # (is it a write, error) -> where such a call fails and changes
 }
 
 
-class IoError:
+class IoError(Fault):
     """Make one write or sync fail."""
 
     name: ClassVar[str] = "io_error"
     effect: ClassVar[str] = FAILED_CALL_EFFECT
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "one write or fsync fails with EIO or ENOSPC; the node is restarted when the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {"error": "EIO"}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"error": ("EIO", "ENOSPC")}
+    options: ClassVar = {"error": Option("EIO", "the error that the call returns", ("EIO", "ENOSPC"))}
     fails: ClassVar[tuple[str, ...]] = ("write", *SYNC_CALLS)  # the calls before which a line's point may be
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, often the primary, and either error."""
-        return rng.choice(["one", "primary-or-one"]), {"error": rng.choice(self.choices["error"])}
+        return rng.choice(["one", "primary-or-one"]), {"error": rng.choice(self.options["error"].choices)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Fail the call at which a thread is held, or else the next sync of any of the selected nodes."""

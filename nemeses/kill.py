@@ -15,19 +15,18 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
-class Kill:
+class Kill(Fault):
     """Kill nodes with SIGKILL, and start them again when the fault ends."""
 
     name: ClassVar[str] = "kill"
     effect: ClassVar[str] = "process"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are killed (SIGKILL), and restarted when the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, the primary, or all nodes. Killing all exposes writes that were acknowledged before they were on disk."""

@@ -15,22 +15,20 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, degrade_links, sample_links
+from splitbrain.nemeses.shared.link_quality import CHANCE_OPTIONS, LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
-class Loss:
+class Loss(Fault):
     """Drop packets."""
 
     name: ClassVar[str] = "loss"
     effect: ClassVar[str] = "shape:loss"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "some packets are lost"
-    params: ClassVar[Mapping[str, Any]] = {"chance": 0.2, "correlation": 0.75, **PARAMS}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = RANGES
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
+    options: ClassVar = CHANCE_OPTIONS | LINK_OPTIONS
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links and a probability from 5 % to 50 %."""

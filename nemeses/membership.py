@@ -22,8 +22,9 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, Running, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.protocols.target import Node
@@ -33,15 +34,14 @@ QUERY_TIMEOUT_S, POLL_INTERVAL_S = 1.5, 0.2
 RESOLVE_S, JOIN_S = 8.0, 20.0  # timeouts: for the members to agree on a change, and for a node to join and serve
 
 
-class Membership:
+class Membership(Fault):
     """Remove a node, and let it join again."""
 
     name: ClassVar[str] = "membership"
     effect: ClassVar[str] = "membership"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node leaves the cluster, and joins again as a new member without data"
-    params: ClassVar[Mapping[str, Any]] = {"least": 2}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"least": (1, 1e6)}
+    options: ClassVar = {"least": Option(2, "minimum number of members that remain", bounds=(1, 1e6))}
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()

@@ -18,8 +18,9 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
@@ -27,15 +28,14 @@ from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_select
 MB = 1 << 20
 
 
-class Memory:
+class Memory(Fault):
     """Limit memory to little more than is in use."""
 
     name: ClassVar[str] = "memory"
     effect: ClassVar[str] = "limit:memory"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node's memory is limited to a few megabytes more than it already uses"
-    params: ClassVar[Mapping[str, Any]] = {"headroom": 4.0}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"headroom": (0, 1e7)}
+    options: ClassVar = {"headroom": Option(4.0, "megabytes above the usage at the start", bounds=(0, 1e7))}
     long: ClassVar[bool] = True
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:

@@ -18,12 +18,14 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.schedule.client_sides import CLIENT_SIDES, EVERYWHERE, OTHERS, OWN, TARGET, add_clients, mirror_for_clients
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.shared import partition_shapes
+from splitbrain.nemeses.shared.link_quality import PAIRS
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 SIDES = ("one", "halves", "majority", "minority", "minority-third", "primary")  # shapes that are also node selectors for one side
@@ -31,16 +33,20 @@ SHAPES_WITHOUT_SIDES = ("majorities-ring", "bridge")
 SHAPES = ("split", *SIDES, "alone", "majorities-ring", "bridge", "one-way", "custom")
 
 
-class Partition:
+class Partition(Fault):
     """Block links between nodes."""
 
     name: ClassVar[str] = "partition"
     effect: ClassVar[str] = "links"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(own=True), Progress())
     title: ClassVar[str] = "network partition between nodes: split, one-way, bridge, ring, ..."
-    params: ClassVar[Mapping[str, Any]] = {"shape": "split", "pairs": [], "direction": "out", "clients_with": EVERYWHERE}
+    options: ClassVar = {
+        "shape": Option("split", "which links are blocked", SHAPES),
+        "pairs": PAIRS,
+        "direction": Option("out", "one-way: block what the selected nodes send, or what they receive", ("out", "in")),
+        "clients_with": Option(EVERYWHERE, "which nodes the clients still reach", CLIENT_SIDES),
+    }
     sides: ClassVar[Sequence[str]] = SIDES
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"shape": SHAPES, "direction": ("out", "in"), "clients_with": CLIENT_SIDES}
     of_clients: ClassVar[bool] = True  # `pairs` may name clients
 
     def nonsense(self, params: Mapping[str, Any]) -> str:

@@ -16,19 +16,18 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
-class Pause:
+class Pause(Fault):
     """Stop processes with SIGSTOP, and continue them when the fault ends."""
 
     name: ClassVar[str] = "pause"
     effect: ClassVar[str] = "pause"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "processes are paused (SIGSTOP), and resumed when the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose mostly one node, often the primary, to get a leader that does not know it was replaced."""

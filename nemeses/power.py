@@ -26,8 +26,9 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.crash_states import describe_state
 from splitbrain.harness.clusters.volumes import NO_AUTO_FLUSH
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.schedule.random_values import alternatives
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
@@ -35,16 +36,18 @@ from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 MAX_SEED = (1 << 31) - 1
 
 
-class Power:
+class Power(Fault):
     """Simulate a power loss."""
 
     name: ClassVar[str] = "power"
     effect: ClassVar[str] = "disk:power"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "power loss: unsynced writes are lost; nodes are restarted when the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {"journal": "lost", "unsynced": "lost", "seed": 0}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"journal": ("lost", "written"), "unsynced": ("lost", "torn", "reordered", "metadata")}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"seed": (0, MAX_SEED)}
+    options: ClassVar = {
+        "journal": Option("lost", "whether the file system's journal survives", ("lost", "written")),
+        "unsynced": Option("lost", "what becomes of unsynced data", ("lost", "torn", "reordered", "metadata")),
+        "seed": Option(0, "selects the parts that survive; 0 uses the run's seed", bounds=(0, MAX_SEED)),
+    }
 
     def needs(self, params: Mapping[str, Any]) -> list[str]:
         """Return what these parameters need from the cluster besides `effect`."""

@@ -15,23 +15,22 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, degrade_links, sample_links
+from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
-class Rate:
+class Rate(Fault):
     """Limit the bandwidth of links."""
 
     name: ClassVar[str] = "rate"
     effect: ClassVar[str] = "shape:rate"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "the bandwidth of links is limited"
-    params: ClassVar[Mapping[str, Any]] = {"kbit": 1000, **PARAMS}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"kbit": (1, 1e8)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
+    options: ClassVar = {"kbit": Option(1000, "kbit/s on each link", bounds=(1, 1e8)), **LINK_OPTIONS}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links and a rate from 100 kbit/s to 3 Mbit/s."""

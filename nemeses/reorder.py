@@ -14,24 +14,26 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, degrade_links, sample_links
+from splitbrain.nemeses.shared.link_quality import CHANCE_OPTIONS, LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
-class Reorder:
+class Reorder(Fault):
     """Reorder packets."""
 
     name: ClassVar[str] = "reorder"
     effect: ClassVar[str] = "shape:reorder"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "some packets are reordered"
-    params: ClassVar[Mapping[str, Any]] = {"chance": 0.2, "correlation": 0.75, "delay": "50ms", **PARAMS}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {**RANGES, "delay": (0.001, 60)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    times: ClassVar[frozenset[str]] = frozenset({"delay"})  # converted to seconds before `inject` gets it
+    options: ClassVar = {
+        **CHANCE_OPTIONS,
+        "delay": Option("50ms", "how long the other packets are held", bounds=(0.001, 60), is_time=True),
+        **LINK_OPTIONS,
+    }
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links, a probability from 10 % to 50 %, and a delay from 20 to 100 ms."""

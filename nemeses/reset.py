@@ -18,21 +18,20 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, sample_links, select_links
+from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, sample_links, select_links
 from splitbrain.nemeses.shared.outcomes import proved
 
 
-class Reset:
+class Reset(Fault):
     """Reset connections."""
 
     name: ClassVar[str] = "reset"
     effect: ClassVar[str] = "reset"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "TCP connections between nodes are reset"
-    params: ClassVar[Mapping[str, Any]] = PARAMS
-    choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
+    options: ClassVar = LINK_OPTIONS
     instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:

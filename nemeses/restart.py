@@ -15,19 +15,18 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved
 
 
-class Restart:
+class Restart(Fault):
     """Kill nodes with SIGKILL and start them again at once."""
 
     name: ClassVar[str] = "restart"
     effect: ClassVar[str] = "process"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "services are killed (SIGKILL) and restarted immediately"
-    params: ClassVar[Mapping[str, Any]] = {}
     instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:

@@ -15,23 +15,21 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.node_by_node import restart_in_turn
+from splitbrain.nemeses.shared.node_by_node import TURN_OPTIONS, restart_in_turn
 
 
-class Rolling:
+class Rolling(Fault):
     """Restart all nodes in turn."""
 
     name: ClassVar[str] = "rolling"
     effect: ClassVar[str] = "process"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "rolling restart: one node at a time, each after the previous one is serving again"
-    params: ClassVar[Mapping[str, Any]] = {"by": "stop", "limit": "20s", "pause": "0s"}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50), "pause": (0, 50)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"by": ("stop", "kill", "delete")}
-    times: ClassVar[frozenset[str]] = frozenset({"limit", "pause"})
+    options: ClassVar = {"by": Option("stop", "how a node is taken down", ("stop", "kill", "delete")), **TURN_OPTIONS}
     instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     @staticmethod

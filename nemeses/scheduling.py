@@ -17,23 +17,25 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit
 
 
-class Scheduling:
+class Scheduling(Fault):
     """Give threads random priorities."""
 
     name: ClassVar[str] = "scheduling"
     effect: ClassVar[str] = "limit:scheduling"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "thread priorities of a node are randomized several times a second"
-    params: ClassVar[Mapping[str, Any]] = {"every": "200ms", "idle": 0.3}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"every": (0.01, 60), "idle": (0, 1)}
-    times: ClassVar[frozenset[str]] = frozenset({"every"})
+    options: ClassVar = {
+        "every": Option("200ms", "time between samples", bounds=(0.01, 60), is_time=True),
+        "idle": Option(0.3, "share of threads that run only when the CPU is free", bounds=(0, 1)),
+    }
     long: ClassVar[bool] = True
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:

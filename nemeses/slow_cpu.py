@@ -18,22 +18,22 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
 
-class SlowCpu:
+class SlowCpu(Fault):
     """Limit nodes to a few percent of a CPU."""
 
     name: ClassVar[str] = "slow_cpu"
     effect: ClassVar[str] = "limit:cpu"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node's processes are limited to a few percent of one CPU"
-    params: ClassVar[Mapping[str, Any]] = {"percent": 5.0}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"percent": (0.1, 100)}
+    options: ClassVar = {"percent": Option(5.0, "percent of one CPU for all processes of a node", bounds=(0.1, 100))}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random nodes and a share from 2 % to 25 % of a CPU."""

@@ -15,22 +15,23 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
-class Stop:
+class Stop(Fault):
     """Stop nodes with SIGTERM, and start them again when the fault ends."""
 
     name: ClassVar[str] = "stop"
     effect: ClassVar[str] = "process"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are stopped gracefully (SIGTERM), and restarted when the fault ends"
-    params: ClassVar[Mapping[str, Any]] = {"limit": "10s"}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50)}  # an operation times out after a minute
-    times: ClassVar[frozenset[str]] = frozenset({"limit"})
+    options: ClassVar = {
+        "limit": Option("10s", "how long a node may take to exit", bounds=(0.1, 50), is_time=True),  # an operation times out after a minute
+    }
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, the primary, or all nodes."""

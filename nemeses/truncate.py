@@ -14,24 +14,24 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, byte_range_error, fixed_minority, inject_damage, restart_damaged
+from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
 
 
-class Truncate:
+class Truncate(Fault):
     """Truncate files."""
 
     name: ClassVar[str] = "truncate"
     effect: ClassVar[str] = "disk:damage"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node's files are truncated"
-    params: ClassVar[Mapping[str, Any]] = {key: value for key, value in PARAMS.items() if key not in ("layout", "chunk_kib")} | {
-        "bytes": 4096
+    options: ClassVar = {
+        **{name: option for name, option in DAMAGE_OPTIONS.items() if name not in ("layout", "chunk_kib")},
+        "bytes": Option(4096, "maximum removed from the end of a file", bounds=(1, 1e15)),
     }
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {**{key: RANGES[key] for key in ("count", "start", "end")}, "bytes": (1, 1e15)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"service": CHOICES["service"]}
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the byte range is empty, otherwise an empty string."""

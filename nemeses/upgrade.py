@@ -17,24 +17,27 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, Running, View
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.nemeses.shared.node_by_node import restart_in_turn
+from splitbrain.nemeses.shared.node_by_node import TURN_OPTIONS, restart_in_turn
 
 
-class Upgrade:
+class Upgrade(Fault):
     """Restart nodes in another version."""
 
     name: ClassVar[str] = "upgrade"
     effect: ClassVar[str] = "version"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "nodes are restarted with another version of the system, on the same data"
-    params: ClassVar[Mapping[str, Any]] = {"version": "", "how": "rolling", "by": "stop", "limit": "20s", "pause": "0s"}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50), "pause": (0, 50)}
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"how": ("rolling", "all"), "by": ("stop", "kill")}
-    times: ClassVar[frozenset[str]] = frozenset({"limit", "pause"})
+    options: ClassVar = {
+        "version": Option("", "the new version; by default the next newer one"),
+        "how": Option("rolling", "node by node, or all at once", ("rolling", "all")),
+        "by": Option("stop", "how a node is taken down", ("stop", "kill")),
+        **TURN_OPTIONS,
+    }
     instant: ClassVar[bool] = True
 
     @staticmethod

@@ -82,7 +82,7 @@ def _format_options(options: Mapping[str, Option]) -> str:
         (
             f"`{name}`",
             ", ".join(filter(None, map(_format_value, option.choices))) or option.shape(),
-            _format_value(option.default),
+            _format_value(option.format_default()),
             escape(option.doc),
         )
         for name, option in sorted(options.items())
@@ -115,12 +115,7 @@ def format_faults() -> Iterator[str]:
     )
     yield _format_index(classes)
     for name, text in _format_module_docstrings(classes).items():
-        choices = getattr(classes[name], "choices", {})
-        rows = (
-            (f"`{key}`", _format_value(default), ", ".join(filter(None, map(_format_value, choices.get(key, ())))))
-            for key, default in classes[name].params.items()
-        )
-        yield from (f"## {name}", text, format_table(("parameter", "default", "values"), rows))
+        yield from (f"## {name}", text, _format_options(classes[name].options))
     yield "## Schedules"
     yield "Select a shipped schedule with `--schedule NAME`."
     yield format_table(

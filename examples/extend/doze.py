@@ -3,16 +3,13 @@
 splitbrain run quorum_store --nemesis examples/extend/doze.py --time-limit 20
 """
 
-from typing import ClassVar
-
 import splitbrain as sb
 
 
 class Doze:
-    """`effect` is what the cluster must support (`splitbrain doctor` lists the effects); `params` can be set in schedules and with -p."""
+    """`effect` is what the cluster must support (`splitbrain doctor` lists the effects)."""
 
     name, effect, title = "doze", "pause", "a node is paused"
-    params: ClassVar = {}
 
     def draw(self, rng, nodes, failover_s):  # random nodes and params, used if no schedule specifies them
         return rng.choice(["one", "primary-or-one"]), {}

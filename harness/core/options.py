@@ -1,16 +1,26 @@
-"""The options that targets and workloads declare, and the conversion of the values that users give.
+"""The options that targets, workloads, faults and checkers declare, and the validation of the values that users give.
 
-One declaration serves `-o r=1` on the command line, `r = 1` in a plan file, and the table in `--help`.
+One declaration serves `-o r=1` on the command line, `r = 1` in a plan or a schedule, `splitbrain show`, and the reference pages.
 """
 
 from __future__ import annotations
 
+import json
+import math
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 
-TYPE_DESCRIPTIONS: dict[type, str] = {int: "an integer", float: "a number", bool: "true or false"}
+TYPE_DESCRIPTIONS: dict[type, str] = {
+    int: "an integer",
+    float: "a number",
+    bool: "true or false",
+    str: "text",
+    list: "a list",
+    dict: "a table",
+}
+ACCEPTED_TYPES: dict[type, tuple[type, ...]] = {float: (int, float), list: (list, tuple), tuple: (list, tuple)}
 
 
 class Option(NamedTuple):
@@ -19,9 +29,11 @@ class Option(NamedTuple):
     default  its value if it is not given
     doc      one line of help
     choices  the allowed values; empty allows any value of its type
-    kind     its type, if that is not the default's
+    kind     its type, if that is not the default's; `object` allows any value
     secret   it may only be given as `env:NAME`, so that it is not stored with the run
     is_load  it changes the test's load, not the system, so changing it cannot show that a bug is fixed
+    bounds   the lowest and the highest allowed number
+    is_time  a fault's option is written like "500ms" or "2T", and the fault gets it in seconds
     """
 
     default: Any
@@ -30,23 +42,55 @@ class Option(NamedTuple):
     kind: type | None = None
     secret: bool = False
     is_load: bool = False
+    bounds: tuple[float, float] | None = None
+    is_time: bool = False
+
+    @property
+    def value_type(self) -> type:
+        """The type of its values."""
+        return self.kind or (str if self.default is None else type(self.default))
 
     def read(self, name: str, value: Any) -> Any:
         """Convert a text or TOML value to the option's type. Raise UsageError, saying what is allowed, if it is invalid."""
-        kind = self.kind or (type(self.default) if self.default is not None else str)
         try:
-            converted = _convert(kind, value)
-        except (TypeError, ValueError) as error:
-            expected = TYPE_DESCRIPTIONS.get(kind, f"a valid {kind.__name__}")
-            hint = f"use one of {self.shape()}" if self.choices else f"set {name} to {expected}"
-            raise UsageError(f"option {name}={value!r} is not {expected}", way_out=hint) from error
-        if self.choices and converted not in self.choices:
-            raise UsageError(f"option {name}={value!r} is not a valid choice", way_out=f"use one of {self.shape()}")
+            converted = _convert(self.value_type, value)
+        except (TypeError, ValueError):
+            converted = value  # `check` rejects it
+        self.check(name, converted, f"option {name}={value!r}")
         return converted
 
+    def check(self, name: str, value: Any, subject: str) -> None:
+        """Raise UsageError if the value has the wrong type or is not allowed. The message begins with `subject`."""
+        kind = self.value_type
+        expected = TYPE_DESCRIPTIONS.get(kind, f"a valid {kind.__name__}")
+        if self.choices:
+            if value not in self.choices:
+                raise UsageError(f"{subject} is not a valid value", way_out=f"use one of {self.shape()}")
+            return
+        hint = f"set {name} to {expected}{self._format_bounds()}"
+        if not isinstance(value, ACCEPTED_TYPES.get(kind, kind)) or (isinstance(value, bool) and kind in (int, float)):
+            raise UsageError(f"{subject} is not {expected}", way_out=hint)
+        if self.bounds and isinstance(value, int | float) and not self.bounds[0] <= value <= self.bounds[1]:
+            raise UsageError(f"{subject} is out of range", way_out=hint)
+
     def shape(self) -> str:
-        """Return the allowed values, or the name of the type, as text."""
-        return "|".join(map(str, self.choices)) if self.choices else f"{(self.kind or type(self.default)).__name__}"
+        """Return the allowed values, or the name of the type with its bounds, as text."""
+        if self.choices:
+            return "|".join(map(str, self.choices))
+        kind = "time" if self.is_time else "any" if self.kind is object else self.value_type.__name__
+        return kind + self._format_bounds()
+
+    def format_default(self) -> str:
+        """Return the default as a user would write it, or "" if there is none."""
+        if self.default is None or isinstance(self.default, str):
+            return self.default or ""
+        return json.dumps(self.default, ensure_ascii=False, default=str)
+
+    def _format_bounds(self) -> str:
+        if not self.bounds:
+            return ""
+        low, high = (f"{bound:.15g}{' s' if self.is_time else ''}" for bound in self.bounds)
+        return f" from {low}" + (f" to {high}" if math.isfinite(self.bounds[1]) else " up")
 
 
 def _convert(kind: type, value: Any) -> Any:
@@ -59,7 +103,7 @@ def _convert(kind: type, value: Any) -> Any:
         if text in ("false", "no", "off", "0"):
             return False
         raise ValueError(text)
-    if isinstance(value, kind) and not isinstance(value, bool):
+    if kind is object or (isinstance(value, kind) and not isinstance(value, bool)):
         return value
     return kind(value)
 
@@ -74,3 +118,24 @@ def read_options(declared: Mapping[str, Option], given: Mapping[str, Any], of: s
         name: option.read(name, given.get(name, option.default)) if (name in given or option.default is not None) else None
         for name, option in declared.items()
     }
+
+
+def get_options(extension: Any) -> dict[str, Option]:
+    """Return the options of a fault or a checker, converting the declarations of earlier releases.
+
+    Those of a checker were `options`: name -> help. Those of a fault were `params` (name -> default), `choices`, `ranges` and `times`; a
+    subclass of a built-in fault may use them to override what it inherits.
+    """
+    declared = getattr(extension, "options", {})
+    if not (hasattr(extension, "inject") and hasattr(extension, "params")):
+        return {name: each if isinstance(each, Option) else Option(None, each, kind=object) for name, each in declared.items()}
+    options = {}
+    for name, default in extension.params.items():
+        base = declared[name] if isinstance(declared, Mapping) and isinstance(declared.get(name), Option) else Option(None, "")
+        options[name] = base._replace(
+            default=default,
+            choices=tuple(getattr(extension, "choices", {}).get(name, base.choices)),
+            bounds=getattr(extension, "ranges", {}).get(name, base.bounds),
+            is_time=base.is_time or name in getattr(extension, "times", ()),
+        )
+    return options

@@ -96,7 +96,7 @@ def register_option_secrets(cls: type[Target], values: Mapping[str, Any], from_e
     """
     declared = get_declared_options(cls)
     texts = {name: str(value) for name, value in values.items() if name in declared and value}
-    free_text_options = {name for name, option in declared.items() if option.shape() in ("str", "NoneType")}
+    free_text_options = {name for name, option in declared.items() if option.value_type is str and not option.choices}
     secret_options = {name for name in texts if declared[name].secret or (name in from_environment and name in free_text_options)}
     public_values = {getattr(cls, "name", ""), *(text for name, text in texts.items() if name not in secret_options)}
     register_secrets(

@@ -16,6 +16,7 @@ import msgspec
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.aliases import Aliases
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.fault import Fault, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
@@ -145,7 +146,8 @@ class ScheduleDriver:
             fault, injection = self.faults[line.fault], line.injection(0)
             target = simplify_selector(injection.target, len(self.nodes))
             if target is not None and (len(self.nodes) > 1 or fault.effect != "links"):
-                params = {key: value for key, value in injection.params.items() if value != fault.params[key]}
+                options = get_options(fault)
+                params = {key: value for key, value in injection.params.items() if value != options[key].default}
                 injections.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
         return injections
 

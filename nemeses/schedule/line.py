@@ -18,6 +18,7 @@ import msgspec
 
 from splitbrain.harness.core.aliases import Aliases
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.conditions import Condition, PointCondition, ScheduleEvent, parse_condition
@@ -111,20 +112,21 @@ def read_line(
     if name not in context.faults:
         raise UsageError(f"{location}: unknown fault {requested!r}", way_out=f"available: {', '.join(sorted(context.faults))}")
     fault = context.faults[name]
+    options = get_options(fault)
     # Every key that is not common to all lines is a parameter of the fault.
     given_params = {key: canonicalize_parameter(key, value, context.known) for key, value in raw.items() if key not in COMMON_KEYS}
-    if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
+    if "every" in raw and "every" in options and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
         given_params["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
-    unknown = sorted(set(given_params) - set(fault.params))
+    unknown = sorted(set(given_params) - set(options))
     if unknown:
-        allowed = ", ".join((*COMMON_KEYS, *fault.params))
+        allowed = ", ".join((*COMMON_KEYS, *options))
         raise UsageError(f"{location}: {name} has no parameter {unknown[0]!r}", way_out=f"available keys for {name}: {allowed}")
 
     def canonical(spec: Any) -> Any:
         return node_selectors.canonicalize_selector(spec, context.known, line_indexes)
 
     # The selector defaults to "one", unless the pairs or the shape already say which nodes are affected.
-    selected_by_shape = "pairs" in given_params or ("shape" in given_params and "pairs" in fault.params)
+    selected_by_shape = "pairs" in given_params or ("shape" in given_params and "pairs" in options)
     target = parse_alternatives(raw.get("target", "" if selected_by_shape else "one"))
     target = OneOf(tuple(canonical(each) for each in target.of)) if isinstance(target, OneOf) else canonical(target)
     for each in alternatives(target):

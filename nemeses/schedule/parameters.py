@@ -3,8 +3,7 @@
 A loss of 500 %, a clock offset of 0 or a pair with an unknown node would be injected as something else or not at all, and the report would
 name a fault that never happened.
 
-The rules come from the fault's attributes: `params` (names and defaults) and, optionally, `times`, `choices`, `ranges` (inclusive) and
-`nonsense(params)`, which rejects invalid combinations of individually valid values.
+The rules come from the fault's `options` and its optional `nonsense(params)`, which rejects invalid combinations of valid values.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from typing import Any
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of, involves_clients, is_client_group, node_of_clients
 from splitbrain.harness.core.aliases import Aliases, resolve_name
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option, get_options
 from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.nemeses.schedule.random_values import (
     OneOf,
@@ -24,7 +24,6 @@ from splitbrain.nemeses.schedule.random_values import (
     parse_alternatives,
     parse_number_or_range,
     parse_time_or_range,
-    upper_bound,
 )
 
 
@@ -33,23 +32,13 @@ def parse_parameters(fault: Fault, given: Mapping[str, Any], location: str, fail
 
     `nodes` is empty if they are not known yet.
     """
-    merged = {**fault.params, **given}
-    for key, choices in getattr(fault, "choices", {}).items():
-        merged[key] = parse_alternatives(merged[key])
-        for value in alternatives(merged[key]):
-            if value not in choices:
-                raise UsageError(
-                    f"{location}: {key} = {value!r} is not a valid value for {fault.name}", way_out=f"available: {', '.join(choices)}"
-                )
-    for key in getattr(fault, "times", ()):
-        merged[key] = parse_time_or_range(merged[key], failover_s, f"{location}: {key}", signed=True)
+    options = get_options(fault)
+    merged = {name: option.default for name, option in options.items()} | dict(given)
     if "pairs" in merged:
         _check_pairs(fault, merged["pairs"], location, nodes)
-    for key, default in fault.params.items():
-        if key not in getattr(fault, "times", ()):
-            merged[key] = _coerce(merged[key], default, location, key)
-    for key, (minimum, maximum) in getattr(fault, "ranges", {}).items():
-        _check_range(merged[key], minimum, maximum, f"{location}: {key}", given.get(key, fault.params[key]))
+    for name, option in options.items():
+        if name in given or option.default is not None:
+            merged[name] = _parse_value(option, name, merged[name], f"{location}: {name}", failover_s)
     if why := combination_error(fault, merged):
         raise UsageError(f"{location}: {why}", way_out="use another value; `splitbrain list faults` shows the parameters")
     return merged
@@ -79,7 +68,7 @@ def canonicalize_parameter(key: str, value: Any, node_aliases: Sequence[Aliases]
 
 def works_without_selector(fault: Fault) -> bool:
     """Return True if the fault works without a selector, by affecting all nodes or those in its pairs or shape."""
-    return "pairs" in fault.params or bool(getattr(fault, "everywhere", False))
+    return "pairs" in get_options(fault) or bool(getattr(fault, "everywhere", False))
 
 
 def check_selection(fault: Fault, given: Mapping[str, Any], target: Any, location: str) -> None:
@@ -101,29 +90,28 @@ def combination_error(fault: Fault, params: Mapping[str, Any]) -> str:
     return str(getattr(fault, "nonsense", lambda _: "")(params))
 
 
-def _coerce(value: Any, default: Any, location: str, key: str) -> Any:
-    """Return the value, converted to the type of its default if needed. Raise UsageError if it has the wrong type."""
-    description = f"{location}: {key} = {value!r}"
-    if isinstance(default, bool):
-        if not isinstance(value, bool):
-            raise UsageError(f"{description} must be true or false", way_out=f"{key} = true")
-    elif isinstance(default, int | float):
-        value = parse_number_or_range(value, f"{location}: {key}", isinstance(default, int))
-        if isinstance(value, bool) or not isinstance(value, int | float | ValueRange) or not math.isfinite(upper_bound(value)):
-            raise UsageError(f"{description} is not a number", way_out=f"{key} = {default}")
-    elif isinstance(default, str) and isinstance(value, int | float) and not isinstance(value, bool):
+def _parse_value(option: Option, name: str, given: Any, location: str, failover_s: float) -> Any:
+    """Parse a value, which may be random. Raise UsageError unless the option allows everything that may be sampled."""
+    subject, kind = f"{location} = {given!r}", option.value_type
+    value = parse_alternatives(given) if option.choices else given
+    written = alternatives(value)
+    if option.is_time:
+        value = parse_time_or_range(value, failover_s, location, signed=True)
+    elif kind in (int, float):
+        value = parse_number_or_range(value, location, whole=kind is int)
+    elif kind is str and type(value) in (int, float):
         value = str(value)  # version=3.5 on a command line
-    elif not isinstance(value, OneOf) and not isinstance(value, type(default) if not isinstance(default, list | tuple) else (list, tuple)):
-        raise UsageError(f"{description} has the wrong type", way_out="`splitbrain list faults` shows its parameters")
+    if option.choices:
+        extremes = written
+    else:
+        extremes = (value.low, value.high) if isinstance(value, ValueRange) else (value,)
+        if option.is_time or kind is int:  # an integer default only makes ranges whole: kbit = 1.5 is allowed
+            option = option._replace(kind=float)
+    for each in extremes:
+        if isinstance(each, float) and not math.isfinite(each):
+            raise UsageError(f"{subject} is not a number", way_out=f"{name} = {option.default}")
+        option.check(name, each, subject)
     return value
-
-
-def _check_range(value: Any, minimum: float, maximum: float, location: str, given: Any) -> None:
-    low, high = (value.low, value.high) if isinstance(value, ValueRange) else (value, value)
-    if not minimum <= low <= high <= maximum:
-        raise UsageError(
-            f"{location} = {given!r} is out of range", way_out=f"give {location.rpartition(': ')[2]} from {minimum:.15g} to {maximum:.15g}"
-        )
 
 
 def _check_pairs(fault: Fault, value: Any, location: str, nodes: Sequence[str]) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.nemeses.schedule.times import format_time, parse_seconds
 
@@ -52,16 +53,16 @@ def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) 
 
     The extra key "began_ns" is for sorting and for computing the duration; the caller removes it.
     """
-    times = {
-        key: parse_seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())
-    }  # no default is given in T
-    defaults = {**fault.params, **times}
+    options = get_options(fault)
+    defaults = {key: option.default for key, option in options.items()}
+    times = [key for key, option in options.items() if option.is_time]
+    defaults |= {key: parse_seconds(defaults[key], 1.0, key, signed=True) for key in times if defaults[key]}  # no default is given in T
     evidence = completion.value.get("evidence")
     # random choices that the fault made during the injection
     sampled = (evidence.get("replay") or {}) if isinstance(evidence, dict) else {}
     given = {**(completion.value.get("params") or {}), **sampled}
     params = {key: value for key, value in given.items() if value != defaults.get(key)}
-    for key in getattr(fault, "times", ()):
+    for key in times:
         if key in params:
             params[key] = format_time(params[key])
     line = {
@@ -72,7 +73,7 @@ def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) 
     # Replace a shape by the exact pairs that it blocked. A delay or reset of the clients' links, in a run by URL, follows from its target.
     if (pairs := completion.value.get("pairs")) and (getattr(fault, "of_clients", False) or not involves_clients(pairs)):
         exact = {"pairs": [list(pair) for pair in pairs]}
-        params = {"shape": "custom", **exact} if "shape" in fault.params else {**params, **exact}
+        params = {"shape": "custom", **exact} if "shape" in options else {**params, **exact}
     if point := completion.value.get("point"):  # the same call of the same node, instead of the same time
         del line["at"]
         timing = {"when": f"{point['when']} on {point['node']}", "from": format_time(point["armed_s"]), "times": 1, "since": point["since"]}

@@ -13,23 +13,22 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import verify_or_skip
 
-PARAMS: Mapping[str, Any] = {
-    "files": "*",  # a pattern in the node's own data (without a slash: for the file's name alone), or a path: /app/logs/*
-    "count": 1,  # actions on each node
-    "start": 0,  # the byte range of a file that may be damaged
-    "end": 0,  # 0 means the end of the file
-    "service": "down",  # killed first, and started when the fault ends; or "alive": damaged while it runs
-    "layout": "any",
-    "chunk_kib": 64,
-    "majority_too": False,  # True: damage more than a minority, which no system can tolerate
-    "exact": {},  # node -> the actions that a run recorded
+DAMAGE_OPTIONS = {
+    "files": Option("*", "a pattern in the node's own data (without a slash: for the file's name alone), or a path: /app/logs/*"),
+    "count": Option(1, "actions on each node", bounds=(1, 1e5)),
+    "start": Option(0, "start of the byte range of a file that may be damaged", bounds=(0, 1e15)),
+    "end": Option(0, "end of that range; 0 means the end of the file", bounds=(0, 1e15)),
+    "service": Option("down", "down: killed first, and started when the fault ends; alive: damaged while it runs", ("down", "alive")),
+    "layout": Option("any", "any: on a minority of the nodes; helix: on any node, but each chunk on a minority", ("any", "helix")),
+    "chunk_kib": Option(64, "size of a chunk in KiB", bounds=(0.001, 1e6)),
+    "majority_too": Option(False, "damage more than a minority, which no system can tolerate"),
+    "exact": Option({}, "for each node, the actions that a run recorded"),
 }
-RANGES: Mapping[str, tuple[float, float]] = {"count": (1, 1e5), "start": (0, 1e15), "end": (0, 1e15), "chunk_kib": (0.001, 1e6)}
-CHOICES: Mapping[str, Sequence[str]] = {"service": ("down", "alive"), "layout": ("any", "helix")}
 
 
 def fixed_minority(nodes: Sequence[str]) -> list[str]:

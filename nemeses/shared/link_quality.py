@@ -11,14 +11,21 @@ from random import Random
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared import partition_shapes
 from splitbrain.nemeses.shared.outcomes import proved
 
-PARAMS: Mapping[str, Any] = {"direction": "both", "pairs": []}
-RANGES: Mapping[str, tuple[float, float]] = {"chance": (0.001, 1), "correlation": (0, 0.99)}  # for the faults that have a probability
-CHOICES: Mapping[str, Sequence[str]] = {"direction": ("both", "in", "out")}
+PAIRS = Option([], 'the links one by one, each as [from, to]: [["n1", "n2"]]')
+LINK_OPTIONS = {
+    "direction": Option("both", "affect what the selected nodes receive (in), send (out), or both", ("both", "in", "out")),
+    "pairs": PAIRS,
+}
+CHANCE_OPTIONS = {
+    "chance": Option(0.2, "probability for each packet", bounds=(0.001, 1)),
+    "correlation": Option(0.75, "how much a packet's fate depends on that of the previous one", bounds=(0, 0.99)),
+}
 
 
 def affected_pairs(targets: Sequence[str], params: Mapping[str, Any], nodes: Sequence[str]) -> list[partition_shapes.Pair]:

@@ -13,12 +13,17 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
 
 TOTAL_TIMEOUT_S = 50.0  # for all nodes together, because an operation times out after a minute
 MIN_STEP_TIMEOUT_S = 1.0
 MECHANISMS = {"stop": "SIGTERM, start", "kill": "SIGKILL, start", "delete": "delete the pod"}
+TURN_OPTIONS = {
+    "limit": Option("20s", "how long a node may take to serve again", bounds=(0.1, 50), is_time=True),
+    "pause": Option("0s", "time between turns", bounds=(0, 50), is_time=True),
+}
 NodeChange = Callable[[str], Awaitable[None]]
 
 

@@ -61,7 +61,7 @@ def test_faults_and_schedules_are_listed_with_their_parameters(capsys):
     assert "SIGKILL" in capsys.readouterr().out
     assert main(["show", "clock"]) == main(["show", "partition"]) == 0
     shown = capsys.readouterr().out
-    assert "-p offset=1s" in shown and "-p shape=split  (split, one, " in shown
+    assert "rate=float from 0 to 1000  (default: 1.5)" in shown and "shape=split|one|" in shown and "options (-p key=value)" in shown
     assert main(["list", "schedules"]) == 0
     shown = capsys.readouterr().out
     assert "zombie-leader" in shown and "amnesia-majority" in shown and "default" in shown

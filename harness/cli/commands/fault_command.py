@@ -15,6 +15,7 @@ import msgspec
 
 from splitbrain.harness.cli.options import check_seed, parse_duration_option, parse_json_options, split_list_option
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
 from splitbrain.harness.core.registry import find, is_registered, list_registered
 from splitbrain.harness.store.plan import Plan, check_attach
@@ -88,8 +89,8 @@ def _build_schedule_line(kind: str, target: str, params: Mapping[str, Any]) -> d
         )
     fault = find("faults", kind)
     for key, value in params.items():
-        if key not in fault.params:
-            known_params = ", ".join(fault.params) or "none"
+        if key not in get_options(fault):
+            known_params = ", ".join(get_options(fault)) or "none"
             raise UsageError(f"{kind} has no parameter {key!r}", way_out=f"available: {known_params}; see `splitbrain list faults`")
         if isinstance(value, str) and _FAILOVER_MULTIPLE.search(value):
             raise UsageError(f"-p {key}={value}: the failover time T is unknown without a target", way_out="use seconds, such as 5s")

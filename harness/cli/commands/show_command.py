@@ -7,11 +7,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
 from splitbrain.harness.cli.stored_verdict import format_results, read_results, warn_about_untrusted_code
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.registry import find, list_registered, load_user_class
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.files import replace_file
@@ -90,11 +89,9 @@ def _show_workload(cls: Any) -> int:
 
 
 def _show_fault(cls: Any) -> int:
-    print(f"fault {cls.name}: {cls.title}\n\nrequires: {cls.effect}   (`splitbrain doctor` shows whether it is available here)")
-    for name, default in cls.params.items():
-        choices_text = f"  ({', '.join(map(str, choices))})" if (choices := getattr(cls, "choices", {}).get(name)) else ""
-        print(f"  -p {name}={default if isinstance(default, str) else msgspec.json.encode(default).decode()}{choices_text}")
-    return 0
+    code = _show_options(cls, "fault", "-p", get_options(cls))
+    print(f"\nrequires: {cls.effect}   (`splitbrain doctor` shows whether it is available here)")
+    return code
 
 
 def _show_target(name: str) -> int:
@@ -124,7 +121,7 @@ def _show_options(cls: Any, kind: str, flag: str, options: Any = None) -> int:
     declared = options if options is not None else cls.options
     print(f"{kind} {cls.name}: {cls.title}", f"options ({flag} key=value):{'' if declared else ' none'}", sep="\n\n")
     for name, option in sorted(declared.items()):
-        default = "" if option.default is None else mask_option(str(option.default))
+        default = mask_option(option.format_default())
         print(f"  {name}={option.shape()}" + (f"  (default: {default})" if default else ""))
         if option.doc:
             print(wrap_to_terminal(option.doc, " " * 6))

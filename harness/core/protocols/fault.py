@@ -13,6 +13,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.core.node_roles import get_non_target_nodes
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import Hit
@@ -108,9 +109,10 @@ class View(NamedTuple):
 class Fault(Protocol):
     """A kind of fault.
 
-    name    the registered name
-    title   one line for `splitbrain list`
-    effect  the mechanism that it needs from the fault backend: links, process, pause, clock, ...
+    name     the registered name
+    title    one line for `splitbrain list`
+    options  its parameters, which schedules and `-p` set: name -> Option
+    effect   the mechanism that it needs from the fault backend: links, process, pause, clock, ...
 
     `token` is the fault id: it identifies one injection, so that overlapping faults are healed independently.
 
@@ -123,7 +125,13 @@ class Fault(Protocol):
     name: ClassVar[str]
     effect: ClassVar[str]
     title: ClassVar[str]
-    params: ClassVar[Mapping[str, Any]]  # parameter -> default
+    options: ClassVar[Mapping[str, Option]] = {}
+    params: ClassVar[Mapping[str, Any]] = {}  # parameter -> default; derived from `options`
+
+    def __init_subclass__(cls, **arguments: Any) -> None:
+        super().__init_subclass__(**arguments)
+        if "options" in vars(cls) and "params" not in vars(cls):
+            cls.params = {name: option.default for name, option in cls.options.items()}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Return a random (node selector, params), for schedules generated from `--nemesis`."""
