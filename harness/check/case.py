@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, NoReturn
 
 from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.target import node_names
@@ -29,8 +30,8 @@ STATS = CheckerSpec("stats")  # counts operations; runs for every history
 class Budget(NamedTuple):
     """The limits of each checker: seconds of wall time, MB of memory besides the history."""
 
-    timeout_s: float = 120.0
-    memory_mb: int = 4096
+    timeout_s: float = defaults.CHECK_TIMEOUT
+    memory_mb: int = defaults.CHECK_MEMORY_MB
 
 
 class CheckRequest(NamedTuple):

@@ -37,6 +37,7 @@ from splitbrain.harness.cli.shared_options import (
     make_ssh_settings,
     value,
 )
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 
 app = typer.Typer()
@@ -161,7 +162,7 @@ def diff(
     for_: Annotated[str, value("DURATION", "Repeat until the replicas are equal, for at most this long, such as 30s.", "--for")] = "",
     watch: Annotated[bool, flag("--watch", "Repeat until the replicas are equal, without a time limit.")] = False,
     option: TargetOptions = [],
-    store: Store = "store",
+    store: Store = defaults.STORE,
     compose: Compose = "",
     service: Services = [],
     label: Labels = [],

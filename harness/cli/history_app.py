@@ -23,6 +23,7 @@ from splitbrain.harness.cli.shared_options import (
     flag,
     value,
 )
+from splitbrain.harness.core import defaults
 
 MINIMIZING = "Minimizing"
 app = typer.Typer()
@@ -50,8 +51,8 @@ def check(
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault could not be injected.", CHECKING)] = False,
-    timeout: CheckTimeout = 120.0,
-    memory: CheckMemory = 4096,
+    timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
+    memory: CheckMemory = defaults.CHECK_MEMORY_MB,
     details: Details = False,
     json: Json = False,
     junit: Junit = None,
@@ -94,8 +95,8 @@ def explain(
     consistency: Consistency = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
-    timeout: CheckTimeout = 120.0,
-    memory: CheckMemory = 4096,
+    timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
+    memory: CheckMemory = defaults.CHECK_MEMORY_MB,
     allow_code: AllowCode = False,
 ) -> int:
     """Explain each anomaly of a history step by step.
@@ -117,15 +118,15 @@ def explain(
 @app.command("open", cls=RepeatWarningCommand)
 def open_(
     what: Annotated[str, typer.Argument(help="Run folder, run name or history file.")] = "latest",
-    store: Store = "store",
+    store: Store = defaults.STORE,
     out: Annotated[Path | None, value("FILE", "Where to write the report of a history file (default: a new temporary file).")] = None,
     as_: Model = "",
     format: Format = "auto",
     consistency: Consistency = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
-    timeout: CheckTimeout = 120.0,
-    memory: CheckMemory = 4096,
+    timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
+    memory: CheckMemory = defaults.CHECK_MEMORY_MB,
     allow_code: AllowCode = False,
 ) -> int:
     """Open the HTML report of a run or a history file.

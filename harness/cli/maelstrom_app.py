@@ -13,6 +13,7 @@ import typer
 from splitbrain.harness.cli.command_classes import Command, Group
 from splitbrain.harness.cli.shared_options import ADVANCED, OUTPUT, Details, Json, Junit, Quiet, Store, flag, value
 from splitbrain.harness.cli.store_app import serve
+from splitbrain.harness.core import defaults
 
 NETWORK, WORKLOADS, LIMITS, EXPLORING = "Network and faults", "Workload settings", "Checks and limits", "Exploring message orders"
 
@@ -41,7 +42,7 @@ def run_nodes(
     rate: Annotated[float, value("N", "Requests per second, across all clients; 0 sends none.")] = 5.0,
     concurrency: Annotated[str, value("N", "Number of clients; 4n means four per node (default: 1n, or 2n if needed).")] = "",
     seed: Annotated[int, value("N", "Random seed, also of the message order (default: 0, which picks a new one).")] = 0,
-    store: Store = "store",
+    store: Store = defaults.STORE,
     nemesis: Annotated[list[str], value("FAULTS", "Faults to inject, such as partition, kill, pause or clock.", group=NETWORK)] = [],
     nemesis_interval: Annotated[
         float, value("SECONDS", "Mean duration of a partition, and mean time between faults.", group=NETWORK)

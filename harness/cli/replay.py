@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, describe_code, split_file
 from splitbrain.harness.core.util.formatting import escape_line
@@ -43,7 +44,7 @@ class Replay:
         locate_files(self.plan, path.parent)
         self._resolved_options = dict(self.plan.target_options)
         if self._run is not None and not self._recorded and Path(os.path.realpath(self.plan.store)) != self._run.resolve().parent:
-            self.plan.store = "store"  # a foreign plan does not choose where files are written
+            self.plan.store = defaults.STORE  # a foreign plan does not choose where files are written
 
     def confirm(self, allow_code: bool, allow_commands: bool = False) -> None:
         """Print everything untrusted that the plan would execute or touch. Raise UsageError unless the flags allow it."""
@@ -127,7 +128,7 @@ class Replay:
 
     def _is_in_own_store(self, run: Path) -> bool:
         project = find_project(run, self._raw_plan.store)
-        return project is not None and is_in_store_of(project, run, "store")
+        return project is not None and is_in_store_of(project, run, defaults.STORE)
 
 
 def _list_commands(schedule: str) -> Iterator[str]:

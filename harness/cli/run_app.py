@@ -52,13 +52,14 @@ from splitbrain.harness.cli.shared_options import (
     flag,
     value,
 )
+from splitbrain.harness.core import defaults
 
 app = typer.Typer()
 
 
 @app.command(cls=Command)
 def demo(
-    store: Store = "store",
+    store: Store = defaults.STORE,
     quiet: Annotated[bool, flag("--quiet", "Do not show the live view.")] = False,
     seed: Annotated[int, value("N", "Random seed of the faults.")] = 7,
 ) -> int:
@@ -118,29 +119,31 @@ def run(
     urls: Urls = None,
     workload: Workload = "",
     nemesis: Nemesis = [],
-    time_limit: Annotated[float, value("SECONDS", "Duration of the fault phase.")] = 30.0,
-    nodes: Annotated[int, value("N", "Number of nodes (default: 3, or one per SSH host).")] = 3,
-    cluster: Annotated[str, value("KIND", "Where the nodes run: local, docker or ssh.")] = "local",
+    time_limit: Annotated[float, value("SECONDS", "Duration of the fault phase.")] = defaults.TIME_LIMIT,
+    nodes: Annotated[int, value("N", f"Number of nodes (default: {defaults.NODES}, or one per SSH host).")] = defaults.NODES,
+    cluster: Annotated[str, value("KIND", "Where the nodes run: local, docker or ssh.")] = defaults.CLUSTER,
     option: TargetOptions = [],
     seed: Seed = 0,
-    store: Store = "store",
-    rate: Rate = 200.0,
-    concurrency: Annotated[str, value("N", "Number of clients; 2n means two per node.", group=LOAD)] = "2n",
-    op_timeout: Annotated[float, value("SECONDS", "Timeout of one operation.", group=LOAD)] = 2.0,
-    healthy: Annotated[float, value("SECONDS", "Duration of the load before the first fault.", group=LOAD)] = 5.0,
-    final_wait: Annotated[float, value("SECONDS", "Maximum wait for lagging replicas before the final reads.", group=LOAD)] = 30.0,
+    store: Store = defaults.STORE,
+    rate: Rate = defaults.RATE,
+    concurrency: Annotated[str, value("N", "Number of clients; 2n means two per node.", group=LOAD)] = defaults.CONCURRENCY,
+    op_timeout: Annotated[float, value("SECONDS", "Timeout of one operation.", group=LOAD)] = defaults.OP_TIMEOUT,
+    healthy: Annotated[float, value("SECONDS", "Duration of the load before the first fault.", group=LOAD)] = defaults.HEALTHY,
+    final_wait: Annotated[
+        float, value("SECONDS", "Maximum wait for lagging replicas before the final reads.", group=LOAD)
+    ] = defaults.FINAL_WAIT,
     workload_option: WorkloadOptions = [],
     client: Annotated[str, value("PROGRAM", "Your own client, in any language, for a running system; use -o port=PORT.", group=LOAD)] = "",
     schedule: Schedule = "",
-    interval: Annotated[float, value("SECONDS", "Mean time between faults of one kind.", group=FAULTS)] = 10.0,
+    interval: Annotated[float, value("SECONDS", "Mean time between faults of one kind.", group=FAULTS)] = defaults.INTERVAL,
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault cannot be injected here.", FAULTS)] = False,
     trial: Annotated[str, value("NAME", "With a scenario file: run only this trial, or only this scenario.", group=FAULTS)] = "",
     consistency: Consistency = "",
     stop_on_anomaly: Annotated[bool, flag("--stop-on-anomaly", "Stop the load at the first violation; heal and check.", CHECKING)] = False,
     repeat: Annotated[int, value("N", "Repeat a stored invalid run N times, and say whether its anomaly is fixed.", group=CHECKING)] = 0,
     isolation_table: Annotated[bool, flag("--isolation-table", "Instead, list the anomalies at each SQL level.", CHECKING)] = False,
-    timeout: CheckTimeout = 120.0,
-    memory: CheckMemory = 4096,
+    timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
+    memory: CheckMemory = defaults.CHECK_MEMORY_MB,
     compose: Compose = "",
     service: Services = [],
     label: Labels = [],
@@ -151,8 +154,10 @@ def run(
     agent_image: AgentImage = "",
     agent_namespace: AgentNamespace = "",
     yes: Yes = False,
-    max_connections: Annotated[int, value("N", "Maximum number of connections of the clients.", group=BY_URL)] = 50,
-    max_traffic: Annotated[float, value("MB", "End the load after this much traffic of the clients.", group=BY_URL)] = 200.0,
+    max_connections: Annotated[int, value("N", "Maximum number of connections of the clients.", group=BY_URL)] = defaults.MAX_CONNECTIONS,
+    max_traffic: Annotated[
+        float, value("MB", "End the load after this much traffic of the clients.", group=BY_URL)
+    ] = defaults.MAX_TRAFFIC_MB,
     ssh_hosts: SshHosts = [],
     ssh_user: SshUser = "",
     ssh_key: SshKey = "",
@@ -179,7 +184,7 @@ def run(
 @app.command(cls=Command)
 def prepare(
     target: Annotated[str, typer.Argument(help="Target name or FILE.py[:Class].")] = "",
-    cluster: Annotated[str, value("KIND", "Cluster to prepare for: local, docker or ssh.")] = "local",
+    cluster: Annotated[str, value("KIND", "Cluster to prepare for: local, docker or ssh.")] = defaults.CLUSTER,
     option: TargetOptions = [],
     kernels: Annotated[bool, flag("--kernels", "Compile the checkers now instead of on first use.")] = False,
     measure: Annotated[bool, flag("--measure", "Isolate the primary a few times to measure the failover time T for later runs.")] = False,

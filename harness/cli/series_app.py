@@ -32,6 +32,7 @@ from splitbrain.harness.cli.shared_options import (
     flag,
     value,
 )
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 
 app = typer.Typer()
@@ -60,10 +61,10 @@ def matrix(
     seeds: Annotated[int, value("N", "Number of seeds; stored results are reused, and 0 only shows them.")] = 1,
     first_seed: Annotated[int, value("N", "First seed; each seed gives one fault schedule.")] = 1,
     sides: Sides = ["off,on,near,broken"],
-    cluster: Annotated[str, value("KIND", "Where the nodes run.")] = "local",
+    cluster: Annotated[str, value("KIND", "Where the nodes run.")] = defaults.CLUSTER,
     jobs: Annotated[int, value("N", "Number of parallel runs (default: 0, one per core).")] = 0,
     again: Annotated[bool, flag("--again", "Ignore stored results.")] = False,
-    store: Store = "store",
+    store: Store = defaults.STORE,
     scheduler: Scheduler = "",
 ) -> int:
     """Compare a system with and without each design pattern.
@@ -89,12 +90,12 @@ def pacelc(
     target: Annotated[str, typer.Argument(help="Target that supports registers, such as quorum_store, etcd or ./mydb.py.")],
     levels: Annotated[list[str], value("A,B", "Levels to measure; `given` uses only the -o options (default: all of the target's).")] = [],
     option: TargetOptions = [],
-    cluster: Annotated[str, value("KIND", "Where the nodes run: local or docker.")] = "local",
-    nodes: Annotated[int, value("N", "Number of nodes; the partition isolates a minority.")] = 3,
+    cluster: Annotated[str, value("KIND", "Where the nodes run: local or docker.")] = defaults.CLUSTER,
+    nodes: Annotated[int, value("N", "Number of nodes; the partition isolates a minority.")] = defaults.NODES,
     time_limit: Annotated[float, value("SECONDS", "Duration per level; the second half has the partition.")] = 16.0,
     delay: Annotated[float, value("MS", "One-way link delay, from 1 to 50, with a jitter of one third.")] = 20.0,
     seed: Seed = 0,
-    store: Store = "store",
+    store: Store = defaults.STORE,
     json: Json = False,
 ) -> int:
     """Measure the PACELC trade-offs of each consistency level.
@@ -132,7 +133,7 @@ def track(
     jobs: Jobs = 1,
     findings: Annotated[Path | None, value("DIR", "Directory of your own findings (default: the built-in findings).")] = None,
     figures: Annotated[Path | None, value("FILE", "Results file (default: track.jsonl in the store).")] = None,
-    store: Store = "store",
+    store: Store = defaults.STORE,
     scheduler: Scheduler = "",
 ) -> int:
     """Reproduce known anomalies of real systems.
@@ -165,7 +166,7 @@ def shrink(
     anomaly: Annotated[str, value("TYPE", "Anomaly to reproduce (default: the most severe).")] = "",
     for_: Annotated[str, value("DURATION", "Time limit, such as 90s or 2h; the smallest run so far is kept.", "--for")] = "30m",
     jobs: Jobs = 1,
-    store: Store = "store",
+    store: Store = defaults.STORE,
     scheduler: Scheduler = "",
     allow_code: AllowCode = False,
     yes: Yes = False,
@@ -195,12 +196,12 @@ def search(
     for_: Annotated[str, value("DURATION", "Duration of the search, such as 30m or 2h.", "--for")] = "1h",
     jobs: Jobs = 1,
     workload: Workload = "",
-    nodes: Annotated[int, value("N", "Number of nodes.")] = 3,
-    cluster: Annotated[str, value("KIND", "Where the nodes run: local or docker.")] = "local",
+    nodes: Annotated[int, value("N", "Number of nodes.")] = defaults.NODES,
+    cluster: Annotated[str, value("KIND", "Where the nodes run: local or docker.")] = defaults.CLUSTER,
     option: TargetOptions = [],
     seed: Annotated[int, value("N", "Random seed.")] = 1,
     name: Annotated[str, value("TEXT", "Name of the search in the store (default: the target's name).")] = "",
-    store: Store = "store",
+    store: Store = defaults.STORE,
     nemesis: Annotated[list[str], value("FAULTS", "Faults to try, such as partition,kill (default: all supported).", group=FAULTS)] = [],
     time_limit: Annotated[float, value("SECONDS", "Duration of the fault phase of each run.", group=FAULTS)] = 15.0,
     interval: Annotated[float, value("SECONDS", "Mean time between faults of one kind.", group=FAULTS)] = 5.0,
@@ -208,7 +209,7 @@ def search(
     crash_points: Annotated[
         bool, flag("--crash-points", "Instead, crash one node at each of its writes, syncs and renames.", FAULTS)
     ] = False,
-    rate: Rate = 200.0,
+    rate: Rate = defaults.RATE,
     concurrency: Annotated[str, value("N", "With --crash-points: number of clients.", group=LOAD)] = "1",
     workload_option: WorkloadOptions = [],
     consistency: Consistency = "",

@@ -1,6 +1,6 @@
 """Typer annotations for options that several commands share, so that `--json` or `--compose` means the same everywhere.
 
-Each command sets its own defaults.
+The defaults that a `Plan` has too are in core/defaults.py; each command sets the others.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ import typer
 
 from splitbrain.harness.cli.command_classes import Command, Group
 from splitbrain.harness.cli.shared_options import Store, flag, value
+from splitbrain.harness.core import defaults
 
 app = typer.Typer(cls=Group, no_args_is_help=True)
 Specs = Annotated[str, value("DIR", "Directory of your own specs, with a specs.toml (default: the built-in specs).")]
@@ -51,7 +52,7 @@ def spec_replay(
     position: Annotated[str, value("NAME", "Only this configuration (default: all that have a counterexample).")] = "",
     constant: Annotated[list[str], value("NAME=VALUE", "Constant of the spec, such as Writes=3; repeatable.", "-c", "--constant")] = [],
     specs: Specs = "",
-    store: Store = "store",
+    store: Store = defaults.STORE,
 ) -> int:
     """Replay a TLC counterexample on real nodes.
 

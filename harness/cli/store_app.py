@@ -9,6 +9,7 @@ import typer
 
 from splitbrain.harness.cli.command_classes import Command
 from splitbrain.harness.cli.shared_options import AllowCode, Details, Json, Store, value
+from splitbrain.harness.core import defaults
 
 app = typer.Typer()
 
@@ -19,7 +20,7 @@ def list_(
         str,
         typer.Argument(help="targets, workloads, faults, schedules, clusters, checkers, models, formats or runs (default: an overview)."),
     ] = "",
-    store: Store = "store",
+    store: Store = defaults.STORE,
 ) -> int:
     """List targets, workloads, faults, stored runs and more.
 
@@ -36,7 +37,7 @@ def list_(
 @app.command(cls=Command)
 def show(
     what: Annotated[str, typer.Argument(help="Run folder, run name or `latest`; or the name of a target or workload.")],
-    store: Store = "store",
+    store: Store = defaults.STORE,
     details: Details = False,
     json: Json = False,
     allow_code: AllowCode = False,
@@ -56,7 +57,7 @@ def show(
 
 @app.command(cls=Command)
 def serve(
-    store: Store = "store",
+    store: Store = defaults.STORE,
     host: Annotated[str, value("ADDRESS", "Address to listen on; any other than loopback lets others read the store.")] = "127.0.0.1",
     port: Annotated[int, value("N", "Port to listen on; 0 picks a free one.")] = 8321,
 ) -> int:

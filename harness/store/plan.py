@@ -18,8 +18,9 @@ from typing import Any
 import msgspec
 import tomli_w
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.cluster import Attach, Caps, Ssh
+from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.registry import Untrusted, split_file
 from splitbrain.harness.core.urls import strip_credentials
 from splitbrain.harness.store.files import replace_file
@@ -51,22 +52,22 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """The plan of one run. Durations are in seconds."""
 
     target: str
-    cluster: str = "local"
-    nodes: int = 3
+    cluster: str = defaults.CLUSTER
+    nodes: int = defaults.NODES
     workload: str = ""
     nemesis: list[str] = []
     schedule: str = ""
     own_faults: list[str] = []  # files with faults that the schedule may name; those of `nemesis` are added, for replays
-    interval: float = 10.0
-    rate: float = 200.0
-    concurrency: str = "2n"
-    time_limit: float = 30.0
-    healthy: float = 5.0
+    interval: float = defaults.INTERVAL
+    rate: float = defaults.RATE
+    concurrency: str = defaults.CONCURRENCY
+    time_limit: float = defaults.TIME_LIMIT
+    healthy: float = defaults.HEALTHY
     seed: int = 0
     consistency: str = ""
     promised: str = ""  # the model that the target promises for this run; `consistency` overrides it
-    op_timeout: float = 2.0
-    final_wait: float = 30.0  # how long final reads wait for replicas
+    op_timeout: float = defaults.OP_TIMEOUT
+    final_wait: float = defaults.FINAL_WAIT  # how long final reads wait for replicas
     steps: list[dict[str, Any]] = []  # for a directed run: replaces load and faults (harness/run/steps.py)
     crash: dict[str, Any] = {}  # for a run with one crash of a sweep: replaces load and faults (crashes.py)
     target_options: dict[str, Any] = {}
@@ -82,22 +83,22 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     api_server: str = ""  # this and the next are set by a run on pods, and a replay must find the same
     namespace_uid: str = ""
     urls: list[str] = []  # written to files without credentials
-    max_connections: int = Caps().connections
-    max_traffic: float = Caps().megabytes
+    max_connections: int = defaults.MAX_CONNECTIONS
+    max_traffic: float = defaults.MAX_TRAFFIC_MB
     ssh_hosts: list[str] = []
     ssh_user: str = ""
     ssh_key: str = ""
     ssh_jump: str = ""
     ssh_password: str = ""
     ssh_accept_new: bool = False
-    store: str = "store"
+    store: str = defaults.STORE
     keep: bool = False
     keep_data: bool = False
     offline: bool = False
     require_faults: bool = False
     stop_on_anomaly: bool = False
-    check_timeout: float = 120.0
-    check_memory_mb: int = 4096
+    check_timeout: float = defaults.CHECK_TIMEOUT
+    check_memory_mb: int = defaults.CHECK_MEMORY_MB
     admission: Admission = Admission()
 
     @property

@@ -4,8 +4,9 @@ import math
 from pathlib import Path
 
 import pytest
+import typer
 
-from splitbrain.harness.cli.app import main
+from splitbrain.harness.cli.app import app, main
 from splitbrain.harness.cli.commands.run_command import plan_from_options
 from splitbrain.harness.cli.options import parse_key_values
 from splitbrain.harness.core.env_options import resolve_secrets
@@ -203,3 +204,9 @@ def test_a_program_named_by_an_option_is_found_from_every_folder(tmp_path, monke
     plan = Plan("maelstrom", target_options={"bin": "./node", "args": "./none", "rate": 3})
     locate_files(plan)
     assert plan.target_options == {"bin": str(tmp_path / "node"), "args": "./none", "rate": 3}
+
+
+def test_the_defaults_of_run_are_those_of_a_plan():
+    declared = {parameter.name: parameter.default for parameter in typer.main.get_command(app).commands["run"].params}
+    plan = plan_from_options({**declared, "target": "quorum_store"}, set())
+    assert plan == Plan("quorum_store", seed=plan.seed)

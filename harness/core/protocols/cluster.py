@@ -15,6 +15,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.target import Node, Target
 
@@ -78,8 +79,8 @@ class Ssh(msgspec.Struct, frozen=True):
 class Caps(NamedTuple):
     """The limits on the clients of a run by URL: open connections, megabytes sent and received, and connections to one server (0: any)."""
 
-    connections: int = 50
-    megabytes: float = 200.0
+    connections: int = defaults.MAX_CONNECTIONS
+    megabytes: float = defaults.MAX_TRAFFIC_MB
     per_server: int = 0
 
 

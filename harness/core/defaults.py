@@ -1,0 +1,20 @@
+"""The defaults that the command line and a `Plan` share. Durations are in seconds.
+
+A stored plan omits the values that equal these, so changing one changes what stored runs mean. This module imports nothing, so that the
+commands can be declared without loading the code that runs them.
+"""
+
+STORE = "store"
+CLUSTER = "local"
+NODES = 3
+RATE = 200.0
+CONCURRENCY = "2n"
+OP_TIMEOUT = 2.0
+HEALTHY = 5.0
+TIME_LIMIT = 30.0
+INTERVAL = 10.0
+FINAL_WAIT = 30.0
+MAX_CONNECTIONS = 50
+MAX_TRAFFIC_MB = 200.0
+CHECK_TIMEOUT = 120.0
+CHECK_MEMORY_MB = 4096
