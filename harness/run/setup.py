@@ -15,6 +15,7 @@ from splitbrain.harness.core.protocols.capabilities import Directed, client_of, 
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Access, Target, get_failover_time, node_names
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.protocols.workload import Workload
@@ -65,20 +66,20 @@ class Setup(NamedTuple):
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
         """Return the driver of the plan's faults for these nodes. Raise UsageError for an impossible fault.
 
-        Keyword arguments are passed on to the driver. They hold what is known about the running cluster, such as its fault mechanisms.
+        Keyword arguments are fields of `ScheduleCluster`. They hold what is known about the running cluster, such as its fault mechanisms.
         """
         plan = self.plan
-        arguments = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
-        arguments["own"] = plan.own_faults
+        request = ScheduleRequest(
+            self.failover_s, plan.time_limit, plan.interval, plan.seed, plan.nemesis, plan.schedule, own=plan.own_faults
+        )
         if not plan.schedule and (sample_faults := getattr(self.target, "draw_faults", None)) is not None:
-            arguments["lines"], arguments["nemesis"] = sample_faults(
-                plan, nodes
-            )  # the target samples some faults itself, and leaves the rest
+            lines, nemesis = sample_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
+            request = request._replace(lines=lines, nemesis=nemesis)
         known.setdefault("elections", self.has_elections(len(nodes)))
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
             unpromised = {effect: Mechanism(effect, works=False, why=why) for effect, why in self.target.unpromised().items()}
             known["mechanisms"] = {**known["mechanisms"], **unpromised}
-        return find("schedules", "driver")(**arguments, failover_s=self.failover_s, time_limit_s=plan.time_limit, nodes=nodes, **known)
+        return find("schedules", "driver")(request, ScheduleCluster(nodes, **known))
 
     def client(self, access: Access) -> Any:
         """Create an unopened client of the target, with the methods that the workload calls."""

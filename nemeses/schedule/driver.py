@@ -14,13 +14,13 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
-from splitbrain.harness.core.aliases import Aliases
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.fault import Fault, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, list_point_effects
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
@@ -42,76 +42,55 @@ DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the defa
 class ScheduleDriver:
     """The schedule of one run. The constructor raises UsageError for an invalid fault, selector, time or condition.
 
-    Its less obvious arguments:
-
-        nemesis      the fault names from --nemesis; "default" or "all" means the default mix
-        schedule     the file or name from --schedule, or ""
-        lines        the schedule as data instead of a file (`splitbrain fault`)
-        mechanisms   the effects that the cluster supports, if already known; a mix leaves out the others
-        own          files with user-defined faults that the schedule may name
-        known        the user's own names for the nodes
-        members      how many of the nodes belong to the target; 0 means all
-        elections    whether the system elects a primary; if so, random schedules begin with a failover
-        services     services that do not run the target, but that random faults should hit too -> whether they may be stopped
-
     The attribute `asked` lists all faults of the schedule, and `loose` those that only a random mix or a search chose. `failover_hint` is
     advice for the user if the time limit is too short for a random schedule to provoke a failover.
     """
 
-    def __init__(
-        self,
-        *,
-        nemesis: Sequence[str],
-        schedule: str,
-        interval_s: float,
-        seed: int,
-        failover_s: float,
-        time_limit_s: float,
-        nodes: Sequence[str],
-        lines: Sequence[Mapping[str, Any]] = (),
-        mechanisms: Mapping[str, Mechanism] | None = None,
-        known: Sequence[Aliases] = (),
-        own: Sequence[str] = (),
-        members: int = 0,
-        elections: bool = False,
-        services: Mapping[str, bool] | None = None,
-    ) -> None:
-        self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
-        uses_default_mix = any(name in DEFAULT_MIX_NAMES for name in nemesis)
-        nemesis = [name for name in nemesis if name not in DEFAULT_MIX_NAMES]
-        instances = {
-            name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *(own if schedule else ()), *nemesis])
-        }
+    def __init__(self, request: ScheduleRequest, cluster: ScheduleCluster) -> None:
+        self.seed, self.time_limit_s, self.nodes = request.seed, request.time_limit_s, cluster.nodes
+        nemesis = [name for name in request.nemesis if name not in DEFAULT_MIX_NAMES]
+        own = request.own if request.schedule else ()
+        instances = {name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *own, *nemesis])}
         self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
         fault_names = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
-        availability = {name: _availability((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
-        impossible = frozenset(name for name, status in availability.items() if mechanisms is not None and not status["possible"])
-        context = ScheduleContext(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
-        # Start from a schedule file, lines given as data, or the default mix.
-        self.lines: list[Line] = []
-        if schedule:
-            self.lines = read_schedule(schedule_path(schedule), context)
-        elif lines:
-            self.lines = read_lines(lines, "", context)
-        self.is_shipped = bool(schedule) and schedule_path(schedule).parent == SHIPPED_FOLDER
-        self.recorded_calls = read_recorded_calls(schedule_path(schedule)) if schedule else ()
-        if uses_default_mix and not schedule:
-            self.lines = read_schedule(SHIPPED_FOLDER / "default.toml", context)
-        # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
-        if fault_names and not schedule:
-            opens_with = [kind for kind in fault_names if kind not in impossible] if elections and not self.lines else []
-            generated = generate_schedule(fault_names, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
-            generated = serialize_faults(generated, self.faults, time_limit_s) if (members or len(nodes)) == 1 else generated
-            self.lines += [_ensure_selection(line, members or len(nodes)) for line in generated]
-        self.lines = [_ensure_selection(line, members or len(nodes)) if line.loose and uses_default_mix else line for line in self.lines]
-        if not schedule and not lines:
-            kinds = [self.faults[kind] for kind in dict.fromkeys(line.fault for line in self.lines) if kind not in impossible]
-            self.lines += generate_service_lines(services or {}, kinds, interval_s, seed, failover_s, time_limit_s)
-        too_short = not schedule and not lines and time_limit_s < min_time_limit(failover_s)
-        self.failover_hint = f"--time-limit {math.ceil(min_time_limit(failover_s))} leaves time for one" if too_short else ""
+        path = schedule_path(request.schedule) if request.schedule else None
+        self.lines = self._build_lines(request, cluster, fault_names)
+        self.is_shipped = path is not None and path.parent == SHIPPED_FOLDER
+        self.recorded_calls = read_recorded_calls(path) if path else ()
+        needed_s = min_time_limit(request.failover_s)
+        too_short = not path and not request.lines and self.time_limit_s < needed_s
+        self.failover_hint = f"--time-limit {math.ceil(needed_s)} leaves time for one" if too_short else ""
         explicit = [line.fault for line in self.lines if not line.loose]
         self.asked: list[str] = list(dict.fromkeys([*fault_names, *explicit, *(line.fault for line in self.lines)]))
         self.loose = set(self.asked) - {*fault_names, *explicit}
+
+    def _build_lines(self, request: ScheduleRequest, cluster: ScheduleCluster, fault_names: Sequence[str]) -> list[Line]:
+        """Read the requested lines, and add random ones for `fault_names` and for the other services."""
+        faults, mechanisms, members = self.faults, cluster.mechanisms, cluster.members or len(self.nodes)
+        timing = (request.interval_s, self.seed, request.failover_s, self.time_limit_s)
+        impossible = frozenset(
+            name for name, fault in faults.items() if mechanisms is not None and not _availability(mechanisms.get(fault.effect))["possible"]
+        )
+        context = ScheduleContext(
+            faults, request.failover_s, self.time_limit_s, self.nodes, self.seed, impossible, cluster.known, cluster.elections
+        )
+        # Start from a schedule file, the default mix, or lines given as data.
+        uses_default_mix = any(name in DEFAULT_MIX_NAMES for name in request.nemesis)
+        if request.schedule or uses_default_mix:
+            lines = read_schedule(schedule_path(request.schedule) if request.schedule else SHIPPED_FOLDER / "default.toml", context)
+        else:
+            lines = read_lines(request.lines, "", context) if request.lines else []
+        # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
+        if fault_names and not request.schedule:
+            opens_with = [kind for kind in fault_names if kind not in impossible] if cluster.elections and not lines else []
+            generated = generate_schedule(fault_names, faults, *timing, self.nodes, opens_with)
+            generated = serialize_faults(generated, faults, self.time_limit_s) if members == 1 else generated
+            lines += [_ensure_selection(line, members) for line in generated]
+        lines = [_ensure_selection(line, members) if line.loose and uses_default_mix else line for line in lines]
+        if not request.schedule and not request.lines:
+            kinds = [faults[kind] for kind in dict.fromkeys(line.fault for line in lines) if kind not in impossible]
+            lines += generate_service_lines(cluster.services, kinds, *timing)
+        return lines
 
     @property
     def effects(self) -> frozenset[str]:

@@ -32,8 +32,8 @@ from splitbrain.harness.run.attached_load import FailureWatch
 from splitbrain.harness.run.url_runs import admit_series
 from splitbrain.harness.store.plan import Admission, Plan, format_plan, plan_from_mapping
 from splitbrain.harness.store.resolve import make_target
-from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.targets.preflight_errors import diagnose_no_answer
+from tests.nemeses.schedule_drivers import make_driver
 
 REACH = Survey(reaches=("the replica db2",), hidden=("triggers, without the privilege TRIGGER",))
 RISK = REACH._replace(risk="a subscriber may stop")
@@ -280,7 +280,7 @@ def test_configuration_is_called_existing_only_if_the_run_attached_and_replaced_
 
 def test_shipped_schedules_late_line_is_not_reported_by_its_number():
     def list_notes(time_limit_s, *lines):
-        driver = ScheduleDriver(nemesis=[], schedule="by-url", interval_s=10, seed=1, failover_s=1, time_limit_s=time_limit_s, nodes=["n1"])
+        driver = make_driver(nemesis=[], schedule="by-url", interval_s=10, seed=1, failover_s=1, time_limit_s=time_limit_s, nodes=["n1"])
         return {each["says"] for each in driver.idle([Op(0, 0, "nemesis:0", "invoke", "f", {"line": line}) for line in lines])}
 
     assert list_notes(6, 0, 1, 2) == set() and list_notes(1, 0, 1) == {"the fault clients did not fit into --time-limit 1"}

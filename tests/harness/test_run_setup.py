@@ -30,11 +30,13 @@ def test_promise_of_a_stored_plan_is_recomputed(tmp_path, chosen, then, expected
     assert again.plan.expected == expected
 
 
-def test_failover_time_learned_from_attached_containers_is_used():
+def test_failover_time_learned_from_attached_containers_is_used(tmp_path):
     setup = set_up(Plan("redis", cluster="docker", containers=["web-1"], nemesis=["kill"]))
     assert (setup.nodes, setup.effects) == ([], frozenset())
     setup.target.opt = {**setup.target.opt, "T": 7.0}
-    lines = setup.schedule(["n1", "n2"], lines=[{"fault": "pause", "at": "1s", "for": "2T"}]).lines
+    (tmp_path / "s.toml").write_text('[[line]]\nfault = "pause"\nat = "1s"\nfor = "2T"\n')
+    setup.plan.schedule = str(tmp_path / "s.toml")
+    lines = setup.schedule(["n1", "n2"]).lines
     assert setup.failover_s == 7.0 and lines[0].lasts == 14.0
 
 

@@ -14,9 +14,9 @@ from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
-from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 from testkit.nemeses.lab import Lab, needs_lab
+from tests.nemeses.schedule_drivers import make_driver
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -36,7 +36,7 @@ async def test_four_kinds_overlap_are_exercised_healed_recorded_and_replayed(lab
     plane = AgentBackend(lab, lambda *_: None, lambda line: None)
     await plane.open()
     plan = {"interval_s": 3.0, "seed": 5, "failover_s": 0.5, "time_limit_s": 6.0, "nodes": ["n1", "n2", "n3"]}
-    driver = ScheduleDriver(nemesis=KINDS, schedule="", **plan)
+    driver = make_driver(nemesis=KINDS, schedule="", **plan)
 
     async def no_primaries():
         return []
@@ -60,6 +60,6 @@ async def test_four_kinds_overlap_are_exercised_healed_recorded_and_replayed(lab
     assert lab.hears("n1") == {"2", "2v6", "3", "3v6"} and all(abs(lab.ask(n)["skew"]) < 2e6 for n in plan["nodes"])
     text = driver.recorded(ops, 0)
     (tmp_path / "schedule.toml").write_text(text)
-    again = ScheduleDriver(nemesis=[], schedule=str(tmp_path / "schedule.toml"), **plan)
+    again = make_driver(nemesis=[], schedule=str(tmp_path / "schedule.toml"), **plan)
     assert len(again.lines) == len(tomllib.loads(text)["line"]) == sum(each.in_place for each in intervals)
     await asyncio.sleep(0)

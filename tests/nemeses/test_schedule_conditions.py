@@ -11,9 +11,8 @@ from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
-from tests.nemeses.schedule_drivers import S
+from tests.nemeses.schedule_drivers import S, make_driver
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 
@@ -22,7 +21,7 @@ def driver(tmp_path, text, **changes):
     path = tmp_path / "schedule.toml"
     path.write_text(text)
     plan = {"nemesis": [], "interval_s": 10.0, "seed": 7, "failover_s": 2.0, "time_limit_s": 60.0, "nodes": NODES, **changes}
-    return ScheduleDriver(schedule=str(path), **plan)
+    return make_driver(schedule=str(path), **plan)
 
 
 def complete_op(op):
@@ -281,7 +280,7 @@ async def test_selectors_can_refer_to_earlier_lines_and_their_complement():
 def default_mix(seed=7, impossible=(), limit_s=120.0, failover_s=1.0):
     works = {effect: Mechanism(effect, "m", works=effect not in impossible, why="no") for effect in EFFECTS}
     plan = {"schedule": "", "interval_s": 10.0, "seed": seed, "failover_s": failover_s, "time_limit_s": limit_s, "nodes": NODES}
-    return ScheduleDriver(nemesis=["default"], mechanisms=works, **plan)
+    return make_driver(nemesis=["default"], mechanisms=works, **plan)
 
 
 EFFECTS = sorted({find("faults", name).effect for name in list_registered("faults")})

@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.harness.core.registry import find
+from tests.nemeses.schedule_drivers import make_driver
 
 pytestmark = pytest.mark.cluster
 
@@ -20,7 +20,7 @@ def lines(*raw):
     names = [node.name for node in NODES]
     frame = {"nemesis": [], "schedule": "", "interval_s": 1.0, "seed": 1, "failover_s": 1.0, "time_limit_s": 60.0, "nodes": names}
     given = [{"at": 0, "fault": "pause", **each} for each in raw]
-    return find("schedules", "driver")(lines=given, known=list_node_aliases(NODES), **frame).lines
+    return make_driver(lines=given, known=list_node_aliases(NODES), **frame).lines
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,8 @@ from splitbrain.harness.core.generators import any_of, clients, cycle, delay, li
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.schedule_file import schedule_path, shipped
-from tests.nemeses.schedule_drivers import S
+from tests.nemeses.schedule_drivers import S, make_driver
 
 HANDWRITTEN = sorted(set(shipped()) - {"default"})
 
@@ -17,7 +16,7 @@ HANDWRITTEN = sorted(set(shipped()) - {"default"})
 def driver(name, nodes=3, seed=7, **changes):
     names = [f"n{i + 1}" for i in range(nodes)]
     plan = {"interval_s": 10.0, "failover_s": 1.0, "time_limit_s": 60.0, "nodes": names, **changes}
-    return ScheduleDriver(nemesis=[], schedule=name, seed=seed, **plan)
+    return make_driver(nemesis=[], schedule=name, seed=seed, **plan)
 
 
 def simulate_schedule(made, facts=(), load=()):

@@ -5,15 +5,15 @@ from random import Random
 import pytest
 
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
+from tests.nemeses.schedule_drivers import make_driver
 
 ROLES = {"n1": "api", "n2": "api", "n3": "db", "n4": "db", "n5": "worker"}
 
 
 def make_lines(nemesis, services, schedule=""):
     times = {"interval_s": 10.0, "seed": 7, "failover_s": 2.0, "time_limit_s": 60.0}
-    return ScheduleDriver(nemesis=nemesis, schedule=schedule, nodes=list(ROLES), members=2, services=services, **times).lines
+    return make_driver(nemesis=nemesis, schedule=schedule, nodes=list(ROLES), members=2, services=services, **times).lines
 
 
 def make_view(seed=0):

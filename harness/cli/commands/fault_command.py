@@ -17,20 +17,11 @@ from splitbrain.harness.cli.options import check_seed, parse_duration_option, pa
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.registry import find, is_registered, list_registered
 from splitbrain.harness.store.plan import Plan, check_attach
 
 _FAILOVER_MULTIPLE = re.compile(r"\d\s*T\b")  # a duration in multiples of the failover time, such as "3T"
-# Placeholder arguments for a schedule driver that is built only to validate a line.
-PLACEHOLDER_DRIVER_ARGS: Mapping[str, Any] = {
-    "nemesis": [],
-    "schedule": "",
-    "interval_s": 1.0,
-    "seed": 1,
-    "failover_s": 1.0,
-    "time_limit_s": 1e6,
-    "nodes": [],
-}
 
 
 def fault_command(
@@ -95,7 +86,8 @@ def _build_schedule_line(kind: str, target: str, params: Mapping[str, Any]) -> d
         if isinstance(value, str) and _FAILOVER_MULTIPLE.search(value):
             raise UsageError(f"-p {key}={value}: the failover time T is unknown without a target", way_out="use seconds, such as 5s")
     line = {"fault": fault.name, **({"target": target} if target else {}), **params}
-    driver = find("schedules", "driver")(lines=[{**line, "at": 0}], **PLACEHOLDER_DRIVER_ARGS)  # rejects invalid values before any change
+    request = ScheduleRequest(failover_s=1.0, time_limit_s=1e6, lines=[{**line, "at": 0}])
+    driver = find("schedules", "driver")(request, ScheduleCluster())  # rejects invalid values before any change
     if driver.cuts_clients:
         message = "this fault affects only the clients of a run, and `splitbrain fault` starts none"
         raise UsageError(message, way_out=f"splitbrain run TARGET --nemesis {fault.name}, or a schedule")

@@ -30,6 +30,7 @@ from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, 
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target, node_names
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
@@ -162,8 +163,8 @@ class ManualFault:
             self.line["target"] = _resolve_node_names(self.requested_nodes, aliases, getattr(cluster, "left_out", ()))
         for pair in self.line.get("pairs") or ():  # their format has been checked before
             _resolve_node_names(pair, aliases, getattr(cluster, "left_out", ()))
-        driver_arguments = {"interval_s": 1.0, "seed": self.seed, "failover_s": ASSUMED_FAILOVER_S, "time_limit_s": 1e6, "nodes": names}
-        driver = find("schedules", "driver")(nemesis=[], schedule="", lines=[{**self.line, "at": 0}], known=aliases, **driver_arguments)
+        request = ScheduleRequest(ASSUMED_FAILOVER_S, time_limit_s=1e6, seed=self.seed, lines=[{**self.line, "at": 0}])
+        driver = find("schedules", "driver")(request, ScheduleCluster(names, known=aliases))
         kind = self.result.fault
         possible = driver.possible(await cluster.plane.mechanisms())[kind]
         if not possible["possible"]:

@@ -1,0 +1,48 @@
+"""What a command or a run passes to the schedule driver (nemeses/schedule/driver.py), which the harness finds through an entry point."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core import defaults
+from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+
+
+class ScheduleRequest(NamedTuple):
+    """The faults that were requested, and their timing.
+
+    nemesis   the fault names from --nemesis; "default" or "all" means the default mix
+    schedule  the file or name from --schedule, or ""
+    lines     the schedule as data instead of a file (`splitbrain fault`)
+    own       files with user-defined faults that the schedule may name
+    """
+
+    failover_s: float
+    time_limit_s: float
+    interval_s: float = defaults.INTERVAL
+    seed: int = 0
+    nemesis: Sequence[str] = ()
+    schedule: str = ""
+    lines: Sequence[Mapping[str, Any]] = ()
+    own: Sequence[str] = ()
+
+
+class ScheduleCluster(NamedTuple):
+    """What is known about the cluster so far.
+
+    nodes       the names of all nodes; empty if they are not known yet
+    mechanisms  the effects that the cluster supports, if already known; a mix leaves out the others
+    known       the user's own names for the nodes
+    members     how many of the nodes belong to the target; 0 means all
+    elections   whether the system elects a primary; if so, random schedules begin with a failover
+    services    services that do not run the target, but that random faults should hit too -> whether they may be stopped
+    """
+
+    nodes: Sequence[str] = ()
+    mechanisms: Mapping[str, Mechanism] | None = None
+    known: Sequence[Aliases] = ()
+    members: int = 0
+    elections: bool = False
+    services: Mapping[str, bool] = {}
