@@ -9,6 +9,7 @@ import pytest
 
 from splitbrain.harness.clusters import callers
 from splitbrain.harness.clusters.local.links import RelayLinks
+from splitbrain.harness.clusters.service_process import node_processes
 from splitbrain.harness.core.errors import SetupError
 from tests.harness.relay_nodes import NET, PORT, RUN, Nodes
 
@@ -75,7 +76,8 @@ async def test_address_in_use_gives_a_clear_error(links):
 
 
 def open_files(links):
-    return len(os.listdir(f"/proc/{links._process.pid}/fd"))
+    [relay] = node_processes(links._link._process.pid, "")  # the child of the heartbeat process
+    return len(os.listdir(f"/proc/{relay}/fd"))
 
 
 async def until(condition):

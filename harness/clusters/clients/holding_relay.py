@@ -98,7 +98,7 @@ class HoldingRelay:
         }
 
     def _apply(self) -> None:
-        self._relay.blocked = frozenset(link for pairs, _ in self._partitions.values() for link in self._expand(pairs))
+        self._relay.block(link for pairs, _ in self._partitions.values() for link in self._expand(pairs))
 
     def _expand(self, pairs: Iterable[Pair]) -> set[Pair]:
         """Return the relay's links for these pairs: one for the clients of each node, in place of all clients."""

@@ -7,17 +7,14 @@ closes.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import json
 import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.relay import PROBE_TIMEOUT_S
 from splitbrain.harness.clusters.relay_bypass import find_bypasses
 from splitbrain.harness.core.errors import LostError, SetupError
-
-ANSWER_LIMIT_S = 10.0
 
 
 class RelayLinks:
@@ -27,17 +24,14 @@ class RelayLinks:
 
     def __init__(self, run_id: str) -> None:
         self.run_id = run_id
-        self._process: asyncio.subprocess.Process | None = None
-        self._lock = asyncio.Lock()
-        self._serial = 0
+        self._link = AgentLink()
+        self._lock = asyncio.Lock()  # one command at a time, so that nothing changes a link while it is probed
         self._addresses: dict[str, str] = {}  # node -> the address of its relay
 
     async def open(self, nodes: Mapping[str, Mapping[str, Any]]) -> None:
         """Start the relays. Raise SetupError if a port is taken."""
         self._addresses = {node: place["relay"] for node, place in nodes.items()}
-        pipe = asyncio.subprocess.PIPE
-        argv = [sys.executable, "-I", "-m", "splitbrain.harness.clusters.relay", self.run_id]
-        self._process = await asyncio.create_subprocess_exec(*argv, stdin=pipe, stdout=pipe, start_new_session=True)
+        await self._link.start([sys.executable, "-I", "-m", "splitbrain.harness.clusters.relay", self.run_id])
         try:
             await self._request("open", nodes=nodes)
         except OSError as error:
@@ -45,19 +39,13 @@ class RelayLinks:
 
     async def _request(self, do: str, **fields: Any) -> Any:
         """Send one command and return its result. Raise OSError if it fails, and LostError if the relay process is gone."""
-        async with self._lock:
-            assert self._process is not None and self._process.stdin is not None and self._process.stdout is not None
-            self._serial += 1
-            line = b""
-            with contextlib.suppress(OSError, TimeoutError):
-                self._process.stdin.write(json.dumps({"id": self._serial, "do": do, **fields}).encode() + b"\n")
-                line = await asyncio.wait_for(self._process.stdout.readline(), ANSWER_LIMIT_S)
-        if not line:
-            raise LostError("the relays between the nodes have exited", "no partition is in effect any more", "run again")
-        answer = json.loads(line)
-        if "error" in answer:
-            raise OSError(answer["error"])
-        return answer["ok"]
+        try:
+            async with self._lock:
+                return await self._link.call(do, **fields)
+        except AgentError as error:
+            raise OSError(str(error)) from error
+        except AgentGone as error:
+            raise LostError("the relays between the nodes have exited", "no partition is in effect any more", "run again") from error
 
     async def set_cut(self, pairs: Sequence[tuple[str, str]]) -> None:
         """Replace the set of blocked (source, destination) pairs."""
@@ -96,10 +84,4 @@ class RelayLinks:
 
     async def close(self) -> None:
         """Stop the relay process."""
-        if self._process is not None and self._process.stdin is not None:
-            self._process.stdin.close()
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._process.wait(), 2.0)
-                return
-            self._process.kill()
-            await self._process.wait()
+        await self._link.close()

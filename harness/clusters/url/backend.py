@@ -132,7 +132,7 @@ class UrlBackend:
                     blocked.add(link)
                 else:
                     delays[link] = {name: value + delays.get(link, {}).get(name, 0.0) for name, value in quality.items()}
-        self._relay.blocked = frozenset(blocked)
+        self._relay.block(blocked)
         self._relay.shaper.set(delays)
 
     def _expand(self, pairs: Iterable[Pair]) -> set[Pair]:
