@@ -78,10 +78,9 @@ def matrix(
         splitbrain matrix quorum_store --seeds 0    # show stored results
     """
     from splitbrain.harness.cli.commands.matrix_command import matrix_command
-    from splitbrain.harness.compiled.parallel import count_cores
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    with use_scheduler(scheduler, jobs or count_cores(), follow=not jobs) as remote_slots:
+    with use_scheduler(scheduler, follow=not jobs) as remote_slots:
         return matrix_command(target, pattern, seeds, first_seed, cluster, ",".join(sides), store, again, jobs or remote_slots)
 
 
@@ -151,7 +150,7 @@ def track(
     from splitbrain.harness.experiments.machines import use_scheduler
 
     folder = findings or find("findings", "shipped")
-    with use_scheduler(scheduler, jobs):
+    with use_scheduler(scheduler):
         return track_command(
             names or [],
             folder,
@@ -185,7 +184,7 @@ def shrink(
     from splitbrain.harness.cli.commands.shrink_command import ShrinkOptions, shrink_command
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    with use_scheduler(scheduler, jobs):
+    with use_scheduler(scheduler):
         return shrink_command(run, ShrinkOptions(anomaly, for_, jobs, store, allow_code, urls or (), yes, scheduler))
 
 
@@ -248,5 +247,5 @@ def search(
     from splitbrain.harness.cli.commands.search_command import SearchOptions, search_command
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    with use_scheduler(scheduler, jobs):
+    with use_scheduler(scheduler):
         return search_command(given, SearchOptions(for_, jobs, name, random, shrink, stop_on_anomaly, allow_code=allow_code))

@@ -27,7 +27,6 @@ from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.experiments import batch
 from splitbrain.harness.experiments.batch import ChildResult
-from splitbrain.harness.experiments.local_workers import local_workers
 from splitbrain.harness.experiments.parcel import Parcel
 from splitbrain.harness.store.provenance import adopt_run
 
@@ -48,17 +47,16 @@ class WorkerResult(NamedTuple):
 
 
 @contextlib.contextmanager
-def use_scheduler(address: str, jobs: int = 1, follow: bool = True) -> Iterator[int]:
+def use_scheduler(address: str, follow: bool = True) -> Iterator[int]:
     """Execute runs on this scheduler's workers while the context is active, and yield how many can run at once.
 
     With `follow`, the number of parallel runs follows the workers as they come and go (`batch.count_parallel_runs`).
 
-    Without an address, yield 0 and execute runs on this machine, through a local Dask cluster if `jobs` is more than 1. Raise UsageError if
-    Dask is missing, the cluster is unreachable, or its workers lack Splitbrain.
+    Without an address, yield 0 and execute runs on this machine. Raise UsageError if Dask is missing, the cluster is unreachable, or its
+    workers lack Splitbrain.
     """
     if not address:
-        with local_workers(jobs) if jobs > 1 else contextlib.nullcontext():
-            yield 0
+        yield 0
         return
     try:
         from distributed import Client

@@ -2,12 +2,10 @@
 
 import json
 import socket
-import ssl
 import subprocess
 import sys
 import threading
 import tomllib
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -150,35 +148,17 @@ def list_listening_addresses():
     return {each.laddr for each in psutil.Process().net_connections() if each.status == psutil.CONN_LISTEN}
 
 
-def read_without_certificate(port):
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    try:
-        with context.wrap_socket(socket.create_connection(("127.0.0.1", port), timeout=30)) as stranger:
-            return stranger.recv(1)
-    except (ssl.SSLError, ConnectionError):
-        return b""
-
-
-def test_local_dask_cluster_listens_on_loopback_and_requires_a_certificate(monkeypatch):
-    from distributed import get_worker
-
-    before, both = list_listening_addresses(), threading.Barrier(2, timeout=30)
+def test_parallel_runs_on_this_machine_open_no_port(monkeypatch):
+    before, both, during = list_listening_addresses(), threading.Barrier(2, timeout=30), []
 
     def start(command, cwd):
         both.wait()
-        schedulers.append(get_worker().scheduler.address)
+        during.append(list_listening_addresses())
 
-    schedulers = []
     monkeypatch.setattr(batch._children, "start", start)
-    with use_scheduler("", jobs=2), ThreadPoolExecutor(2) as pool:
-        assert list_listening_addresses() == before, "it starts with the first run"
-        assert [ended.says for ended in pool.map(batch.run_arguments, [["a"], ["b"]], [30, 30])] == ["interrupted before it began"] * 2
-        assert {address.ip for address in list_listening_addresses() - before} == {"127.0.0.1"}
-        assert schedulers[0].startswith("tls://127.0.0.1:")
-        port = int(schedulers[0].rpartition(":")[2])
-        assert read_without_certificate(port) == b""
-    assert wait_until_false(lambda: list_listening_addresses() != before, 10)
+    with use_scheduler(""):
+        batch.run_in_parallel([lambda: batch.run_arguments(["a"], 30)] * 2, jobs=2)
+    assert during == [before, before]
 
 
 def start_dask(*words):
