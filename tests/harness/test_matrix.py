@@ -247,6 +247,6 @@ def test_interrupted_matrix_prints_how_to_resume(monkeypatch, capsys, tmp_path, 
     def interrupted(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("splitbrain.harness.cli.commands.matrix_command._run_missing", interrupted)
+    monkeypatch.setattr("splitbrain.harness.cli.commands.resumable.run_in_parallel", interrupted)
     assert main(["matrix", "quorum_store", "--store", str(tmp_path), *more]) == 130
     assert says in capsys.readouterr().err

@@ -6,19 +6,18 @@ interrupted matrix can be resumed and `--seeds` adds to earlier results.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.cli.commands.resumable import Series, print_cells
 from splitbrain.harness.cli.options import check_seed
 from splitbrain.harness.compiled.parallel import count_cores
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, UsageError
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
-from splitbrain.harness.experiments.batch import count_parallel_runs, forward_signals, raise_if_refused, run_in_parallel
+from splitbrain.harness.core.errors import EXIT_UNKNOWN, UsageError
+from splitbrain.harness.experiments.batch import count_parallel_runs
 from splitbrain.harness.experiments.matrix import SIDES, SINGLE_RUN_SIDES, Row, read_matrix_rows
-from splitbrain.harness.experiments.matrix_results import Measurement, keep, measure_side, read_measurements, replace
+from splitbrain.harness.experiments.matrix_results import Measurement, measure_side, read_measurements, replace
 from splitbrain.harness.experiments.matrix_table import (
     COLUMNS,
     find_unfair_pairs,
@@ -29,9 +28,7 @@ from splitbrain.harness.experiments.matrix_table import (
     is_as_expected,
 )
 from splitbrain.harness.experiments.matrix_view import MatrixView
-from splitbrain.harness.experiments.result_rows import find_stored_folder
 from splitbrain.harness.store.resolve import load_cluster_class, make_target
-from splitbrain.harness.store.runs import report_write_errors
 
 
 class MatrixOptions(NamedTuple):
@@ -76,46 +73,28 @@ def matrix_command(
         raise UsageError(f"{pattern or target} has no side {' or '.join(requested_sides)}", way_out=f"--sides {','.join(rows[0].sides)}")
     measurements = read_measurements(path, all_rows)
     options = MatrixOptions(range(first_seed, first_seed + seeds), requested_sides, cluster, store, jobs or count_cores())
+    patterns = {row.pattern for row in rows}
     if again:
-        patterns = {row.pattern for row in rows}
         measurements = [
             f
             for f in measurements
             if not (f.pattern in patterns and f.side in requested_sides and f.seed in options.seeds and f.cluster == cluster)
         ]
         replace(path, measurements)
-    _write_page(path, target_class.name, all_rows, measurements)  # before any run, to detect an unwritable folder early
-    try:
-        failed = _run_missing(rows, measurements, options, path)
-    except KeyboardInterrupt:
-        _write_page(path, target_class.name, all_rows, measurements)
-        next_command = "the same command without --again" if again else "the same command"
-        print(f"interrupted; the results so far are in {path}, and {next_command} resumes from there", file=sys.stderr)
-        return EXIT_INTERRUPTED
+    series = Series(path, measurements, lambda: format_matrix_page(target_class.name, all_rows, measurements))
+    if not _run_missing(rows, series, options):
+        return series.report_interruption("the same command without --again" if again else "the same command")
     on_cluster = [measurement for measurement in measurements if measurement.cluster == cluster]
     _print_table(rows, on_cluster)
-    _write_page(path, target_class.name, all_rows, measurements)
-    _print_undecided([each for each in (*on_cluster, *failed) if any(each.pattern == row.pattern for row in rows)], store)
-    return {True: EXIT_UNKNOWN if failed else 0, False: 1, None: EXIT_UNKNOWN}[is_as_expected(rows, on_cluster, requested_sides)]
+    series.print_undecided(lambda each: each.cluster == cluster and each.pattern in patterns, store)
+    return {True: EXIT_UNKNOWN if series.failed else 0, False: 1, None: EXIT_UNKNOWN}[is_as_expected(rows, on_cluster, requested_sides)]
 
 
-def _print_undecided(measurements: Sequence[Measurement], store: str) -> None:
-    undecided = [Undecided(each.says, find_stored_folder(store, each.run)) for each in measurements if each.valid not in (True, False)]
-    if undecided:
-        print(describe_undecided(undecided, len(measurements)))
-
-
-def _write_page(path: Path, target: str, rows: Sequence[Row], measurements: Sequence[Measurement]) -> None:
-    with report_write_errors(path.parent, "the results of finished runs are kept"):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.with_suffix(".md").write_text(format_matrix_page(target, rows, measurements))
-
-
-def _run_missing(rows: Sequence[Row], measurements: list[Measurement], options: MatrixOptions, path: Path) -> list[Measurement]:
-    """Execute the missing runs in parallel and store each result. Return those without results. After an interrupt, the runs heal first."""
+def _run_missing(rows: Sequence[Row], series: Series[Measurement], options: MatrixOptions) -> bool:
+    """Execute the missing runs, and show their progress. Return False if interrupted."""
 
     def is_missing(row: Row, side: str, seed: int) -> bool:
-        matching = [f for f in measurements if (f.pattern, f.side, f.cluster) == (row.pattern, side, options.cluster)]
+        matching = [f for f in series.stored if (f.pattern, f.side, f.cluster) == (row.pattern, side, options.cluster)]
         return not any(f.seed == seed or (side in SINGLE_RUN_SIDES and f.promised) for f in matching)
 
     def run_one(row: Row, side: str, seed: int) -> None:
@@ -123,50 +102,31 @@ def _run_missing(rows: Sequence[Row], measurements: list[Measurement], options: 
         if is_missing(row, side, seed):  # an earlier seed may have completed a side that needs one run
             view.on_start(row, side)
             measurement = measure_side(row, side, seed, options.store, options.cluster, count_parallel_runs(options.jobs))
-            if measurement.exit_code == EXIT_INTERRUPTED:
-                raise KeyboardInterrupt
-            if measurement.valid is not None:
-                keep(path, measurement)
-                measurements.append(measurement)
-                with_verdict.append(measurement)
-            else:
-                if not with_verdict:
-                    raise_if_refused(measurement.exit_code, measurement.says, f"{row.pattern}, {side}")
-                failed.append(measurement)
+            series.add(measurement, f"{row.pattern}, {side}")
         view.on_end(row, side, measurement)
 
     todo = [(row, side, seed) for seed in options.seeds for row in rows for side in row.sides if side in options.sides]
     todo = [job for job in todo if is_missing(*job)]
     for job in todo:  # report a mistake in any row before the first run
         make_target(job[0].build_plan(job[1], job[2], options.store, options.cluster))
-    view = MatrixView(rows, measurements, len(todo), options.jobs)
-    with_verdict: list[Measurement] = []
-    failed: list[Measurement] = []
-    with forward_signals(), view.display():
-        run_in_parallel([partial(run_one, *job) for job in todo], options.jobs)
-    return failed
+    view = MatrixView(rows, series.stored, len(todo), options.jobs)
+    with view.display():
+        return series.run([partial(run_one, *job) for job in todo], options.jobs)
 
 
 def _print_table(rows: Sequence[Row], measurements: Sequence[Measurement]) -> None:
-    """Print each row as several lines, because seven columns are too wide for a terminal."""
     from rich.console import Console
     from rich.markup import escape
-    from rich.table import Table
 
-    console = Console()
     for row in rows:
-        text = format_matrix_row(row, measurements)
-        console.print(f"\n[bold]{text.pop('pattern')}[/]", highlight=False)
-        table = Table(box=None, pad_edge=False, show_header=False)
-        table.add_column(style="dim", no_wrap=True)
-        table.add_column()
+        text, cells = format_matrix_row(row, measurements), []
+        heading = f"[bold]{text.pop('pattern')}[/]"
         for name, cell in text.items():
-            table.add_row(f"  {COLUMNS[name]}", cell)
+            cells.append((COLUMNS[name], cell))
             if name == "off" and (witness_run := find_witness_run(row, measurements)):
-                table.add_row("  witness", escape(f"seed {witness_run.seed}: {witness_run.witness}"))
+                cells.append(("witness", escape(f"seed {witness_run.seed}: {witness_run.witness}")))
         if differences := find_unfair_pairs(row, measurements):
-            table.add_row(
-                "  faults differ", f"{'; '.join(differences)} (rerun with --pattern '{row.pattern}' --first-seed SEED --seeds 1 --again)"
-            )
-        console.print(table, highlight=False)
-    console.print(f"\n{format_matrix_conditions(measurements)}", highlight=False)
+            rerun = f"--pattern '{row.pattern}' --first-seed SEED --seeds 1 --again"
+            cells.append(("faults differ", f"{'; '.join(differences)} (rerun with {rerun})"))
+        print_cells(heading, cells)
+    Console().print(f"\n{format_matrix_conditions(measurements)}", highlight=False)
