@@ -1,4 +1,4 @@
-"""The project's own lint rules: no import cycle between files, the length of files and functions, and module docstrings.
+"""The project's own lint rules: no import cycles, the length of files and functions, and module docstrings.
 
 `./dev lint` calls this. The layers of packages are checked by import-linter, from pyproject.toml.
 """
@@ -27,6 +27,10 @@ OVER_THE_LIMIT = {  # only their comments and docstrings put these over it; they
 LABELS = {  # files of a kind open with the same labels: people compare them at a glance
     "fault": (r"class \w+:\n(?:.*\n)*?    effect: ClassVar", ("Breaks", "Kinds", "Mechanism", "Proof", "Undone by", "Cannot reach")),
 }
+# `import_module` hides an import from the search for cycles. In checkers/, only these files may use it on our own modules.
+IMPORT_BY_NAME = ("checkers/__init__.py", "checkers/objects/models/__init__.py", "checkers/samples.py", "checkers/verification/builtin.py")
+HIDDEN_IMPORT = re.compile(r'\b(import_module|__import__)\((?!"numpy")')
+ARRAYS_IMPORT = re.compile(r'\btake_(?:sample|excerpt)\("(\w+)"')  # checkers/samples.py then imports that package's `arrays`
 FORBIDDEN = re.compile(r"\b(TODO|FIXME|XXX)\b|(^|[^A-Za-z0-9_.])/(work|farm)/")
 
 
@@ -51,6 +55,8 @@ def find_problems(path: Path) -> list[str]:
     for number, line in enumerate(text.splitlines(), 1):
         if where.parts[0] != ".ci" and FORBIDDEN.search(line):
             found.append(f"{where}:{number}: left open, or a path of one machine: {line.strip()[:80]}")
+        if where.parts[0] == "checkers" and str(where) not in IMPORT_BY_NAME and HIDDEN_IMPORT.search(line):
+            found.append(f"{where}:{number}: use an import statement, so that cycles are found")
     if where.parts[0] == "nemeses" and re.search(LABELS["fault"][0], text):
         missing = [label for label in LABELS["fault"][1] if f"\n{label} " not in opening]
         if missing:
@@ -81,18 +87,28 @@ def _find_unprefixed_import(node: ast.Import | ast.ImportFrom) -> str:
 
 
 def find_import_cycle(files: list[Path]) -> list[str]:
-    """Return a cycle of files that import each other, if there is one. Imports inside functions or only for types count too."""
+    """Return a cycle of files, or of packages in checkers/, that import each other. Imports inside functions or for types count too."""
     ours = {f"splitbrain.{'.'.join(path.relative_to(TOP).with_suffix('').parts)}".removesuffix(".__init__"): path for path in files}
+    by_file = {name: _find_imports(name, path, ours) for name, path in ours.items()}
+    by_package: dict[str, set[str]] = {}
+    for name, used in by_file.items():
+        by_package.setdefault(_get_package(name), set()).update({_get_package(other) for other in used} - {_get_package(name)})
     try:
-        TopologicalSorter({name: _find_imports(name, path, ours) for name, path in ours.items()}).prepare()
+        for graph in (by_file, by_package):
+            TopologicalSorter(graph).prepare()
     except CycleError as error:
         return [f"import each other in a circle: {' <- '.join(error.args[1])}"]
     return []
 
 
+def _get_package(module: str) -> str:
+    """Return the package in checkers/ that a module belongs to. Any other module stands for itself."""
+    return ".".join(module.split(".")[:3]) if module.startswith("splitbrain.checkers.") else module
+
+
 def _find_imports(name: str, path: Path, ours: dict[str, Path]) -> set[str]:
     """Return the modules of this project that a file imports."""
-    used: set[str] = set()
+    used = {f"splitbrain.checkers.{package}.arrays" for package in ARRAYS_IMPORT.findall(path.read_text())}
     for node in _read(path)[1]:
         if isinstance(node, ast.Import):
             used |= {alias.name for alias in node.names}

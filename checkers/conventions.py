@@ -21,6 +21,7 @@ from splitbrain.harness.check.protocol import Otherwise
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.arrays import shapes
 from splitbrain.harness.history.arrays.codes import number_codes
 from splitbrain.harness.history.arrays.columns import NULL, TYPES
 from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
@@ -35,6 +36,9 @@ NIL_CHOICES = ("value", "unknown")
 NIL_HELP = "meaning of a null read: value (it returned null; default) or unknown (result not recorded, as in Knossos)"
 BLOCK_OPS = 4096  # ops processed at a time
 READS = frozenset({"read", "get"})
+# The shapes of a read, a write and a cas: without keys, with Jepsen's tuples, and with {"key": k, "value": v}.
+UNKEYED, TUPLES = (shapes.ATOM, shapes.ATOM, shapes.PAIR), (shapes.PAIR, shapes.PAIR, shapes.NESTED)
+NAMED = (shapes.KEYED, shapes.KEYED, shapes.KEYED_PAIR)
 _NIL_UNKNOWN_HINT = Otherwise(
     {"nil": "unknown"}, "assumes that a null read really returned null; if its result was not recorded: -o nil=unknown"
 )
@@ -164,14 +168,13 @@ def _find_candidates_in_table(
     """
     import numpy as np
 
-    from splitbrain.checkers.linearizable.fast import NAMED, ROLES, TUPLES, UNKEYED
-
     form = NAMED if table.shapes <= set(NAMED) else TUPLES if keyed else UNKEYED
     lines = slice(0, max(first_reads.values(), default=0))
     kind, is_read, is_cas = table.kind[lines], table.named(*READS)[lines], table.named("cas")[lines]
     writes = (kind == TYPES.index(INVOKE)) & ~is_read & (table.process[lines] >= 0)
     reads = (kind == TYPES.index(OK)) & (is_read | is_cas)
-    if not set(table.fs) <= ROLES.keys() or ((writes | reads) & (table.shape[lines] != np.where(is_cas, form[2], form[0]))).any():
+    has_other_shape = table.shape[lines] != np.where(is_cas, form[2], form[0])
+    if not set(table.fs) <= {*READS, "write", "put", "cas"} or ((writes | reads) & has_other_shape).any():
         return None
 
     def match(code: int, *, written: bool) -> Any:

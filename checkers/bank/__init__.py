@@ -18,6 +18,8 @@ from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 
+UNEXPECTED, NIL, TOTAL, NEGATIVE = "unexpected-key", "nil-balance", "wrong-total", "negative-value"
+
 
 def _gives_balances(seen: Seen) -> bool:
     """Return whether the history has only reads, each of which returns a number for every account."""

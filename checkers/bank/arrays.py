@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.checkers.act_arrays import MAX_ADDEND, ActArrays, Ints, count, find_first, mark_changes, read_act_arrays, reduce_by_group
-from splitbrain.checkers.bank.checker import NEGATIVE, NIL, TOTAL, UNEXPECTED, Bank
+from splitbrain.checkers.bank import NEGATIVE, NIL, TOTAL, UNEXPECTED
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.history.arrays.codes import NULL, number_codes
 from splitbrain.harness.history.history import History
@@ -24,23 +24,23 @@ class _Reads(NamedTuple):
     debt: Ints
 
 
-def select_sample(history: History, bank: Bank) -> Sample | None:
+def select_sample(history: History, accounts: frozenset[str] | None, total: int | None, allows_debt: bool) -> Sample | None:
     """Return the sample, or None unless each successful read is a map of small integers and nulls."""
-    if (acts := read_act_arrays(history, "transfer", "read")) is None or abs(bank.total or 0) >= MAX_ADDEND:
+    if (acts := read_act_arrays(history, "transfer", "read")) is None or abs(total or 0) >= MAX_ADDEND:
         return None
     numbers = np.flatnonzero(acts.named("read") & acts.ok)
     numbers = numbers[np.argsort(acts.done[numbers], kind="stable")]
-    if not len(numbers) or (reads := _measure_reads(acts, numbers, bank.accounts)) is None:
+    if not len(numbers) or (reads := _measure_reads(acts, numbers, accounts)) is None:
         return None
     complete = np.flatnonzero(reads.nulls == 0)
     totals = reads.total[complete]
-    total = bank.total if bank.total is not None else totals[0] if len(totals) else 0
+    expected = total if total is not None else totals[0] if len(totals) else 0
     # The first complete read is the reference. The extremes also show whether any total is not 0.
     chosen = [np.zeros(1, np.int64), complete[:1], complete[[totals.argmin(), totals.argmax()] if len(totals) else []]]
     has_other_accounts = (reads.new > 0) | (reads.size != reads.size[0])
     chosen += [find_first(mask, 1) for mask in (has_other_accounts, reads.size > 0, (reads.total != 0) | (reads.debt > 0))]
-    forbids_debt = not bank.negative and bool(totals.any())
-    severities = {UNEXPECTED: reads.unexpected, NIL: reads.nulls, TOTAL: abs(reads.total - total), NEGATIVE: reads.debt * forbids_debt}
+    forbids_debt = not allows_debt and bool(totals.any())
+    severities = {UNEXPECTED: reads.unexpected, NIL: reads.nulls, TOTAL: abs(reads.total - expected), NEGATIVE: reads.debt * forbids_debt}
     counts, sound = {}, np.ones(len(numbers), np.bool_)
     for type_, severity in severities.items():  # a read counts only for the first rule that it violates
         wrong = sound & (severity > 0)

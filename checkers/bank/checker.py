@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
+from splitbrain.checkers.bank import NEGATIVE, NIL, TOTAL, UNEXPECTED
 from splitbrain.checkers.findings import Findings
 from splitbrain.checkers.samples import take_sample
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
@@ -16,7 +17,6 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
-UNEXPECTED, NIL, TOTAL, NEGATIVE = "unexpected-key", "nil-balance", "wrong-total", "negative-value"
 SEVERITY = (UNEXPECTED, NIL, TOTAL, NEGATIVE)
 SKEW_MODELS = ("consistent-view", "parallel-snapshot-isolation")
 RULES_OUT: dict[str, Sequence[str]] = {UNEXPECTED: (), NIL: (), TOTAL: SKEW_MODELS, NEGATIVE: SKEW_MODELS}
@@ -55,7 +55,7 @@ class Bank:
         """
         outcomes = {"ok": 0, "fail": 0, "info": 0}
         reads: list[Act] = []
-        sample = take_sample("bank", history, self)
+        sample = take_sample("bank", history, self.accounts, self.total, self.negative)
         for act in list_acts(sample.history):
             if act.f == "transfer":
                 outcomes[act.outcome] += 1

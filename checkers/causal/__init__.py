@@ -20,6 +20,7 @@ from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
+OPS = ("read-init", "read", "write")
 MEANS = {
     "causal-link": "an operation took effect without the one that it depends on",
     "causal-write": "a write took effect without what its client had seen before",

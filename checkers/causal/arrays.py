@@ -9,7 +9,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.checkers.act_arrays import count, find_run_starts, mark_changes, sum_before
-from splitbrain.checkers.causal.checker import OPS
+from splitbrain.checkers.causal import OPS
 from splitbrain.checkers.keyed_arrays import number_pairs, read_keyed_acts
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.history.arrays.codes import MISSING

@@ -8,6 +8,7 @@ from typing import ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
+from splitbrain.checkers.causal import OPS
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_hashable, to_json_value
@@ -18,7 +19,6 @@ from splitbrain.harness.history.history import History
 
 LINK, WRITE, READ = "causal-link", "causal-write", "causal-read"
 MODELS, SINGLE_PROCESS_MODELS = ("causal",), ("PRAM",)
-OPS = ("read-init", "read", "write")
 
 
 class State(NamedTuple):

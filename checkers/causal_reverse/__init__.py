@@ -16,6 +16,7 @@ from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
+REVERSE, PHANTOM = "causal-reverse", "phantom-element"
 MODELS = {
     "causal-reverse": Model(
         "strict-serializable",

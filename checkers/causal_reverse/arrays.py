@@ -22,7 +22,7 @@ from splitbrain.checkers.act_arrays import (
     reduce_by_group,
     sum_before,
 )
-from splitbrain.checkers.causal_reverse.checker import PHANTOM, REVERSE
+from splitbrain.checkers.causal_reverse import PHANTOM, REVERSE
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import NULL, is_scalar, number_codes

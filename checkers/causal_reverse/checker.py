@@ -9,6 +9,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
+from splitbrain.checkers.causal_reverse import PHANTOM, REVERSE
 from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
@@ -16,8 +17,6 @@ from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
-
-REVERSE, PHANTOM = "causal-reverse", "phantom-element"
 
 
 class Rows:

@@ -23,6 +23,7 @@ from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
+OUTSIDE, BACKWARDS, IMPOSSIBLE = "counter-out-of-bounds", "counter-went-back", "impossible-value"
 MEANS = {
     "counter-out-of-bounds": "a counter read returned a value that the adds cannot explain",
     "counter-went-back": "a grow-only counter decreased",

@@ -25,7 +25,7 @@ from splitbrain.checkers.act_arrays import (
     reduce_by_group,
     sum_before,
 )
-from splitbrain.checkers.counter.checker import BACKWARDS, IMPOSSIBLE, OUTSIDE
+from splitbrain.checkers.counter import BACKWARDS, IMPOSSIBLE, OUTSIDE
 from splitbrain.checkers.counter.minimum import MinimumTracker
 from splitbrain.checkers.final_reads import is_eventual
 from splitbrain.checkers.samples import Sample

@@ -17,6 +17,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error, require_int
+from splitbrain.checkers.counter import BACKWARDS, IMPOSSIBLE, OUTSIDE
 from splitbrain.checkers.counter.minimum import MinimumTracker
 from splitbrain.checkers.final_reads import PAUSE_NS, find_final_reads, is_eventual
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
@@ -30,7 +31,6 @@ from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
-OUTSIDE, BACKWARDS, IMPOSSIBLE = "counter-out-of-bounds", "counter-went-back", "impossible-value"
 LINEARIZABLE = ("linearizable",)
 NIL = object()  # stored as the argument of a read that found no counter
 

@@ -12,6 +12,7 @@ from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
+WRONG = "wrong-echo"
 MODELS = {"echo": Model("linearizable", [CheckerSpec("echo")], own=frozenset({"echo"}), reads=frozenset({"echo"}), reads_alone=True)}
 MEANS = {"wrong-echo": "a node's echo differed from the request"}
 

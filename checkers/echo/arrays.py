@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.checkers.act_arrays import count, find_first, read_act_arrays
-from splitbrain.checkers.echo.checker import WRONG
+from splitbrain.checkers.echo import WRONG
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.history.history import History
 

@@ -7,14 +7,13 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
+from splitbrain.checkers.echo import WRONG
 from splitbrain.checkers.findings import Findings
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
-
-WRONG = "wrong-echo"
 
 
 class Echo:

@@ -47,4 +47,4 @@ MODELS = {
     ),
 }
 
-__getattr__ = lazy_getattr(__name__, LinearizableRegister="checker", verify_witness="verifier")
+__getattr__ = lazy_getattr(__name__, verify_witness="verifier")

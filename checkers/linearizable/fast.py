@@ -17,6 +17,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.conventions import NAMED, TUPLES, UNKEYED
 from splitbrain.checkers.linearizable import kernels
 from splitbrain.checkers.linearizable.compiled import OpArrays, search_in_threads
 from splitbrain.checkers.linearizable.depth_first import FOR_ZONES, INVALID, UNDECIDED, VALID
@@ -30,9 +31,6 @@ from splitbrain.harness.history.arrays.table import Table
 GROUP_OPS = 1 << 15  # zones are computed for groups of keys with about this many ops, whose tables fit a core's cache
 BATCH_KEYS = 16  # keys that are searched in full together
 ROLES = {"read": kernels.READ, "get": kernels.READ, "write": kernels.WRITE, "put": kernels.WRITE, "cas": kernels.CAS}
-# The shapes of a read, a write and a cas: without keys, with Jepsen's tuples, and with {"key": k, "value": v}.
-UNKEYED, TUPLES = (shapes.ATOM, shapes.ATOM, shapes.PAIR), (shapes.PAIR, shapes.PAIR, shapes.NESTED)
-NAMED = (shapes.KEYED, shapes.KEYED, shapes.KEYED_PAIR)
 
 
 class Prefiltered:

@@ -1,14 +1,10 @@
-"""Selects and runs the checker for registers that promise a weaker model than linearizability.
+"""Runs the checker for registers that promise a weaker model than linearizability.
 
 A linearizable history satisfies all these models, so their checkers run only if it is not linearizable, or if that is undecided.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
-from splitbrain.checkers.linearizable.eventual import EventualRegister
 from splitbrain.checkers.models import model_named, weakest
 from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.core.verdict import Verdict
@@ -22,28 +18,6 @@ def resolve_object_model(expected: str) -> str:
     if not expected or expected in STRICT_MODELS:
         return expected or "linearizable"
     return model_named(expected, transactions=False)
-
-
-def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
-    """Return the checker for a model of single objects, or None if there is none.
-
-    `options` has the register options register, keyed, initial, failed_cas and nil.
-    `sessions` has the options `versions` and `one_order`, which go to the checkers that take them.
-    """
-    from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister, SequentialRegister
-    from splitbrain.checkers.sessions.checker import MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads
-
-    if model == "eventual-consistency":
-        return EventualRegister(options)
-    if model == CausalRegister.model:
-        return CausalRegister(one_order=sessions.get("one_order", False), **options)
-    for checker_class in (SequentialRegister, PramRegister):
-        if checker_class.model == model:
-            return checker_class(**options)
-    for guarantee in (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads):
-        if guarantee.name == model:
-            return guarantee(**sessions, **options)
-    return None
 
 
 def check_weaker_model(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict:

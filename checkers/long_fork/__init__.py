@@ -18,6 +18,8 @@ from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen, is_read_txn
 
+FORK, ABORTED, GARBAGE = "long-fork", "G1a", "garbage-read"
+
 
 def _has_micro_ops(seen: Seen) -> bool:
     """Return whether the history consists of reads and writes whose values are micro-ops."""

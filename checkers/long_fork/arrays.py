@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from splitbrain.checkers.act_arrays import Ints, count, find_first, mark_changes, reduce_by_group
-from splitbrain.checkers.long_fork.checker import ABORTED, FORK, GARBAGE
+from splitbrain.checkers.long_fork import ABORTED, FORK, GARBAGE
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.history.arrays.columns import NULL, STRING

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.findings import Findings, find_models_ruled_out
+from splitbrain.checkers.long_fork import ABORTED, FORK, GARBAGE
 from splitbrain.checkers.models import weakest
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
@@ -18,8 +19,6 @@ from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
-
-FORK, ABORTED, GARBAGE = "long-fork", "G1a", "garbage-read"
 
 
 class Read(NamedTuple):

@@ -20,6 +20,8 @@ from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 
+NONMONOTONIC_VALUE, DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP = "nonmonotonic-value", "duplicate-value", "nonmonotonic-timestamp"
+
 
 def _has_returning_incs(seen: Seen) -> bool:
     """Return whether incs take no argument and return the new value. Otherwise the history belongs to the counter checker."""

@@ -15,7 +15,7 @@ from splitbrain.checkers.act_arrays import (
     read_act_arrays,
 )
 from splitbrain.checkers.findings import MAX_REPORTED
-from splitbrain.checkers.monotonic.checker import DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP, NONMONOTONIC_VALUE
+from splitbrain.checkers.monotonic import DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP, NONMONOTONIC_VALUE
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.history.arrays.codes import MISSING, NULL, is_integer
 from splitbrain.harness.history.history import History

@@ -11,13 +11,13 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error, require_int
 from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
 from splitbrain.checkers.models import weakest
+from splitbrain.checkers.monotonic import DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP, NONMONOTONIC_VALUE
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import to_json_value
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
-NONMONOTONIC_VALUE, DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP = "nonmonotonic-value", "duplicate-value", "nonmonotonic-timestamp"
 GUARANTEES = {
     ("read", "read"): "monotonic-reads",
     ("inc", "read"): "read-your-writes",

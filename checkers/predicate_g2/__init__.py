@@ -16,6 +16,7 @@ from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
+G2 = "G2"
 MODELS = {"predicate-g2": Model("strict-serializable", [CheckerSpec("predicate-g2")], fits=lambda seen: seen.fs == {"insert"})}
 
 __getattr__ = lazy_getattr(__name__, "checker")

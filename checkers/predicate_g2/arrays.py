@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.checkers.act_arrays import count, find_first, mark_changes, read_act_arrays, reduce_by_group
-from splitbrain.checkers.predicate_g2.checker import G2
+from splitbrain.checkers.predicate_g2 import G2
 from splitbrain.checkers.samples import Sample
 from splitbrain.checkers.transactions.txns import NEVER
 from splitbrain.harness.history.arrays.codes import number_codes

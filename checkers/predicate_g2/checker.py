@@ -9,13 +9,12 @@ from typing import Any, ClassVar
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, find_models_ruled_out
+from splitbrain.checkers.predicate_g2 import G2
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
-
-G2 = "G2"
 
 
 class PredicateG2:

@@ -12,6 +12,8 @@ from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
+DUPLICATE = "duplicate-id"
+MAX_SHOWN_IDS = 48
 MODELS = {"unique-ids": Model("linearizable", [CheckerSpec("unique-ids")], own=frozenset({"generate"}), reads=frozenset({"generate"}))}
 
 __getattr__ = lazy_getattr(__name__, "checker")

@@ -10,7 +10,7 @@ import numpy as np
 from splitbrain.checkers.act_arrays import Ints, count, find_first, read_act_arrays
 from splitbrain.checkers.samples import Sample
 from splitbrain.checkers.transactions.txns import format_value, to_hashable
-from splitbrain.checkers.unique_ids.checker import DUPLICATE, MAX_SHOWN_IDS
+from splitbrain.checkers.unique_ids import DUPLICATE, MAX_SHOWN_IDS
 from splitbrain.harness.history.arrays.codes import NULL, SHORT, STRING, Strings, is_integer, is_string, number_codes
 from splitbrain.harness.history.history import History
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.verification.transactions import TxnExcerpts
 
 PACKAGE = "splitbrain.checkers."
-REGISTER_CHECKERS = frozenset({"linearizable", "sequential", "sessions", "staleness"})  # these report each other's findings
+REGISTER_CHECKERS = frozenset({"registers", "sequential", "sessions", "staleness"})  # these report each other's findings
 TRANSACTION_CHECKERS = frozenset({"list_append", "rw_register", "serial", "weak_isolation", "long_fork"})
 KEYED_CHECKERS = frozenset({"causal", "monitors", "objects", "sequential", "set_full", "staleness"})  # need only the quoted ops' keys
 QUOTED_OPS_CHECKERS = frozenset({"bank", "echo", "monotonic", "predicate_g2", "replicas", "unique_ids"})  # need only the quoted ops

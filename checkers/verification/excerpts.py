@@ -86,7 +86,8 @@ class Excerpts:
 
         For a conflict of zones on a long key, it has only those with a quoted value. Values are unique there, so no others matter.
         """
-        from splitbrain.checkers.linearizable.fast import UNKEYED, detect_form
+        from splitbrain.checkers.conventions import UNKEYED
+        from splitbrain.checkers.linearizable.fast import detect_form
 
         table = self.history.table
         assert table is not None

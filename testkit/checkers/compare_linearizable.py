@@ -2,10 +2,11 @@
 
 from typing import NamedTuple
 
-from splitbrain.checkers.linearizable import LinearizableRegister, verify_witness
+from splitbrain.checkers.linearizable import verify_witness
 from splitbrain.checkers.linearizable.operations import operations_by_key
 from splitbrain.checkers.linearizable.search import search
 from splitbrain.checkers.linearizable.zones import find_zone_conflict
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_linearizable as oracle
 

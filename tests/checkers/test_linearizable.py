@@ -5,7 +5,8 @@ import time
 import msgspec
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister, verify_witness
+from splitbrain.checkers.linearizable import verify_witness
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op

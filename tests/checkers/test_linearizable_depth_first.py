@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.linearizable import search as searching
 from splitbrain.checkers.linearizable.compiled import search_depth_first
 from splitbrain.checkers.linearizable.operations import INFINITY, Operation, operations_by_key
 from splitbrain.checkers.linearizable.prepared import prepare
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.verify import check_and_verify
 from testkit.checkers.histories_linearizable import valid_history

@@ -8,10 +8,11 @@ import pytest
 
 import splitbrain.harness.history.formats.jsonl as reading
 from splitbrain.checkers.conventions import _find_initial_candidates
-from splitbrain.checkers.linearizable import LinearizableRegister, strict
 from splitbrain.checkers.linearizable import fast as fast_path
+from splitbrain.checkers.linearizable import strict
 from splitbrain.checkers.linearizable.fast import prefilter_registers
 from splitbrain.checkers.linearizable.operations import operations_by_key
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.stats import Stats
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.protocol import CheckContext

@@ -4,11 +4,12 @@ import random
 
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister, compiled, verify_witness
+from splitbrain.checkers.linearizable import compiled, verify_witness
 from splitbrain.checkers.linearizable import search as searching
 from splitbrain.checkers.linearizable import window as windows
 from splitbrain.checkers.linearizable.operations import INFINITY, Operation, operations_by_key
 from splitbrain.checkers.linearizable.search import search
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_linearizable as oracle
 from testkit.checkers.compare_linearizable import compare

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.conventions import _find_initial_candidates
-from splitbrain.checkers.linearizable import LinearizableRegister, compiled, fast
+from splitbrain.checkers.linearizable import compiled, fast
 from splitbrain.checkers.list_append import checker as list_append
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check import assumptions, checking
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.protocol import CheckContext

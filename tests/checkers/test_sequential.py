@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.sequential import CausalRegister, PramRegister, SequentialRegister, verify_witness
 from splitbrain.checkers.sequential.programs import read_program
 from splitbrain.checkers.sequential.search import has_order

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.sessions import MonotonicReads, MonotonicWrites, ReadYourWrites, Sessions, WritesFollowReads, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError

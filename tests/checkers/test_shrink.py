@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.list_append import ListAppend
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.shrink import objects, transactions
 from splitbrain.harness.check.case import Budget, Case, CheckRequest

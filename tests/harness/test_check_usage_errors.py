@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.monitors.checker import Queue
 from splitbrain.checkers.objects.checker import Linearizable
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.sequential import CausalRegister
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness

@@ -6,7 +6,7 @@ import select
 
 import pytest
 
-from splitbrain.checkers.linearizable.checker import LinearizableRegister
+from splitbrain.checkers.registers.checker import LinearizableRegister
 from splitbrain.harness.check import budget, many_files
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.cli.app import main

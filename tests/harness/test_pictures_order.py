@@ -7,9 +7,9 @@ import re
 import msgspec
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.monitors import Queue
 from splitbrain.checkers.objects import Linearizable
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check import longest_order
 from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_case

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import Op

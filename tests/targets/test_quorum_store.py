@@ -8,7 +8,7 @@ import zlib
 
 import pytest
 
-from splitbrain.checkers.linearizable import LinearizableRegister
+from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.options import read_options

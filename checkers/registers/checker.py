@@ -1,21 +1,22 @@
-"""The register checker. It checks linearizability first (strict.py) and, if that fails and a weaker model was promised, that model.
+"""The register checker. It checks linearizability first and, if that fails and a weaker model was promised, that model.
 
-A linearizable history satisfies every weaker model, so the weaker checkers (weaker.py) often need not run. See the package's docstring for
-the algorithms.
+A linearizable history satisfies every weaker model, so the weaker checkers often need not run. The package `linearizable` describes the
+algorithms.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.conventions import NIL_HELP, suggest_register_assumptions
+from splitbrain.checkers.linearizable.eventual import EventualRegister
 from splitbrain.checkers.linearizable.operations import READ, WRITE, Operation, thaw
 from splitbrain.checkers.linearizable.prepared import prepare
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
-from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, check_weaker_model, make_weaker_checker, resolve_object_model
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, check_weaker_model, resolve_object_model
+from splitbrain.harness.check.protocol import CheckContext, Checker, Otherwise
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import Columns
 from splitbrain.harness.history.history import History
@@ -61,7 +62,7 @@ class LinearizableRegister(LinearizabilityCheck):
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with one anomaly per key: at most 8, those with the smallest window first.
 
-        If a weaker model is expected, a linearizable history is valid, and any other goes to that model's checker (weaker.py).
+        If a weaker model is expected, a linearizable history is valid, and any other goes to that model's checker.
         Facts: {"keys": n, "by_zones": n, "by_search": n}.
         """
         model = resolve_object_model(context.expected)
@@ -92,3 +93,25 @@ class LinearizableRegister(LinearizabilityCheck):
         prefilter_registers(columns.table)
         write, read = (Operation(f, 1, None, call, call + 1, call, call + 1, 0) for f, call in ((WRITE, 0), (READ, 2)))
         compiled_search([write, read], prepare([write, read]), None, 10)
+
+
+def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
+    """Return the checker for a model of single objects, or None if there is none.
+
+    `options` has the register options register, keyed, initial, failed_cas and nil.
+    `sessions` has the options `versions` and `one_order`, which go to the checkers that take them.
+    """
+    from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister, SequentialRegister
+    from splitbrain.checkers.sessions.checker import MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads
+
+    if model == "eventual-consistency":
+        return EventualRegister(options)
+    if model == CausalRegister.model:
+        return CausalRegister(one_order=sessions.get("one_order", False), **options)
+    for checker_class in (SequentialRegister, PramRegister):
+        if checker_class.model == model:
+            return checker_class(**options)
+    for guarantee in (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads):
+        if guarantee.name == model:
+            return guarantee(**sessions, **options)
+    return None

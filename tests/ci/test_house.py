@@ -1,0 +1,47 @@
+"""Tests the lint rule against import cycles (.ci/house.py), on small trees."""
+
+from importlib.util import module_from_spec, spec_from_file_location
+from pathlib import Path
+
+import pytest
+
+IMPORT = "from splitbrain.checkers.{} import name"
+
+
+@pytest.fixture
+def lint(tmp_path):
+    """Return a function that writes files into checkers/, and returns their problems."""
+    spec = spec_from_file_location("house", Path(__file__).parents[2] / ".ci" / "house.py")
+    house = module_from_spec(spec)
+    spec.loader.exec_module(house)
+    house.TOP = tmp_path
+
+    def find_problems(sources):
+        house._read.cache_clear()
+        paths = [tmp_path / "checkers" / name for name in sources]
+        for path, source in zip(paths, sources.values(), strict=True):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(f'"""A module."""\n{source}\n')
+        return [*(problem for path in paths for problem in house.find_problems(path)), *house.find_import_cycle(paths)]
+
+    return find_problems
+
+
+def test_packages_may_not_import_each_other_even_through_different_files(lint):
+    sources = {"a/low.py": "", "a/high.py": "", "b/middle.py": IMPORT.format("a.low")}
+    assert lint(sources) == []
+    (problem,) = lint({**sources, "a/high.py": f"def f():\n    {IMPORT.format('b.middle')}"})
+    assert "circle" in problem and "splitbrain.checkers.a " in problem and "splitbrain.checkers.b " in problem
+
+
+def test_taking_a_sample_counts_as_importing_the_arrays(lint):
+    sources = {"a/checker.py": 'take_sample("a", history)', "a/arrays.py": ""}
+    assert lint(sources) == []
+    (problem,) = lint({**sources, "a/arrays.py": IMPORT.format("a.checker")})
+    assert "circle" in problem and "splitbrain.checkers.a.arrays" in problem
+
+
+def test_an_import_may_not_be_hidden(lint):
+    assert lint({"a/checker.py": 'import_module("numpy")'}) == []
+    (problem,) = lint({"a/checker.py": 'import_module("splitbrain.checkers.b")'})
+    assert problem.startswith("checkers/a/checker.py:2: use an import statement")
