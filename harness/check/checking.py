@@ -34,8 +34,8 @@ from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.core.util.node_labels import read_node_labels
 from splitbrain.harness.core.verdict import Verdict, worst_verdict
 from splitbrain.harness.history.history import History
+from splitbrain.harness.store.kinds import HISTORY_RUN, SCENARIO_RUN, identify_run
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, combine_verdicts, make_error_results
-from splitbrain.harness.store.trials import is_scenario_run, read_trials
 
 MAX_SMALL_HISTORY_LINES = 10_000
 INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict
@@ -46,15 +46,29 @@ def check_path(path: Path, request: CheckRequest, *, has_idle_core: bool = True)
     """Check a run's folder or a history file. If the path cannot be checked, the results have an `error`."""
     _last_history[0] = None  # two large histories may not fit into memory
     try:
-        if is_scenario_run(path):
-            return check_scenario_run(path, request)
-        case, results = read_and_check(path, request, has_idle_core=has_idle_core)
-        _last_history[0] = case.history
+        case, results = check_run(path, request, has_idle_core=has_idle_core)
+        _last_history[0] = None if case is None else case.history
         return results
     except SplitbrainError as error:
         return make_error_results(str(path), str(error))
     except OSError as error:  # no permission for the folder, file name too long
         return make_error_results(str(path), f"{path} cannot be read: {error.strerror}.\nhint: give a run's folder or a history file.")
+
+
+def check_run(path: Path, request: CheckRequest, *, has_idle_core: bool = True) -> tuple[Case | None, Results]:
+    """Check a run of any kind, or a history file. Only a history has a case. Raise SplitbrainError or OSError."""
+    if (kind := identify_run(path)) is HISTORY_RUN:
+        return read_and_check(path, request, has_idle_core=has_idle_core)
+    from splitbrain.harness.check.crash_sweep import check_sweep
+    from splitbrain.harness.check.scenarios.verdict import check_trials
+    from splitbrain.harness.store.trials import read_trials
+
+    if request._replace(budget=CheckRequest().budget, options=dict(request.options), allow_code=False) != CheckRequest(options={}):
+        raise UsageError(
+            f"{path} is {kind.title}, which is checked only against its own rules",
+            way_out="leave out the options that choose a model, a format or a checker's settings",
+        )
+    return None, check_trials(read_trials(path), str(path)) if kind is SCENARIO_RUN else check_sweep(path)
 
 
 def read_and_check(path: Path, request: CheckRequest, *, has_idle_core: bool = True) -> tuple[Case, Results]:
@@ -68,18 +82,6 @@ def _check_builtin(case: Case, request: CheckRequest) -> Results | None:
     specs = [spec for spec in case.specs if is_builtin_check(make_checker(spec, request), spec, request)]
     results = check_case(case._replace(specs=specs), request)
     return results if len(specs) == len(case.specs) else None
-
-
-def check_scenario_run(folder: Path, request: CheckRequest) -> Results:
-    """Compute the verdict of a stored run of scenarios from its trials. Raise UsageError for options that only a history has."""
-    from splitbrain.harness.check.scenarios.verdict import check_trials
-
-    if request._replace(budget=CheckRequest().budget, options=dict(request.options), allow_code=False) != CheckRequest(options={}):
-        raise UsageError(
-            f"{folder} is a run of application scenarios, which is checked only against its own rules",
-            way_out="leave out the options that choose a model, a format or a checker's settings",
-        )
-    return check_trials(read_trials(folder), str(folder))
 
 
 def check_case(case: Case, request: CheckRequest) -> Results:

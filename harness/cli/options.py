@@ -17,6 +17,7 @@ from splitbrain.harness.check.case import Budget, CheckRequest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.registry import check_consistency
+from splitbrain.harness.store.kinds import is_stored_run
 
 MAX_TIMEOUT_S, MAX_MEMORY_MB = 10_000_000.0, 100_000_000
 DAY_S = 24 * 3600.0
@@ -26,7 +27,7 @@ _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 
 def resolve_history_path(path: Path) -> Path:
     """Return the path if it exists, or else the folder of the run with that name (such as `latest`) in the default store."""
-    if path.exists() or len(path.parts) != 1 or not (Path("store") / path / "plan.toml").is_file():
+    if path.exists() or len(path.parts) != 1 or not is_stored_run(Path("store") / path):
         return path
     from splitbrain.harness.store.runs import find_stored_run
 

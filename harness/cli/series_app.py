@@ -215,6 +215,7 @@ def search(
     stop_on_anomaly: Annotated[bool, flag("--stop-on-anomaly", "Stop the search at the first anomaly.", CHECKING)] = False,
     shrink: Annotated[bool, flag("--shrink/--no-shrink", "Spend up to 25% of the time on shrinking (default: on).", CHECKING)] = True,
     json: Annotated[bool, flag("--json", "With --crash-points: print only the result, as JSON.", OUTPUT)] = False,
+    junit: Annotated[Path | None, value("FILE", "With --crash-points: also write the verdict as JUnit XML.", group=OUTPUT)] = None,
     scheduler: Scheduler = "",
     allow_code: AllowCode = False,
 ) -> int:
@@ -239,7 +240,7 @@ def search(
         from splitbrain.harness.cli.commands.sweep_command import sweep_command
 
         return sweep_command(given, explicit)
-    if unused := sorted(explicit & {"concurrency", "json"}):
+    if unused := sorted(explicit & {"concurrency", "json", "junit"}):
         raise UsageError(f"--{unused[0]} applies only with --crash-points", way_out="leave it out")
     if target.endswith(".toml") and (ignored := sorted(explicit & SEARCH_PLAN_OPTIONS)):
         flags = ", ".join(f"--{name.replace('_', '-')}" for name in ignored)

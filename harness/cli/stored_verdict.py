@@ -13,19 +13,22 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, UntrustedCodeError
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.files import read_regular_file
+from splitbrain.harness.store.kinds import HISTORY_RUN, SWEEP_FILE, identify_run
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import is_scenario_run
 
 NOT_CHECKED = "this is the verdict stored in the folder; it was not checked again"
 
 
 def read_results(folder: Path) -> Results | None:
     """Return a run's results.json, or None if it is missing, damaged or a symlink. Its path is where the run is now."""
+    if not (folder / "results.json").exists() and (folder / SWEEP_FILE).exists():  # earlier releases stored only that for a sweep
+        return results if (results := check_path(folder, CheckRequest())).valid is not None else None
     try:
         results = msgspec.json.decode(mask_urls(read_regular_file(folder / "results.json").decode()), type=Results)
     except (ValueError, RecursionError):
@@ -57,11 +60,11 @@ def use_stored_verdict(folder: Path, request: CheckRequest, refusal: str) -> Res
     return results
 
 
-def reject_scenario_run(folder: Path, lacks: str) -> None:
-    """Raise UsageError if the folder is a run of application scenarios. `lacks` is what the command needs, and such a run has not."""
-    if is_scenario_run(folder):
-        hint = f"splitbrain show {shlex.quote(str(folder))} --details shows each finding, and the command that replays its one trial"
-        raise UsageError(f"{folder} is a run of application scenarios, which has no {lacks}", way_out=hint)
+def require_history(folder: Path, lacks: str) -> None:
+    """Raise UsageError if the folder is a kind of run without a history. `lacks` is what the command needs, and such a run has not."""
+    if (kind := identify_run(folder)) is not HISTORY_RUN:
+        hint = f"splitbrain show {shlex.quote(str(folder))} --details shows each finding, and the command that replays it alone"
+        raise UsageError(f"{folder} is {kind.title}, which has no {lacks}", way_out=hint)
 
 
 def warn_about_untrusted_code(folder: Path) -> None:

@@ -13,8 +13,11 @@ from typing import Generic, TypeVar
 
 import msgspec
 
+from splitbrain.harness.core.protocols.cluster import Emit
+
 T = TypeVar("T")
 MAX_ATTEMPTS = 2
+PROGRESS = "progress"  # an event: `done` of `total` cases are over, and `says` is what happens now
 
 
 @dataclass(frozen=True)
@@ -56,12 +59,14 @@ class Coverage(msgspec.Struct):
 
 
 class Sweep(Generic[T]):
-    """The cases that are still to try, and the outcome of the others."""
+    """The cases that are still to try, and the outcome of the others. `emit` records its progress as events of the run."""
 
-    def __init__(self) -> None:
+    def __init__(self, emit: Emit = lambda kind, fields: None) -> None:
+        self._emit = emit
         self._all: list[Case[T]] = []
         self._waiting: list[tuple[bool, int, int]] = []  # a heap of (optional, cost, position in `_all`)
         self._outcomes: dict[int, str] = {}  # position -> "" if it was injected, or else why not
+        self._announce("learning the points")
 
     def add(self, cases: Iterable[Case[T]]) -> None:
         """Add cases. This may be called while the sweep runs."""
@@ -76,10 +81,16 @@ class Sweep(Generic[T]):
         """
         while self._waiting and has_time(case := self._all[self._waiting[0][2]]):
             position = heapq.heappop(self._waiting)[2]
+            self._announce(f"{case.fault}: {case.point}", begun=1)
             for earlier in range(1 if case.optional else MAX_ATTEMPTS):
                 self._outcomes[position] = await attempt(case, earlier)
                 if not self._outcomes[position]:
                     break
+        self._announce("finishing")
+
+    def _announce(self, says: str, begun: int = 0) -> None:
+        left = begun + sum(not optional for optional, _, _ in self._waiting)
+        self._emit(PROGRESS, {"done": len(self._outcomes), "total": len(self._outcomes) + left, "says": says})
 
     def measure_coverage(self, why_stopped: str) -> Coverage:
         """Return the coverage so far. `why_stopped` is the reason given for the cases that were not attempted."""

@@ -17,20 +17,24 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
+from splitbrain.harness.check.crash_sweep import check_sweep
+from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Valid
-from splitbrain.harness.experiments.single_run import RunEnd, execute_run, run_plan
+from splitbrain.harness.experiments.single_run import HistoryRun, RunEnd, run_plan
 from splitbrain.harness.history.read import read_history
+from splitbrain.harness.report.failures import write_files
+from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.crashes import (
     FAULTS,
     LOG_FILE,
     NOT_INJECTED,
-    SWEEP_FILE,
     Crash,
     Failure,
     Finding,
@@ -39,8 +43,9 @@ from splitbrain.harness.store.crashes import (
     SweepSettings,
 )
 from splitbrain.harness.store.files import read_regular_file, replace_file
+from splitbrain.harness.store.kinds import SWEEP_FILE, SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.runs import choose_run_label, report_write_errors
+from splitbrain.harness.store.runs import choose_run_label, mark_latest, report_write_errors
 
 MAX_SUSPECTS = 6  # the crashes that are repeated for one finding
 MAX_OPS_TO_FREQUENT_POINT = 15
@@ -48,34 +53,47 @@ MIN_REACHED = 0.8  # the share of the points, and of the cases, below which the 
 NOTHING_ACKNOWLEDGED = "the crash came during the first start, before any write was acknowledged"
 
 
-def run_sweep(plan: Plan, settings: SweepSettings, name: str, notes: Sequence[str], say: Callable[[str], None]) -> tuple[SweepResult, int]:
-    """Sweep, and store the result in a new folder of the plan's store. Return it with the exit code of the run of the sweep."""
-    begun, setup = time.monotonic(), set_up(plan, settings)
-    label = name or choose_run_label(plan, setup.target)
-    folder = Path(plan.store) / f"sweep-{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{label}-{os.urandom(2).hex()}"
-    plan.store = str(folder)
-    run, process_exit = execute_run(setup, quiet=True)
-    code = process_exit.code or (EXIT_INTERRUPTED if process_exit.interrupted else 0)
-    stored = read_regular_file(run / LOG_FILE)
-    log = msgspec.json.decode(stored, type=SweepLog) if stored else SweepLog(cut_short=RunEnd(run, None, code).error.partition("\n")[0])
-    log.cut_short = log.cut_short or ("" if stored and not code else f"its run did not finish; see {run}")
-    findings = [_make_finding(group, log.waived) for group in group_failures(log.failures)]
-    repeats: list[Undecided | None] = []  # one for each confirming run; None if it had a verdict
-    try:
-        for finding in findings if code != EXIT_INTERRUPTED else ():
-            repeats += _confirm(finding, plan, settings, say)
-    except KeyboardInterrupt:
-        code = EXIT_INTERRUPTED
-    log.notes += filter(None, [describe_undecided(list(filter(None, repeats)), len(repeats), "confirming run")])
-    for failure in log.failures:
-        failure.history = str(run / failure.history)
-    findings = _merge_repeated(findings)
-    valid, reason = decide_verdict(log, findings)
-    seconds = round(time.monotonic() - begun, 1)
-    result = SweepResult(str(folder), valid, reason, seconds, log.coverage, findings, log.points, [*notes, *log.notes])
-    with report_write_errors(folder, "the result of the sweep is lost"):
-        replace_file(folder / SWEEP_FILE, mask(msgspec.json.format(msgspec.json.encode(result)).decode()) + "\n")
-    return result, code
+class SweepRun(HistoryRun):
+    """A sweep. Its folder in the plan's store holds its own run, and those that confirm its findings. `say` gets a line of progress."""
+
+    def __init__(self, plan: Plan, settings: SweepSettings, name: str, notes: Sequence[str], quiet: bool, say: Say) -> None:
+        self._begun, self._settings, self._notes, self._say = time.monotonic(), settings, notes, say
+        super().__init__(set_up(plan, settings), quiet)
+        started, label = time.strftime("%Y%m%dT%H%M%S", time.gmtime()), name or choose_run_label(plan, self.setup.target)
+        plan.store = str(Path(plan.store) / f"{SWEEP_PREFIX}{started}-{label}-{os.urandom(2).hex()}")
+
+    def prepare(self, run_id: str) -> Path:
+        run = super().prepare(run_id)
+        with report_write_errors(run.parent.parent, "nothing was started"):
+            mark_latest(run.parent)
+        return run
+
+    def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
+        """Group the failures of the sweep's run, confirm each group, and store sweep.json."""
+        code = process_exit.code or (EXIT_INTERRUPTED if process_exit.interrupted else 0)
+        stored, error = read_regular_file(folder / LOG_FILE), RunEnd(folder, None, code).error.partition("\n")[0]
+        log = msgspec.json.decode(stored, type=SweepLog) if stored else SweepLog(cut_short=error)
+        log.cut_short = log.cut_short or ("" if stored and not code else f"its run did not finish; see {folder}")
+        findings = [_make_finding(group, log.waived) for group in group_failures(log.failures)]
+        repeats: list[Undecided | None] = []  # one for each confirming run; None if it had a verdict
+        try:
+            for finding in findings if code != EXIT_INTERRUPTED else ():
+                repeats += _confirm(finding, self.setup.plan, self._settings, self._say)
+        except KeyboardInterrupt:
+            code = EXIT_INTERRUPTED
+        log.notes += filter(None, [describe_undecided(list(filter(None, repeats)), len(repeats), "confirming run")])
+        for failure in log.failures:
+            failure.history = str(folder / failure.history)
+        findings, seconds = _merge_repeated(findings), round(time.monotonic() - self._begun, 1)
+        verdict, notes = decide_verdict(log, findings), [*self._notes, *log.notes]
+        result = SweepResult(str(folder.parent), *verdict, seconds, log.coverage, findings, log.points, notes)
+        with report_write_errors(folder.parent, "the result of the sweep is lost"):
+            replace_file(folder.parent / SWEEP_FILE, mask(msgspec.json.format(msgspec.json.encode(result)).decode()) + "\n")
+        if code in (EXIT_USAGE, EXIT_INTERNAL) and not log.coverage.cases_tried and not findings:
+            return None, code  # the run has printed its error
+        report = make_report(check_sweep(folder.parent))
+        write_files(folder.parent, {"report.txt": lambda: "\n".join([*report.format_summary(), *report.format_details(), ""])})
+        return report, code
 
 
 def group_failures(failures: Sequence[Failure]) -> list[list[Failure]]:
@@ -237,7 +255,7 @@ def _describe_disk(run: Path) -> str:
 
 def decide_verdict(log: SweepLog, findings: Sequence[Finding]) -> tuple[Valid, str]:
     """Return the verdict of a sweep and, if it is unknown, the reason."""
-    if any(finding.confirmed and not finding.unpromised for finding in findings):
+    if any(finding.is_bug for finding in findings):
         return False, ""
     reasons = list(_list_doubts(log, findings))
     return ("unknown", "; ".join(reasons)) if reasons else (True, "")

@@ -1,4 +1,4 @@
-"""The steps of a whole run, in order: set up, prepare, execute in a child process, check, report.
+"""The steps of a whole run of any kind, in order: prepare, execute in a child process, check, report.
 
 Only the run folder passes from the executing process to the checking one, so a run that is killed at any moment is checked by the same
 code.
@@ -13,8 +13,9 @@ import shutil
 import sys
 import traceback
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -29,8 +30,11 @@ from splitbrain.harness.core.errors import (
     summarize_error,
 )
 from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.user_code import to_user_error
+from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.commands import announce_commands
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.run.supervise import ProcessExit, supervise
@@ -60,76 +64,131 @@ class RunEnd(NamedTuple):
         return path.read_text().strip() if path.is_file() else ""
 
 
-class _Execution:
-    """The part of a run that the child process executes. If that is not a fork, it gets the plan and resolves it again."""
+class Run(Protocol):
+    """What a kind of run does in each step. Except on Linux, it is pickled for the child process. `quiet` hides its progress."""
 
-    def __init__(self, setup: Setup, folder: Path, run_id: str, quiet: bool) -> None:
-        self.setup, self.folder, self.run_id, self.quiet = setup, folder, run_id, quiet
+    quiet: bool
 
-    def __reduce__(self) -> tuple[Callable[..., _Execution], tuple[object, ...]]:
-        return _restore_execution, (self.setup.plan, self.setup.sweep, get_registered_secrets(), self.folder, self.run_id, self.quiet)
+    def prepare(self, run_id: str) -> Path:
+        """Create the folder that the run records into, and return it. Raise SplitbrainError if the run cannot start."""
 
     def enclose(self, main: Callable[[], int]) -> int:
-        """Run `main` in the environment that the cluster needs."""
+        """In the child: run `main` in the environment that the cluster needs."""
+
+    def execute(self, folder: Path, run_id: str) -> int:
+        """In the child: do the test, and return the exit code."""
+
+    def remove_leftovers(self, run_id: str, say: Say) -> None:
+        """Clean up after a child that has crashed."""
+
+    def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
+        """Return the report on what was recorded, or None if that allows no verdict; and the exit code of the run itself."""
+
+
+def complete_run(run: Run, in_child: bool = True) -> RunEnd:
+    """Take a run through all steps. An invalid verdict takes precedence over any error, and an interruption gives exit code 130.
+
+    Raise UsageError or SetupError for problems found before anything is started; later errors set the exit code. Unless `in_child` is set,
+    the run is executed in this process, and raises those too.
+    """
+    run_id = secrets.token_hex(3)
+    folder = run.prepare(run_id)
+    execute = partial(run.execute, folder, run_id)
+    process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder)) if in_child else ProcessExit(execute())
+    # The child crashed, so it could not clean up or mask passwords itself.
+    if process_exit.code is None:
+        _report_crash(process_exit, folder, run.quiet)
+        _remove_leftovers(run, folder, run_id)
+        mask_files(folder)
+    return _check_and_report(run, folder, process_exit)
+
+
+class HistoryRun:
+    """A run that records a history. Unless `confirmed`, a URL whose host is not loopback needs the user's consent."""
+
+    def __init__(self, setup: Setup, quiet: bool, confirmed: bool = False) -> None:
+        self.setup, self.quiet, self.confirmed = setup, quiet, confirmed
+
+    def __reduce__(self) -> tuple[Callable[..., HistoryRun], tuple[object, ...]]:
+        """A child that is not a fork gets the plan, and resolves it again."""
+        return _restore_run, (self.setup.plan, self.setup.sweep, get_registered_secrets(), self.quiet)
+
+    def prepare(self, run_id: str) -> Path:
+        setup, plan = self.setup, self.setup.plan
+        setup.cluster.prepare(setup.target, plan.offline, _say, attach=bool(plan.attach))
+        if "version" in setup.effects:
+            for version in setup.target.versions:  # everything is fetched and built before the run begins
+                setup.cluster.prepare(setup.target.at(version), plan.offline, _say)
+        if plan.urls:
+            from splitbrain.harness.run.url_runs import admit_run
+
+            admit_run(setup, run_id, self.confirmed)
+        folder = create_run_folder(Path(plan.store), plan, run_id, setup.target)
+        if not self.quiet:
+            _say(f"run {folder.name}, seed {plan.seed}")
+        return folder
+
+    def enclose(self, main: Callable[[], int]) -> int:
         return self.setup.cluster.enclose(main)
 
-    def run(self) -> int:
-        """Execute the run, and return its exit code."""
-        return _run_guarded(self._execute, self.folder)
-
-    def _execute(self) -> int:
+    def execute(self, folder: Path, run_id: str) -> int:
         from splitbrain.harness.run.orchestrator import orchestrate_run
 
         # A target may execute the whole run in its own way.
-        if (code := self.setup.target.conduct(self.setup, self.folder)) is not None:
+        if (code := self.setup.target.conduct(self.setup, folder)) is not None:
             return code
-        return orchestrate_run(self.setup, self.folder, self.run_id, self.quiet)
+        return orchestrate_run(self.setup, folder, run_id, self.quiet)
+
+    def remove_leftovers(self, run_id: str, say: Say) -> None:
+        """Fault agents heal on their own when the child dies, and ssh hosts stop their nodes."""
+        if self.setup.plan.urls and not self.setup.plan.keep_data:
+            from splitbrain.harness.clusters.url.session import remove_data_or_warn
+
+            asyncio.run(remove_data_or_warn(self.setup.target, run_id))
+        elif (heal_run := getattr(self.setup.cluster, "heal_run", None)) is not None:
+            heal_run(run_id, say)
+
+    def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
+        from splitbrain.harness.check.case import Budget, CheckRequest, read_case
+        from splitbrain.harness.check.checking import read_and_check
+        from splitbrain.harness.compiled.policy import run_without_compiling
+
+        code, history = process_exit.exit_code, folder / "history.jsonl"
+        no_verdict = None, code if code in (EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE) else EXIT_INTERNAL
+        if not history.is_file() or history.stat().st_size == 0:
+            return no_verdict
+        request = CheckRequest(budget=Budget(self.setup.plan.check_timeout, self.setup.plan.check_memory_mb))
+        try:
+            if code in (EXIT_USAGE, EXIT_INTERNAL) and not run_without_compiling(lambda: read_case(folder, request).history.operations):
+                return no_verdict
+            case, results = read_and_check(folder, request)
+        except SplitbrainError as error:
+            if code != EXIT_USAGE:  # otherwise the cause was already printed
+                _say(escape_lines(format_error(str(error))))
+            return None, code or EXIT_UNKNOWN
+        # After a usage error only a violation is worth reporting. After a lost cluster, a history without one proves nothing.
+        if code == EXIT_USAGE and results.valid is not False:
+            return no_verdict
+        if process_exit.code == EXIT_UNKNOWN and results.valid is True:
+            results.valid = "unknown"
+            results.reason = f"the run was cut short (see {folder / 'harness.log'}); what was recorded shows no violation"
+        return make_report(results, case), code
 
 
-def _restore_execution(plan: Plan, sweep: SweepSettings | None, masked: set[str], folder: Path, run_id: str, quiet: bool) -> _Execution:
+def _restore_run(plan: Plan, sweep: SweepSettings | None, masked: set[str], quiet: bool) -> HistoryRun:
     register_secrets(masked)
-    return _Execution(set_up(plan, sweep), folder, run_id, quiet)
+    return HistoryRun(set_up(plan, sweep), quiet)
 
 
 def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True, confirmed: bool = False) -> RunEnd:
-    """Execute and check one run.
-
-    Raise UsageError or SetupError for problems found before anything is started; later errors set the exit code. If `allow_commands` is
-    false, a schedule with commands is shown and refused. Unless `confirmed`, a URL whose host is not loopback needs the user's consent.
-    """
+    """Complete a run with a history. If `allow_commands` is false, a schedule with commands is shown and refused."""
     setup = set_up(plan)
     announce_commands(setup, allow_commands)
-    return _check_and_report(plan, *execute_run(setup, quiet, confirmed))
+    return complete_run(HistoryRun(setup, quiet, confirmed))
 
 
-def execute_run(setup: Setup, quiet: bool, confirmed: bool = False) -> tuple[Path, ProcessExit]:
-    """Prepare a run and execute it in a child process. Return its folder, and how that process ended."""
-    plan = setup.plan
-
-    def say(line: str) -> None:
-        print(line, file=sys.stderr, flush=True)
-
-    setup.cluster.prepare(setup.target, plan.offline, say, attach=bool(plan.attach))
-    if "version" in setup.effects:
-        for version in setup.target.versions:  # everything is fetched and built before the run begins
-            setup.cluster.prepare(setup.target.at(version), plan.offline, say)
-    run_id = secrets.token_hex(3)
-    if plan.urls:
-        from splitbrain.harness.run.url_runs import admit_run
-
-        admit_run(setup, run_id, confirmed)
-    folder = create_run_folder(Path(plan.store), plan, run_id, setup.target)
-    if not quiet:
-        say(f"run {folder.name}, seed {plan.seed}")
-
-    execution = _Execution(setup, folder, run_id, quiet)
-    process_exit = supervise(execution.enclose, execution.run)
-    # The child crashed, so it could not clean up or mask passwords itself.
-    if process_exit.code is None:
-        _report_crash(process_exit, folder, quiet)
-        _remove_leftovers(setup, folder, run_id, say)
-        mask_files(folder)
-    return folder, process_exit
+def _say(line: str) -> None:
+    print(line, file=sys.stderr, flush=True)
 
 
 def _run_guarded(execute: Callable[[], int], folder: Path) -> int:
@@ -184,51 +243,19 @@ def _record_failure(folder: Path, message: str, details: str) -> None:
             replace_file(folder / CRASH_FILE, mask(details))
 
 
-def _remove_leftovers(setup: Setup, folder: Path, run_id: str, say: Callable[[str], None]) -> None:
-    """Clean up after a crashed run process. Fault agents heal on their own when it dies, and ssh hosts stop their nodes."""
+def _remove_leftovers(run: Run, folder: Path, run_id: str) -> None:
     try:
-        if setup.plan.urls and not setup.plan.keep_data:
-            from splitbrain.harness.clusters.url.session import remove_data_or_warn
-
-            asyncio.run(remove_data_or_warn(setup.target, run_id))
-        elif (heal_run := getattr(setup.cluster, "heal_run", None)) is not None:
-            heal_run(run_id, say)
+        run.remove_leftovers(run_id, _say)
     except Exception as error:  # the verdict must still be given
-        say(format_error(str(SplitbrainError(f"the clean-up after the run failed: {summarize_error(error)}", way_out="splitbrain heal"))))
+        _say(format_error(str(SplitbrainError(f"the clean-up after the run failed: {summarize_error(error)}", way_out="splitbrain heal"))))
     shutil.rmtree(folder / "work", ignore_errors=True)
 
 
-def _check_and_report(plan: Plan, folder: Path, process_exit: ProcessExit) -> RunEnd:
-    """Check the recorded history, if any. An invalid verdict takes precedence over any error, and an interruption gives exit code 130."""
-    from splitbrain.harness.check.case import Budget, CheckRequest, read_case
-    from splitbrain.harness.check.checking import read_and_check
-    from splitbrain.harness.compiled.policy import run_without_compiling
-    from splitbrain.harness.report.text import write_report
-
-    code = process_exit.code if process_exit.code is not None else EXIT_INTERRUPTED if process_exit.interrupted else EXIT_UNKNOWN
-    no_verdict = RunEnd(folder, None, code if code in (EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE) else EXIT_INTERNAL)
-    history = folder / "history.jsonl"
-    if not history.is_file() or history.stat().st_size == 0:
-        return no_verdict
-    request = CheckRequest(budget=Budget(plan.check_timeout, plan.check_memory_mb))
-    try:
-        if code in (EXIT_USAGE, EXIT_INTERNAL) and not run_without_compiling(lambda: read_case(folder, request).history.operations):
-            return no_verdict
-        case, results = read_and_check(folder, request)
-    except SplitbrainError as error:
-        if code != EXIT_USAGE:  # otherwise the cause was already printed
-            print(escape_lines(format_error(str(error))), file=sys.stderr)
-        return RunEnd(folder, None, EXIT_UNKNOWN if code == 0 else code)
-    # After a usage error only a violation is worth reporting. After a lost cluster, a history without one proves nothing.
-    if code == EXIT_USAGE and results.valid is not False:
-        return no_verdict
-    if process_exit.code == EXIT_UNKNOWN and results.valid is True:
-        results.valid = "unknown"
-        results.reason = f"the run was cut short (see {folder / 'harness.log'}); what was recorded shows no violation"
-    try:
-        write_report(case, results)
-    except SplitbrainError as error:
-        print(escape_lines(format_error(str(error))), file=sys.stderr)
-    except Exception as error:  # the verdict must still be given
-        print(format_error(f"the run's report could not be written: {summarize_error(error)}"), file=sys.stderr)
-    return RunEnd(folder, results, EXIT_INTERRUPTED if code == EXIT_INTERRUPTED else results.exit_code)
+def _check_and_report(run: Run, folder: Path, process_exit: ProcessExit) -> RunEnd:
+    report, code = run.check(folder, process_exit)
+    if report is None:
+        return RunEnd(folder, None, code)
+    results = report.results
+    with isolate_failure("writing the run's report", results.path):
+        report.write()
+    return RunEnd(Path(results.path), results, code if code == EXIT_INTERRUPTED else results.exit_code)

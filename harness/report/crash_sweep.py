@@ -1,74 +1,116 @@
-"""The result of a sweep of crash points as text."""
+"""The outline of a sweep of crash points: its findings with the runs that confirm them, and what was tried."""
 
 from __future__ import annotations
 
 import shlex
 import textwrap
 from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
 
+import msgspec
+
+from splitbrain.harness.check.case import read_recorded_case
 from splitbrain.harness.core.sweep import Missed
-from splitbrain.harness.core.util.formatting import escape_line, format_count
-from splitbrain.harness.report.summary import format_labelled
-from splitbrain.harness.store.crashes import INCONCLUSIVE, SWEEP_FILE, Finding, SweepResult
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.report import outline
+from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.outline import Cell, Entry, Outline, Part, Table, limit_lines, list_missed
+from splitbrain.harness.report.summary import choose_headline_anomaly, describe_system
+from splitbrain.harness.store.crashes import FAULTS, INCONCLUSIVE, Finding, SweepResult
+from splitbrain.harness.store.files import is_regular_file
+from splitbrain.harness.store.kinds import CRASH_SWEEP
+from splitbrain.harness.store.results import Results
 
-MAX_LISTED, MAX_REASON_CHARS = 5, 80
+MAX_REASON_CHARS = 80
+LEGEND = (
+    "passed: the fault was injected, and the data was correct afterwards. inconclusive: the data could not be checked. not reached: the "
+    "point did not occur again, or the fault failed. An empty cell: that fault does not apply there, or was optional. lost, metadata, torn "
+    "and reordered are power cuts; eio and enospc are calls that fail."
+)
 
 
-def format_sweep(result: SweepResult, in_full: bool = False) -> str:
-    """Return the verdict, the coverage and the findings. Long lists are cut unless `in_full` is set."""
-    coverage, limit = result.coverage, None if in_full else MAX_LISTED
-    bugs = sum(finding.confirmed and not finding.unpromised for finding in result.findings)
-    others = len(result.findings) - bugs
-    headline = {
-        True: "VALID  no crash broke a promise",
-        False: f"INVALID  {format_count(bugs, 'finding')}" + (f", and {others} not confirmed or not promised" if others else ""),
-        "unknown": f"UNKNOWN  {result.reason}",
-    }
+def outline_sweep(results: Results) -> Outline:
+    """Return what the report says. A finding that is not confirmed or not promised is a warning."""
+    sweep, folder = msgspec.convert(results.checkers[CRASH_SWEEP.checker]["facts"], SweepResult), Path(results.path)
+    bugs, others = [each for each in sweep.findings if each.is_bug], [each for each in sweep.findings if not each.is_bug]
+    found = bugs[0].summary if len(bugs) == 1 else format_count(len(bugs), "finding")
+    found += f"; {len(others)} more not confirmed or not promised" if others else ""
+    return Outline(
+        "no crash broke a promise" if results.valid is True else found if results.valid is False else results.reason,
+        [_describe_finding(each, folder) for each in bugs],
+        [_describe_finding(each, folder) for each in others],
+        coverage=[(outline.COVERAGE_LABEL, [describe_system(results)]), *_describe_coverage(sweep)],
+        missed=[*sweep.coverage.not_reached, *sweep.coverage.not_tried],
+        explained="the run of each finding in full",
+        build_tables=partial(_build_table, sweep, bugs, others),
+        faults=list(FAULTS),
+        legend=LEGEND,
+    )
+
+
+def _describe_coverage(sweep: SweepResult) -> Iterator[Part]:
+    coverage = sweep.coverage
     tried = f"{coverage.points_tried} of {format_count(coverage.points, 'point')} tried"
-    tried += f", with {coverage.cases_tried} of {format_count(coverage.cases, 'crash', 'crashes')}, in {result.seconds:g} s"
-    lines = [headline[result.valid], format_labelled("coverage", tried)]
+    tried += f", with {coverage.cases_tried} of {format_count(coverage.cases, 'crash', 'crashes')}, in {sweep.seconds:g} s"
+    yield "coverage", [tried if sweep.seconds else "unknown: it is stored only at the end"]
     if coverage.optional:
         optional = f"{coverage.optional_tried} of {coverage.optional} crashes at rare interleavings or a long first start"
-        lines.append(format_labelled("optional", optional + ("" if coverage.optional_tried else "; --for gives them time")))
-    for label, is_inconclusive in (("not checked", True), ("not reached", False)):
-        cases = [case for case in coverage.not_reached if case.why.startswith(INCONCLUSIVE) == is_inconclusive]
-        lines += _format_list(label, _describe_missed(cases, in_full), limit)
-    lines += _format_list("not tried", _describe_missed(coverage.not_tried, in_full), limit)
-    lines += _format_list("note", result.notes, None)
-    lines.append(format_labelled("stored in", f"{result.path}: {SWEEP_FILE}, report.txt"))
-    for number, finding in enumerate(result.findings, 1):
-        lines += ["", f"{number}. {finding.summary}", *_format_finding(finding, limit)]
-    return "\n".join(map(escape_line, lines))
+        yield "optional", [optional + ("" if coverage.optional_tried else "; --for gives them time")]
+    yield "not checked", _list_briefly([case for case in coverage.not_reached if case.why.startswith(INCONCLUSIVE)])
+    yield "not reached", _list_briefly([case for case in coverage.not_reached if not case.why.startswith(INCONCLUSIVE)])
+    yield "not tried", _list_briefly(coverage.not_tried)
+    yield "note", sweep.notes
 
 
-def _describe_missed(cases: Sequence[Missed], in_full: bool) -> list[str]:
-    faults: dict[tuple[str, str], list[str]] = {}
-    for case in cases:
-        faults.setdefault((case.point, case.why), []).append(case.fault)
-    if in_full:
-        return [f"{point} ({', '.join(names)}): {why}" for (point, why), names in faults.items()]
-    return [f"{point}: {textwrap.shorten(why, MAX_REASON_CHARS, placeholder=' …')}" for point, why in faults]
+def _list_briefly(cases: Sequence[Missed]) -> list[str]:
+    short = (Missed(case.point, case.fault, textwrap.shorten(case.why, MAX_REASON_CHARS, placeholder=" …")) for case in cases)
+    return limit_lines(list_missed(short))
 
 
-def _format_list(label: str, items: Sequence[str], limit: int | None) -> Iterator[str]:
-    shown = [*items[:limit], *([f"and {len(items) - limit} more in report.txt"] if limit is not None and len(items) > limit else [])]
-    return (format_labelled("" if position else label, item) for position, item in enumerate(shown))
-
-
-def _format_finding(finding: Finding, limit: int | None) -> Iterator[str]:
-    if finding.unpromised:
-        yield format_labelled("not promised", finding.unpromised)
-    if finding.state:
-        yield format_labelled("disk", finding.state)
+def _describe_finding(finding: Finding, folder: Path) -> Entry:
+    run = folder / Path(finding.run).name  # the sweep may have been moved since
     others = [failure.description for failure in finding.failures if failure.description != finding.crash]
-    yield from _format_list("also", others, limit)
-    run = shlex.quote(finding.run)
-    if finding.confirmed:
-        if finding.intermittent:
-            yield format_labelled("intermittent", "a second run with this crash did not have the anomaly")
-        yield format_labelled("run again", f"splitbrain run {run}{' --repeat 10' if finding.intermittent else ''}")
-        yield format_labelled("full evidence", f"splitbrain explain {run}")
-        return
-    yield format_labelled("not confirmed", f"it was seen only among other crashes; the history is {finding.failures[0].history}")
-    if finding.run:
-        yield format_labelled("try again", f"splitbrain run {run}")
+    parts: list[Part] = [("not promised", [finding.unpromised]), ("disk", [finding.state]), ("also", limit_lines(others))]
+    details: list[Part] = [("anomaly", [finding.anomaly]), ("also", others)]
+    quoted = shlex.quote(str(run))
+    if not finding.confirmed:
+        history = folder.joinpath(*Path(finding.failures[0].history).parts[-3:])  # RUN/histories/N.jsonl
+        parts.append(("not confirmed", [f"it was seen only among other crashes; the history is {history}"]))
+        parts.append(("try again", [finding.run and f"splitbrain run {quoted}"]))
+        return Entry(finding.summary, parts, details)
+    parts.append(("intermittent", ["a second run with this crash did not have the anomaly"] if finding.intermittent else []))
+    parts.append(("run again", [f"splitbrain run {quoted}{' --repeat 10' if finding.intermittent else ''}"]))
+    parts.append(("full evidence", [f"splitbrain explain {quoted}"]))
+    return Entry(finding.summary, parts, details, draw=partial(_draw_run, run), run=run)
+
+
+def _draw_run(run: Path) -> str:
+    """Return the picture of a run's anomaly, or "" if the run is gone. No link is followed, since it may lead out of the sweep."""
+    from splitbrain.harness.report.page.finding import build_finding
+
+    if run.is_symlink() or not all(is_regular_file(run / name) for name in ("results.json", "history.jsonl", "events.jsonl")):
+        return ""
+    with isolate_failure("drawing a finding", str(run.parent)):
+        results, case = msgspec.json.decode((run / "results.json").read_bytes(), type=Results), read_recorded_case(run)
+        results.path = str(run)
+        if (anomaly := choose_headline_anomaly(results)) is not None:
+            return build_finding(anomaly, case.history, results, case.context.events).picture
+    return ""
+
+
+def _build_table(sweep: SweepResult, bugs: Sequence[Finding], others: Sequence[Finding]) -> dict[str, Table]:
+    keys = {fault.words: key for key, fault in FAULTS.items()}  # a missed case has its fault in words
+    outcomes = [(point, fault, outline.PASSED) for point, faults in sweep.points.items() for fault in faults]
+    for label, findings in (("finding", bugs), ("warning", others)):
+        for number, finding in enumerate(findings, 1):
+            crashes = (failure.crash for failure in finding.failures if failure.crash.fault)
+            outcomes += [(crash.describe_point(), crash.fault, Cell.link(label, number)) for crash in crashes]
+    for missed, cell in ((sweep.coverage.not_reached, outline.NOT_REACHED), (sweep.coverage.not_tried, outline.NOT_TRIED)):
+        for case in missed:
+            outcomes.append((case.point, keys.get(case.fault, ""), outline.INCONCLUSIVE if case.why.startswith(INCONCLUSIVE) else cell))
+    table: Table = {}
+    for point, fault, cell in outcomes:
+        row = table.setdefault(point, {})
+        row[fault] = min(cell, row.get(fault, cell))
+    return {"crash points": table} if table else {}

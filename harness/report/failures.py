@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 
 from splitbrain.harness.core.errors import SplitbrainError, summarize_error
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.store.files import replace_file
 
 _printed: set[tuple[str, str]] = set()  # several reports of one run have the same parts
 
@@ -27,6 +29,13 @@ def isolate_failure(part_name: str, path: str) -> Iterator[list[str]]:
             _printed.add((path, failures[0]))
             with contextlib.suppress(OSError):  # stderr may be on the full disk
                 print(f"warning: {failures[0]}; the verdict is not affected", file=sys.stderr, flush=True)
+
+
+def write_files(folder: Path, files: Mapping[str, Callable[[], str | bytes]]) -> None:
+    """Build and write each of a run's files. If one fails, warn and still write the others."""
+    for name, build in files.items():
+        with isolate_failure(f"writing {folder / name}", str(folder)):
+            replace_file(folder / name, build())
 
 
 def has_failed(path: str) -> bool:

@@ -10,8 +10,8 @@ import sys
 from collections.abc import Sequence
 
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.markdown import format_code_block
-from splitbrain.harness.report.summary import describe_headline, format_summary
 from splitbrain.harness.store.results import Results
 
 
@@ -21,10 +21,8 @@ def report_to_github(all_results: Sequence[Results]) -> None:
         return
     for results in all_results:
         if results.valid is not True:
-            print(
-                format_annotation("error" if results.valid is False else "warning", results.error or describe_headline(results)[1]),
-                flush=True,
-            )
+            headline = results.error or make_report(results).describe_headline()
+            print(format_annotation("error" if results.valid is False else "warning", headline), flush=True)
     add_to_summary(all_results)
 
 
@@ -46,7 +44,8 @@ def add_to_summary(all_results: Sequence[Results]) -> None:
     try:
         with open(path, "a", encoding="utf-8") as file:
             for results in all_results:
-                file.write("\n".join(["", *format_code_block(results.error.split("\n") if results.error else format_summary(results)), ""]))
+                lines = results.error.split("\n") if results.error else make_report(results).format_summary()
+                file.write("\n".join(["", *format_code_block(lines), ""]))
     except OSError as error:
         print(f"warning: the job summary {path} cannot be written: {error.strerror}", file=sys.stderr)
 

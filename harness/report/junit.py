@@ -1,4 +1,4 @@
-"""Writes verdicts as JUnit XML, for the --junit option of `run` and `check`.
+"""Writes verdicts as JUnit XML, for the --junit option of `run`, `check` and `search --crash-points`.
 
 The output follows junit-10.xsd, the schema of Jenkins's xUnit plugin, which other servers accept too. Each path is one test case, and an
 unknown verdict is an error rather than a failure. Servers identify a test by its name, so a run's name contains no time or run id.
@@ -13,8 +13,7 @@ from xml.etree import ElementTree
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_distinctive
-from splitbrain.harness.report.summary import describe_headline
-from splitbrain.harness.report.text import format_verdict
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
@@ -39,10 +38,10 @@ def write_junit(path: Path, timed_results: Sequence[tuple[Results, float]], name
         if results.error:
             _add_child(case, "error", results.error, results.error.splitlines()[0], "error")
         elif results.valid is True:
-            _add_child(case, "system-out", format_verdict(results))
+            _add_child(case, "system-out", make_report(results).format())
         else:
-            kind, message = "failure" if results.valid is False else "error", describe_headline(results)[1].partition(": ")[2]
-            _add_child(case, kind, format_verdict(results), message, ", ".join(results.broken) or str(results.valid))
+            kind, message = "failure" if results.valid is False else "error", make_report(results).describe_headline().partition(": ")[2]
+            _add_child(case, kind, make_report(results).format(), message, ", ".join(results.broken) or str(results.valid))
     root = ElementTree.Element("testsuites", counts)
     root.append(suite)
     try:

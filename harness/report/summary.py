@@ -1,4 +1,4 @@
-"""Summarizes a verdict: what went wrong and how much, one example, the likely cause, and what to do next.
+"""Summarizes the verdict on a history: what went wrong and how much, one example, the likely cause, and what to do next.
 
 The terminal and the pages show this text first, for a reader with 30 seconds. It decides nothing, and claims no more than the results show.
 """
@@ -36,8 +36,6 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, describe_model, format_anomaly_count, name_guarantee
 from splitbrain.harness.report.panels.commands import summarize_commands
-from splitbrain.harness.report.scenarios.facts import is_scenario_verdict
-from splitbrain.harness.report.scenarios.summary import COMMAND_LABELS, COVERAGE_LABEL, NUMBERED_LABELS, describe_scenario_run
 from splitbrain.harness.report.statements import SQL_LABEL, count_statements, summarize_sql
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
 
@@ -66,9 +64,7 @@ def get_output_width() -> int:
 
 def format_summary(results: Results, width: int = WIDTH) -> list[str]:
     """Return the summary lines. If there are too many, shorten the background information, which `--details` shows in full."""
-    if is_scenario_verdict(results):
-        return _format_scenario_summary(results, width)
-    paragraphs = {label: _wrap_paragraph(label, text, width) for label, text in build_summary_parts(results)}
+    paragraphs = {label: wrap_paragraph(label, text, width) for label, text in build_summary_parts(results)}
     max_lines = MAX_LINES + len(paragraphs.get(SQL_LABEL, ()))  # it has a limit of its own
     for label in SHORTEN_ORDER:
         lines = paragraphs.get(label, [])
@@ -78,17 +74,6 @@ def format_summary(results: Results, width: int = WIDTH) -> list[str]:
     return [line for lines in paragraphs.values() for line in lines]
 
 
-def _format_scenario_summary(results: Results, width: int) -> list[str]:
-    """Return the summary lines of a run of scenarios, with a paragraph for each finding. Commands and links stay on one line."""
-    lines: list[str] = []
-    for label, text in build_summary_parts(results):
-        lines += [""] if label.startswith(NUMBERED_LABELS) or (label == COVERAGE_LABEL and "" in lines) else []
-        lines += (
-            [format_labelled(label, text)] if label in (*COMMAND_LABELS, "pattern") else _wrap_paragraph(label, text, width, unwrapped=())
-        )
-    return lines
-
-
 def build_summary_parts(results: Results) -> list[tuple[str, str]]:
     """Return the summary as (label, text) pairs, with the user's node names and short keys.
 
@@ -96,16 +81,15 @@ def build_summary_parts(results: Results) -> list[tuple[str, str]]:
     """
     parts: list[Part] = []
     failures: list[str] = []
-    is_scenario = is_scenario_verdict(results)  # its parts include the warnings and the next step
-    for describe in (_describe_verdict,) if is_scenario else (_describe_verdict, _describe_run):
+    for describe in (_describe_verdict, _describe_run):
         with isolate_failure("a line of the summary", results.path) as failed:
             for part in describe(results):  # those before a failure are kept
                 parts.append(part)
         failures += failed
         parts = parts or [_build_fallback_verdict(results)]
     notes = [note for note in results.notes if note.startswith(INCOMPLETE_PREFIX)]
-    parts.append(("warning", "; ".join(failures if is_scenario else [*results.warnings, *notes, *failures])))
-    parts.sort(key=lambda part: part[0] == NEXT_STEP_LABEL and not is_scenario)  # it comes last, next to the commands
+    parts.append(("warning", "; ".join([*results.warnings, *notes, *failures])))
+    parts.sort(key=lambda part: part[0] == NEXT_STEP_LABEL)  # it comes last, next to the commands
     prefix = find_run_prefix(results)
     return [(label, shown) for label, text in parts if (shown := _prepare_text(label, text, prefix, results))]
 
@@ -119,8 +103,6 @@ def describe_headline(results: Results) -> tuple[str, str]:
 
 
 def _describe_verdict(results: Results) -> Iterator[Part]:
-    if is_scenario_verdict(results):
-        return describe_scenario_run(results)
     return (_describe_valid if results.valid is True else _describe_invalid if results.valid is False else _describe_unknown)(results)
 
 
@@ -134,8 +116,12 @@ def _prepare_text(label: str, text: str | list[str], prefix: str, results: Resul
 
 
 def _build_fallback_verdict(results: Results) -> Part:
-    label = "VALID" if results.valid is True else "INVALID" if results.valid is False else "UNKNOWN"
-    return label, f"{results.path}: {results.reason or ', '.join(results.broken) or 'see results.json'}"
+    return results.label, f"{results.path}: {describe_briefly(results)}"
+
+
+def describe_briefly(results: Results) -> str:
+    """Return a headline for results that cannot be summarized."""
+    return results.reason or ", ".join(results.broken) or "see results.json"
 
 
 def _describe_run(results: Results) -> Iterator[Part]:
@@ -159,7 +145,7 @@ def _describe_url_scope(results: Results) -> str:
     return "by URL: no server-side fault was injected, so crashes, failovers and partitions of the servers were not tested"
 
 
-def _wrap_paragraph(label: str, text: str, width: int, unwrapped: Sequence[str] = ALWAYS_SHOWN) -> list[str]:
+def wrap_paragraph(label: str, text: str, width: int, unwrapped: Sequence[str] = ALWAYS_SHOWN) -> list[str]:
     """Wrap a text after its label. The verdict starts at the margin; if it is very long, its headline goes below the path."""
     prefix = f"{label:<9}" if label.isupper() else format_labelled(label)
     if label in unwrapped or (label.isupper() and len(text) < (MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix))):
@@ -196,7 +182,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
     yield "also found", [headline if defect else "", *(_describe_type(results, type_) for type_ in others[:MAX_DESCRIBED_TYPES]), named]
     if not any(counts.on_no_node or counts.on_some_nodes for counts in results.at_end):
         yield "final state", _describe_final_state(results)
-    yield "tested", _describe_system(results)
+    yield "tested", describe_system(results)
     only_user_rules = all(type_ in results.meanings for type_ in types) and not results.not_  # these findings say nothing about a model
     yield "expected", "" if types and only_user_rules else describe_expected(results)
     yield "still holds", "; ".join(map(format_model, results.holds))
@@ -239,7 +225,7 @@ def choose_headline_anomaly(results: Results) -> Anomaly | None:
     return _choose_example(results, types[0])
 
 
-def _describe_system(results: Results) -> str:
+def describe_system(results: Results) -> str:
     """Describe the tested system, as in `redis 7.0.15 with persistence=none; workload set, 3 nodes`."""
     tested = results.tested
     if not tested:
@@ -377,7 +363,7 @@ def _describe_leftovers(results: Results) -> str:
 def _describe_valid(results: Results) -> Iterator[Part]:
     phrases = [_describe_clean_check(results), *([results.reason] if results.reason else [])]
     yield "VALID", f"{results.path}: {'; '.join([*phrases, *describe_complete_data(results.at_end), *describe_lost_data(results)])}"
-    yield "tested", _describe_system(results)
+    yield "tested", describe_system(results)
     yield "expected", describe_expected(results) if results.coverage and describe_model(results.expected) else ""
     allowed = ", ".join(f"{type_} ×{count:,}" for type_, count in results.counts.items() if type_ not in results.reason)
     yield "allowed", f"anomalies that were found, but are permitted here: {allowed}" if allowed else ""
@@ -403,7 +389,7 @@ def _describe_unknown(results: Results) -> Iterator[Part]:
         yield "meaning", f"neither a pass nor a failure: {_describe_clean_check(results)}, but too little was tested to rely on that"
     else:
         yield "meaning", "neither a pass nor a failure: the check could not establish whether the history is correct"
-    yield "tested", _describe_system(results)
+    yield "tested", describe_system(results)
     yield from _describe_coverage(results)
     yield NEXT_STEP_LABEL, advise_on_unknown(results)
 

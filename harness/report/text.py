@@ -1,4 +1,4 @@
-"""Formats a verdict as text and writes report.md: the result, a witness that a reader can follow, and what the test covered.
+"""Formats the verdict on a history as text and writes report.md: the result, a witness that a reader can follow, and what was covered.
 
 results.json has the same information for programs. This module never changes a verdict.
 """
@@ -25,18 +25,15 @@ from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import format_log_quotes
-from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.key_names import find_run_prefix, read_header_field, strip_prefix, strip_run_prefix
-from splitbrain.harness.report.markdown import format_code_block, format_markdown_cell
+from splitbrain.harness.report.markdown import format_code_block, format_markdown_cell, format_markdown_page
 from splitbrain.harness.report.message_diagram import draw_first_diagram
 from splitbrain.harness.report.panel import RunData, collect_panels
 from splitbrain.harness.report.panels.clocks import draw_clock_chart
-from splitbrain.harness.report.scenarios.details import format_scenario_details
-from splitbrain.harness.report.scenarios.facts import is_scenario_verdict
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.report.summary import WIDTH, describe_lost_data, format_labelled, format_summary, get_output_width
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
 
@@ -52,8 +49,6 @@ def format_verdict(results: Results, in_full: bool = False, events: Sequence[dic
 def format_details(run: RunData) -> list[str]:
     """Return the detail lines: example anomalies, statistics, and what was tested."""
     results = run.results
-    if is_scenario_verdict(results):
-        return list(map(escape_line, _format_part("the list of findings", results, lambda: format_scenario_details(results))))
     lines = [
         *_format_part("the list of anomalies", results, lambda: _format_examples(results)),
         *_format_part("the list of assumptions and models", results, lambda: [*_format_assumptions(results), *_format_models(results)]),
@@ -125,9 +120,6 @@ def _format_final_state(results: Results) -> Iterable[str]:
 
 def format_run_verdict(folder: Path, results: Results, in_full: bool = False) -> str:
     """Return a stored run's verdict, followed by the commands that repeat it and show more."""
-    if is_scenario_verdict(results):  # each finding has its own replay command
-        more = [] if in_full else [format_labelled("details", f"splitbrain show {shlex.quote(escape_line(str(folder)))} --details")]
-        return escape_lines("\n".join([format_verdict(results, in_full), *more]))
     has_schedule = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
     events: Sequence[dict[str, Any]] = ()
     with isolate_failure("reading the run's events", results.path):
@@ -187,16 +179,12 @@ def write_report(case: Case, results: Results) -> None:
         "report.md": lambda: format_markdown_report(case, results),
         "clocks.svg": lambda: draw_clock_chart(list(offsets)),
     }
-    for name, build in files.items():
-        with isolate_failure(f"writing {folder / name}", results.path):
-            replace_file(folder / name, build())
+    write_files(folder, files)
 
 
 def format_markdown_report(case: Case, results: Results) -> str:
     """Return report.md: the verdict, the run's phases, every fault with its proof, and every anomaly in full."""
     events = case.context.events
-    lines = [f"# {format_markdown_cell(Path(case.path).name)}", "", *format_code_block(format_summary(results))]
-    lines += ["", "## Details", "", *format_code_block(format_details(RunData(results, events)))]
     sections: dict[str, Callable[[], Iterable[str]]] = {
         "phases": lambda: _format_phases(case),
         "faults": lambda: _format_faults(case.history, results),
@@ -204,11 +192,7 @@ def format_markdown_report(case: Case, results: Results) -> str:
         "anomalies": lambda: _format_anomalies(results),
         "events": lambda: _format_events(events, results),
     }
-    for name, build in sections.items():
-        with isolate_failure(f"the section on {name} in report.md", results.path) as failed:
-            lines += list(build())
-        lines += ["", *format_code_block(failed)] if failed else []
-    return "\n".join(lines) + "\n"
+    return format_markdown_page(case.path, format_summary(results), format_details(RunData(results, events)), sections)
 
 
 def _format_phases(case: Case) -> Iterator[str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Any
 
 from splitbrain.harness.check.intervals import describe_value
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
 from splitbrain.harness.run.stale_read_detector import StaleReadDetector
@@ -25,6 +27,18 @@ REALTIME_MODELS = ("linearizable", "strict-serializable")  # under these, a read
 WINDOW_NS = 5_000_000_000  # window for rates and latencies
 SILENT_NS = 2_000_000_000  # after this time without an ok operation a node is called silent
 ANNOUNCED_EVENTS = ("address-changed", "exit-by-others", "exit-apart", "job-finished", "data-discarded", "fault-interrupted")
+
+
+def is_terminal() -> bool:
+    """Return whether the view can be drawn below progress lines, which go to stderr."""
+    return sys.stdout.isatty() and sys.stderr.isatty()
+
+
+def describe_progress(event: Mapping[str, Any]) -> str:
+    """Describe how far a scenario run or a crash sweep is."""
+    return (
+        f"{event.get('done')} of {event['total']} faults tried; now {event.get('says')}" if event.get("total") else str(event.get("says"))
+    )
 
 
 class LiveView:
@@ -44,6 +58,7 @@ class LiveView:
         self.notes: deque[str] = deque(maxlen=4)
         self.injected: Counter[str] = Counter()
         self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
+        self.progress: Mapping[str, Any] | None = None  # the latest such event, if the run tries faults point by point
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> its name in its own cluster
         self.label = Path(plan.target).name  # what the title calls the target
@@ -96,6 +111,8 @@ class LiveView:
         kind = event["event"]
         if kind == "nodes":
             self.names = read_node_labels([event])
+        elif kind == PROGRESS:
+            self.progress = event
         elif kind == "phase":
             self.phase, self.phase_since = event["phase"], event["time"]
             if self.text_only and not self.silent:
@@ -151,6 +168,10 @@ class LiveView:
         from rich.table import Table
         from rich.text import Text
 
+        if self.progress is not None:
+            texts = [Text(escape_line(line)) for line in (describe_progress(self.progress), *self.notes)]
+            heading = Text(escape_line(f"{self.label} on {self.plan.cluster}"))
+            return Panel(Group(*self._render_progress(), *texts), title=heading, title_align="left", border_style="dim")
         ops = Table(box=None, pad_edge=False, header_style="dim")
         for column in ("operation", "ok", "fail", "info (indeterminate)"):
             ops.add_column(column, justify="left" if column == "operation" else "right")
@@ -182,11 +203,10 @@ class LiveView:
         from rich.padding import Padding
         from rich.progress_bar import ProgressBar
 
-        phase_length_s = {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
-        if not phase_length_s:
-            return []
-        bar = ProgressBar(total=phase_length_s, completed=min(phase_length_s, (self.now - self.phase_since) / 1e9), width=60)
-        return [Padding(bar, 0)]  # a bar alone does not end its line
+        done, total = (self.now - self.phase_since) / 1e9, {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
+        if self.progress is not None:
+            done, total = self.progress["done"], self.progress["total"]
+        return [Padding(ProgressBar(total, min(total, done), width=60), 0)] if total else []  # a bar alone does not end its line
 
     def _render_nodes(self) -> list[Any]:
         """Return a line that says which nodes answer, and for how long the others have not."""

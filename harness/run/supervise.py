@@ -25,7 +25,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, NoReturn
 
-from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, SplitbrainError, format_error
+from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, format_error
 from splitbrain.harness.core.util.child_process import exit_with_parent, format_signal
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.core.util.user_code import report_unexpected_error
@@ -52,6 +52,11 @@ class ProcessExit(NamedTuple):
     crash: str = ""
     traceback: str = ""
     interrupted: bool = False
+
+    @property
+    def exit_code(self) -> int:
+        """The run's exit code, unless a verdict replaces it."""
+        return self.code if self.code is not None else EXIT_INTERRUPTED if self.interrupted else EXIT_UNKNOWN
 
 
 def supervise(enclose: Enclose, main: Main) -> ProcessExit:

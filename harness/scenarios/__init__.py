@@ -7,7 +7,7 @@
     containers.py, pods.py    the same in Docker and in Kubernetes; attaching.py chooses
     observer.py, trials.py    one trial: its steps and rules; its faults and messages
     learning.py, points.py    the fault-free trials; the points and faults that they give
-    campaign.py, runs.py      all trials of a run; its folder and results
+    campaign.py, runs.py      all trials of a run; its steps and its folder
 
 harness/check/scenarios/ computes the verdict from the stored trials.
 """

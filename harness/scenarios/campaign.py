@@ -10,11 +10,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from splitbrain.harness.check.scenarios.findings import Finding, group_findings
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.scenarios.application import Application
@@ -28,6 +31,7 @@ from splitbrain.harness.store.trials import ScenarioRecord, TrialLog, TrialRecor
 PAIRS_UNTIL_S = 60.0  # without a time limit, pairs are tried only this early in the run
 READY_STREAK = 10  # the relay's start resets pooled connections, and each may fail one request
 CONFIRMATION_ROUNDS = 2
+ENDED_FIRST = "the run ended first"
 
 
 @dataclass
@@ -39,13 +43,15 @@ class Settings:
 
 
 class Campaign:
-    """Runs a suite against an application, and fills `log`. `say` gets a line of progress."""
+    """Runs a suite against an application, and fills `log`. `say` gets a line of progress, and `emit` an event for the live view."""
 
-    def __init__(self, suite: Suite, application: Application, settings: Settings, log: TrialLog, say: Callable[[str], None]) -> None:
+    def __init__(
+        self, suite: Suite, application: Application, settings: Settings, log: TrialLog, say: Callable[[str], None], emit: Emit
+    ) -> None:
         self._suite, self._application, self._settings, self._log, self._say = suite, application, settings, log, say
         self._observer = Observer(suite, application)
         self._runner = TrialRunner(suite, application, self._observer, log, say)
-        self._sweep: Sweep[Plan] = Sweep()
+        self._sweep: Sweep[Plan] = Sweep(emit)
         self._kept: dict[int, tuple[Plan, OpenTrial]] = {}
         self._is_replay = "." in settings.only  # of one trial, as opposed to one scenario
         self._begun = time.monotonic()
@@ -60,11 +66,18 @@ class Campaign:
             for scenario in self._suite.scenarios:
                 await self._learn(scenario)
             await self._sweep.run(self._try_case, self._has_time)
+            await self._account()
             self._say("waiting for the last deadlines")
             await self._runner.finish()
             await self._confirm()
         finally:
-            self._log.coverage = self._sweep.measure_coverage("the run ended first")
+            await self._account()
+
+    async def _account(self) -> None:
+        """Bring the log's coverage and blocked connections up to date. A blocked one may excuse a rule that fails without any fault."""
+        self._log.coverage = self._sweep.measure_coverage(ENDED_FIRST)
+        with contextlib.suppress(SplitbrainError):
+            self._log.blocked = [(service, host, port) for service, host, port in (await self._application.call("report"))["blocked"]]
 
     def _keep(self, plan: Plan, trial: OpenTrial) -> None:
         self._runner.keep(trial)
@@ -103,6 +116,7 @@ class Campaign:
         return time.monotonic() - self._begun < (PAIRS_UNTIL_S if limit_s is None else limit_s)
 
     async def _try_case(self, case: Case[Plan], attempt: int) -> str:
+        self._log.coverage = self._sweep.measure_coverage(ENDED_FIRST)  # in case the process is killed
         trial = await self._runner.run(case.plan, attempt)
         injections = trial.record.injections
         if injections[0].at_s is not None:  # whatever was done to the application, its rules must hold

@@ -1,90 +1,146 @@
-"""Runs a suite from start to end, and stores it as a run folder: plan.toml, scenarios.toml, trials.json, results.json and report.md."""
+"""A run of scenarios, in the steps of `Run` (experiments/single_run.py). It records scenarios.toml, trials.json and events.jsonl.
+
+trials.json is stored again and again while the run goes on, so that its findings outlive a killed process. Until the run is over, the file
+says that it was cut short, so it cannot give a valid verdict.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import secrets
 import signal
+import sys
 import threading
 import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
+
 from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
+from splitbrain.harness.core.masking import get_registered_secrets, mask_distinctive, register_secrets
+from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
-from splitbrain.harness.report.scenarios.markdown import write_markdown_report
+from splitbrain.harness.report.kinds import RunReport, make_report
+from splitbrain.harness.run.live import LiveView, is_terminal
+from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.scenarios.attaching import open_application
 from splitbrain.harness.scenarios.campaign import Campaign, Settings
 from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.scenario import Suite
+from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.resolve import load_cluster_class
 from splitbrain.harness.store.runs import create_run_folder, report_write_errors
-from splitbrain.harness.store.trials import INTERRUPTED, TrialLog, read_trials, write_trials
+from splitbrain.harness.store.trials import INTERRUPTED, UNFINISHED, TrialLog, read_trials, write_trials
+
+STORE_INTERVAL_S = 1.0
+MAX_STORING_SHARE = 0.03  # of the time; a long log is stored less often
 
 
-def run_suite(suite: Suite, plan: Plan, settings: Settings, say: Callable[[str], None]) -> tuple[Path, Results]:
-    """Run the scenarios against the project that `plan` attaches to, and return the run's folder and results.
+class ScenarioRun:
+    """Runs the scenarios against the project that `plan` attaches to. An error before the first fault gives no verdict."""
 
-    Raise SplitbrainError if the run fails before its first fault. A later failure or Ctrl-C gives results with `cut_short`.
-    """
-    if not plan.attach:
-        hint = "start it with docker compose up -d, and add --compose PROJECT; for pods, add --context NAME --namespace NAME"
-        raise UsageError("scenarios need a running application", way_out=hint)
-    if settings.only:
-        name, names = settings.only.partition(".")[0], [each.name for each in suite.scenarios]
-        if name not in names:
-            raise UsageError(
-                f"the trial {settings.only} belongs to no scenario of {suite.source or 'this list'}", way_out=suggest(name, names)
-            )
-        suite = replace(suite, scenarios=[suite.scenarios[names.index(name)]])
-    store, run_id = Path(plan.store), secrets.token_hex(3)
-    with report_write_errors(store, "nothing was started"):
-        store.mkdir(parents=True, exist_ok=True)
-        if not os.access(store, os.W_OK):
-            raise PermissionError(13, "Permission denied")
-    log, begun = TrialLog(suite.source, _list_attach_options(plan), only=settings.only), time.monotonic()
-    try:
-        asyncio.run(_run_campaign(suite, plan, settings, run_id, log, say))
-    except (KeyboardInterrupt, asyncio.CancelledError):
-        log.cut_short = INTERRUPTED
-        if not log.trials and not log.left_behind:
-            raise KeyboardInterrupt from None
-    except SplitbrainError as error:
-        if not any(trial.injections for trial in log.trials):
-            error.left = "; ".join(filter(None, [error.left, *log.left_behind]))
-            raise _add_blocked(error, log) from None
-        log.cut_short = f"{error.seen} (hint: {error.way_out})" if error.way_out else error.seen
-    log.seconds = round(time.monotonic() - begun, 1)
-    folder = create_run_folder(store, plan, run_id)
-    with report_write_errors(store, "the application is as it was"):
-        write_trials(folder, log)
-        if suite.source and (source := Path(suite.source)).is_file():
-            replace_file(folder / "scenarios.toml", mask_distinctive(normalize_text(source, source.read_bytes()).decode()))
-        results = check_trials(read_trials(folder), str(folder))
-        replace_file(folder / "results.json", results.to_json())
-    write_markdown_report(folder, results)
-    return folder, results
+    def __init__(self, suite: Suite, plan: Plan, settings: Settings, quiet: bool) -> None:
+        if not plan.attach:
+            hint = "start it with docker compose up -d, and add --compose PROJECT; for pods, add --context NAME --namespace NAME"
+            raise UsageError("scenarios need a running application", way_out=hint)
+        if settings.only:
+            name, names = settings.only.partition(".")[0], [each.name for each in suite.scenarios]
+            if name not in names:
+                problem = f"the trial {settings.only} belongs to no scenario of {suite.source or 'this list'}"
+                raise UsageError(problem, way_out=suggest(name, names))
+            suite = replace(suite, scenarios=[suite.scenarios[names.index(name)]])
+        self._suite, self._plan, self._settings, self.quiet = suite, plan, settings, quiet
+        self._log = TrialLog(suite.source, _list_attach_options(plan), only=settings.only)
+        source = Path(suite.source)
+        self._text = normalize_text(source, source.read_bytes()).decode() if source.is_file() else ""
+        self._secrets, self._begun = get_registered_secrets(), time.monotonic()
 
+    def prepare(self, run_id: str) -> Path:
+        folder = create_run_folder(Path(self._plan.store), self._plan, run_id)
+        with report_write_errors(folder.parent, "nothing was started"):
+            write_trials(folder, msgspec.structs.replace(self._log, cut_short=UNFINISHED))
+        return folder
 
-async def _run_campaign(suite: Suite, plan: Plan, settings: Settings, run_id: str, log: TrialLog, say: Callable[[str], None]) -> None:
-    task, loop = asyncio.current_task(), asyncio.get_running_loop()
-    if task is not None and threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        loop.add_signal_handler(signal.SIGTERM, task.cancel)
-    async with open_application(plan.attach, run_id, suite.allow, plan.offline, say) as application:
-        log.services, log.notes, log.left_behind = application.count_services(), application.notes, application.left_behind
-        say(f"intercepting the connections between {', '.join(log.services)}")
+    def enclose(self, main: Callable[[], int]) -> int:
+        register_secrets(self._secrets)  # for a child that is not a fork
+        return main()
+
+    def execute(self, folder: Path, run_id: str) -> int:
+        log, events, cut_short = self._log, EventLog(folder / "events.jsonl"), UNFINISHED
         try:
-            await Campaign(suite, application, settings, log, say).run()
+            asyncio.run(self._run_campaign(folder, run_id, events))
+            cut_short = ""
+        except (KeyboardInterrupt, asyncio.CancelledError):
+            cut_short = INTERRUPTED
+        except SplitbrainError as error:
+            cut_short = f"{error.seen} (hint: {error.way_out})" if error.way_out else error.seen
+            if not any(trial.injections for trial in log.trials):
+                error.left = "; ".join(filter(None, [error.left, *log.left_behind]))
+                raise _add_blocked(error, log) from None
         finally:
-            with contextlib.suppress(SplitbrainError):
-                log.blocked = [(service, host, port) for service, host, port in (await application.call("report"))["blocked"]]
+            with contextlib.closing(events), report_write_errors(folder.parent, "the application is as it was"):
+                self._store(folder, cut_short)
+                events.phase("end")
+        return EXIT_INTERRUPTED if cut_short == INTERRUPTED else 0
+
+    def remove_leftovers(self, run_id: str, say: Say) -> None:
+        if (heal_run := getattr(load_cluster_class(self._plan.cluster), "heal_run", None)) is not None:
+            heal_run(run_id, say)
+
+    def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
+        log, code = read_trials(folder), process_exit.exit_code
+        if log.cut_short == UNFINISHED:  # the child could not say why it ended
+            log.cut_short = INTERRUPTED if code == EXIT_INTERRUPTED else process_exit.crash or f"it failed; see {folder / 'error.txt'}"
+            with contextlib.suppress(OSError):  # a full disk must not cost the verdict
+                write_trials(folder, log)
+        if process_exit.code in (None, EXIT_INTERRUPTED):
+            has_verdict = bool(log.trials or log.left_behind)
+        else:
+            has_verdict = not code or any(trial.injections for trial in log.trials)
+        return make_report(check_trials(log, str(folder))) if has_verdict else None, code
+
+    async def _run_campaign(self, folder: Path, run_id: str, events: EventLog) -> None:
+        task, loop, plan, log = asyncio.current_task(), asyncio.get_running_loop(), self._plan, self._log
+        is_unhandled = signal.getsignal(signal.SIGTERM) in (signal.SIG_DFL, signal.default_int_handler)
+        if task is not None and threading.current_thread() is threading.main_thread() and is_unhandled:
+            loop.add_signal_handler(signal.SIGTERM, task.cancel)
+        events.phase("attach")
+        async with open_application(plan.attach, run_id, self._suite.allow, plan.offline, self._say) as application:
+            log.services, log.notes, log.left_behind = application.count_services(), application.notes, application.left_behind
+            self._say(f"intercepting the connections between {', '.join(log.services)}")
+            view = LiveView(plan, text_only=self.quiet or not is_terminal(), silent=True)
+            events.listeners.append(view.on_event)
+            events.phase("trials")
+            campaign = Campaign(self._suite, application, self._settings, log, self._say, events.emit)
+            storing = asyncio.create_task(self._store_regularly(folder))
+            try:
+                async with view.display():
+                    await campaign.run()
+            finally:
+                storing.cancel()
+
+    async def _store_regularly(self, folder: Path) -> None:
+        while True:
+            begun = time.thread_time()  # on a busy machine, waiting for a core must not count
+            with contextlib.suppress(OSError):  # the last attempt reports it
+                self._store(folder, UNFINISHED)
+            await asyncio.sleep(max(STORE_INTERVAL_S, (time.thread_time() - begun) / MAX_STORING_SHARE))
+
+    def _store(self, folder: Path, cut_short: str) -> None:
+        """Store the log and the scenario file. Each time more secrets may be known, which are masked in both."""
+        write_trials(folder, msgspec.structs.replace(self._log, cut_short=cut_short, seconds=round(time.monotonic() - self._begun, 1)))
+        if self._text and self._log.services:  # until then, the passwords in the containers are unknown
+            replace_file(folder / "scenarios.toml", mask_distinctive(self._text))
+
+    def _say(self, line: str) -> None:
+        if not self.quiet:
+            print(escape_line(mask_distinctive(line)), file=sys.stderr, flush=True)
 
 
 def _list_attach_options(plan: Plan) -> list[str]:

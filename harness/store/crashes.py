@@ -12,7 +12,7 @@ from splitbrain.harness.core.protocols.points import FILE_CALLS, CallPattern, Po
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Valid
 
-SWEEP_FILE, LOG_FILE = "sweep.json", "crashes.json"  # in the sweep's folder; in that of its run
+LOG_FILE = "crashes.json"  # in the folder of the sweep's run
 NOT_INJECTED = "the fault was not injected"  # begins the reason of a case that reached its point, but whose fault failed
 INCONCLUSIVE = "the check was inconclusive"  # begins that of a case whose fault was injected, but whose data had no verdict
 Activity = Literal["load", "maintenance", "shutdown", "start-up", "recovery", "first start"]
@@ -185,6 +185,11 @@ class Finding(msgspec.Struct):
     state: str = ""
     unpromised: str = ""
     intermittent: bool = False
+
+    @property
+    def is_bug(self) -> bool:
+        """Whether it makes the verdict invalid."""
+        return self.confirmed and not self.unpromised
 
 
 class SweepLog(msgspec.Struct):

@@ -84,6 +84,11 @@ class Results(msgspec.Struct):
         return msgspec.json.encode(self, enc_hook=str)
 
     @property
+    def label(self) -> str:
+        """The verdict as a word: VALID, INVALID or UNKNOWN."""
+        return "VALID" if self.valid is True else "INVALID" if self.valid is False else "UNKNOWN"
+
+    @property
     def exit_code(self) -> int:
         """The command's exit code: 0 valid, 1 invalid, 2 unknown, 254 if the path cannot be checked."""
         return {True: 0, False: 1, None: 254}.get(self.valid, 2)  # type: ignore[arg-type]

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.store.kinds import SWEEP_PREFIX, is_stored_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.provenance import store_plan
 
@@ -44,11 +45,15 @@ def create_run_folder(store: Path, plan: Plan, run_id: str, target: object = Non
         (folder / "logs").mkdir(parents=True)
         store_plan(plan, folder / "plan.toml")
         store_checkers(folder, plan)
-        # Create the link under a temporary name and rename it, so that `latest` is replaced atomically.
-        link = store / f".{LATEST}-{run_id}"
-        link.symlink_to(name)
-        os.replace(link, store / LATEST)
+        mark_latest(folder)
     return folder
+
+
+def mark_latest(folder: Path) -> None:
+    """Point the store's `latest` to this folder. Raise OSError if that fails."""
+    link = folder.with_name(f".{LATEST}-{os.urandom(3).hex()}")  # renaming it replaces `latest` atomically
+    link.symlink_to(folder.name)
+    os.replace(link, folder.with_name(LATEST))
 
 
 @contextlib.contextmanager
@@ -64,7 +69,7 @@ def report_write_errors(store: Path, left: str) -> Iterator[None]:
 def find_stored_run(store: Path, name: str) -> Path:
     """Return the folder of a run, given its path, a unique part of its name, or `latest`. Raise UsageError if there is none."""
     for folder in (Path(name), store / name):
-        if os.path.isfile(folder / "plan.toml"):
+        if is_stored_run(folder):
             return folder.parent / os.readlink(folder) if folder.is_symlink() else folder
     run_names = [path.name for path in list_stored_runs(store)]
     if name and (matching := [run for run in run_names if name in run]) and len(matching) == 1:
@@ -77,4 +82,5 @@ def list_stored_runs(store: Path) -> list[Path]:
     """Return the folders of the stored runs, oldest first."""
     if not store.is_dir():
         return []
-    return sorted(path for path in store.iterdir() if not path.is_symlink() and (path / "plan.toml").is_file())
+    folders = (path for path in store.iterdir() if not path.is_symlink() and is_stored_run(path))
+    return sorted(folders, key=lambda folder: folder.name.removeprefix(SWEEP_PREFIX))

@@ -15,8 +15,9 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_distinctive
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.store.files import read_regular_file, replace_file
+from splitbrain.harness.store.kinds import TRIALS_FILE
 
-TRIALS_FILE, FORMAT_VERSION = "trials.json", 1
+FORMAT_VERSION = 1
 FORMER_MEANINGS = {
     "read": r"^(SELECT|M?GET|HM?GET|HGETALL|LRANGE|SMEMBERS|EXISTS)\b",
     "write": r"^(POST|PUT|PATCH|DELETE|INSERT|UPDATE|REPLACE|MERGE|H?INCR\w*|DECR\w*)\b",
@@ -24,7 +25,7 @@ FORMER_MEANINGS = {
     "set": r"^(EXEC \()?(P?SET(EX|NX)?|HM?SET|MSET)\b",
     "invalidate": r"\b(DEL|UNLINK|HDEL|P?EXPIRE|P?SET(EX|NX)?|HM?SET|MSET)\b",
 }
-INTERRUPTED = "it was interrupted"  # a value of `cut_short`
+INTERRUPTED, UNFINISHED = "it was interrupted", "it was killed, or is still going on"  # values of `cut_short`
 SERIAL, ALL_OR_NOTHING = "serial", "all_or_nothing"  # the built-in checks, as a rule names them
 FaultName = Literal["race", "lost-answer", "lost-request", "duplicate", "crash-before", "crash-after"]
 Outcome = Literal["ok", "refused", "unsure"]
@@ -169,11 +170,6 @@ class TrialLog(msgspec.Struct):
     only: str = ""
     cut_short: str = ""
     seconds: float = 0.0
-
-
-def is_scenario_run(folder: Path) -> bool:
-    """Return True if the folder is a stored run of application scenarios."""
-    return (folder / TRIALS_FILE).is_file()
 
 
 def write_trials(folder: Path, log: TrialLog) -> None:

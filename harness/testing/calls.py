@@ -22,6 +22,8 @@ import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError, strip_error_prefix
 from splitbrain.harness.core.registry import ALLOW_CODE
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.kinds import is_stored_run
 from splitbrain.harness.store.results import Results
 
 HEAL_TIMEOUT_S = 60.0  # for healing, the last reads and the verdict of an interrupted run
@@ -48,15 +50,11 @@ class Judged:
         return self.valid
 
     def __str__(self) -> str:
-        from splitbrain.harness.report.text import format_run_verdict, format_verdict
-
-        return format_run_verdict(self.folder, self.results) if (self.folder / "plan.toml").is_file() else format_verdict(self.results)
+        report = make_report(self.results)
+        return report.format_run() if is_stored_run(self.folder) else report.format()
 
     def __repr__(self) -> str:
-        from splitbrain.harness.report.summary import build_summary_parts
-
-        label, text = build_summary_parts(self.results)[0]
-        return f"<{label}: {text.removeprefix(f'{self.results.path}: ')}>"
+        return f"<{self.results.label}: {make_report(self.results).describe_headline().removeprefix(f'{self.results.path}: ')}>"
 
 
 def run(
@@ -70,11 +68,12 @@ def run(
     """Execute one run, like `splitbrain run TARGET`, and return its verdict.
 
     `options` and `workload_options` are those of the target (-o) and the workload (-w). `settings` are the command's other options by name,
-    such as workload="set", nemesis=["partition", "kill"], time_limit=20, seed=7, compose="shop". Raise UsageError or SetupError if nothing
-    was tested.
+    such as workload="set", nemesis=["partition", "kill"], time_limit=20, seed=7, compose="shop". With crash_points=True, they are those
+    of `splitbrain search --crash-points`. Raise UsageError or SetupError if nothing was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
-    command = [sys.executable, "-P", "-m", "splitbrain", "run", *([os.fspath(target)] if target else []), "--json"]
+    verb = "search" if settings.get("crash_points") else "run"
+    command = [sys.executable, "-P", "-m", "splitbrain", verb, *([os.fspath(target)] if target else []), "--json"]
     for flag, values in (("-o", options), ("-w", workload_options)):
         command += [word for name, value in (values or {}).items() for word in (flag, f"{name}={_format_argument(value)}")]
     for name, value in settings.items():
@@ -89,6 +88,8 @@ def run(
         if code < 0 or code == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
         raise SetupError(strip_error_prefix(err).strip().removesuffix(".") or f"the run exited with code {code}")
+    if verb == "search":  # it prints sweep.json
+        return check(json.loads(line)["path"], allow_unknown=allow_unknown)
     return Judged(msgspec.json.decode(line, type=Results), allow_unknown)
 
 

@@ -97,23 +97,13 @@ def splitbrain_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
     """Provide `splitbrain.run` with this project's store. Parallel tests take turns, since faults and time limits need the machine."""
     from splitbrain.harness.testing.calls import run
 
-    given = request.config.getoption("--splitbrain-store")
-    store = Path(given) if given else tmp_path_factory.getbasetemp() / "splitbrain"
-    judged: list[Judged] = vars(request.node).setdefault(VERDICTS_ATTRIBUTE, [])
-
-    folders = [request.path.parent, request.config.rootpath]
+    folders, call = [request.path.parent, request.config.rootpath], _bind_to_test(run, request, tmp_path_factory)
 
     def start(target: str | os.PathLike[str] = "", **settings: Any) -> Judged:
         __tracebackhide__ = True
         if settings.get("client"):
             settings["client"] = _resolve_file(settings["client"], folders)
-        with _lock_machine():
-            judged.append(run(_resolve_file(target, folders), **{"store": str(store), **settings}))
-        if "GITHUB_ACTIONS" in os.environ:
-            from splitbrain.harness.report.github import add_to_summary
-
-            add_to_summary([judged[-1].results])
-        return judged[-1]
+        return call(_resolve_file(target, folders), **settings)
 
     return start
 
@@ -123,13 +113,22 @@ def splitbrain_scenarios(request: pytest.FixtureRequest, tmp_path_factory: pytes
     """Provide `splitbrain.run_scenarios`, with the store and the turn-taking of `splitbrain_run`."""
     from splitbrain.harness.testing.scenarios import run_scenarios
 
-    store = request.config.getoption("--splitbrain-store") or tmp_path_factory.getbasetemp() / "splitbrain"
+    return _bind_to_test(run_scenarios, request, tmp_path_factory)
+
+
+def _bind_to_test(run: Callable[..., Judged], request: pytest.FixtureRequest, folders: pytest.TempPathFactory) -> Callable[..., Judged]:
+    """Return a function that waits for its turn, calls `run` with the project's store, and keeps the verdict for the test's report."""
+    store = request.config.getoption("--splitbrain-store") or folders.getbasetemp() / "splitbrain"
     judged: list[Judged] = vars(request.node).setdefault(VERDICTS_ATTRIBUTE, [])
 
-    def start(*scenarios: Any, **settings: Any) -> Judged:
+    def start(*arguments: Any, **settings: Any) -> Judged:
         __tracebackhide__ = True
         with _lock_machine():
-            judged.append(run_scenarios(*scenarios, **{"store": str(store), **settings}))
+            judged.append(run(*arguments, **{"store": str(store), **settings}))
+        if "GITHUB_ACTIONS" in os.environ:
+            from splitbrain.harness.report.github import add_to_summary
+
+            add_to_summary([judged[-1].results])
         return judged[-1]
 
     return start

@@ -1,4 +1,6 @@
-"""`splitbrain.run_scenarios`: application scenarios whose steps are Python functions. They run in the caller's process."""
+"""`splitbrain.run_scenarios`: application scenarios whose steps are Python functions. They run in the caller's process, as they may use
+its state.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +9,13 @@ import os
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.experiments.single_run import complete_run
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import validate_suite
-from splitbrain.harness.scenarios.runs import run_suite
+from splitbrain.harness.scenarios.runs import ScenarioRun
 from splitbrain.harness.scenarios.scenario import DEFAULT_WITHIN_S, Scenario, Step, Suite
 from splitbrain.harness.store.plan import Plan, check_attach
-from splitbrain.harness.store.trials import INTERRUPTED
 from splitbrain.harness.testing.calls import Judged
 
 
@@ -49,18 +51,18 @@ def run_scenarios(
     plan = Plan("scenarios", compose=compose, context=context, namespace=namespace, store=os.fspath(store))
     plan.cluster = plan.attached_cluster
     check_attach(plan)
-    arguments = suite, plan, settings, lambda _: None
+    run = ScenarioRun(suite, plan, settings, quiet=True)
     if _has_running_loop():  # an async test or a notebook
         with ThreadPoolExecutor(1) as pool:
             try:
-                _, results = pool.submit(run_suite, *arguments).result()
+                end = pool.submit(complete_run, run, in_child=False).result()
             finally:
                 settings.time_limit_s = 0  # after Ctrl-C, the thread begins no further case
     else:
-        _, results = run_suite(*arguments)
-    if results.cut_short == INTERRUPTED:
+        end = complete_run(run, in_child=False)
+    if end.exit_code == EXIT_INTERRUPTED or end.results is None:
         raise KeyboardInterrupt
-    return Judged(results, allow_unknown)
+    return Judged(end.results, allow_unknown)
 
 
 def _has_running_loop() -> bool:

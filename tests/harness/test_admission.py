@@ -25,7 +25,7 @@ from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.urls import Server
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.report.summary import _describe_system
+from splitbrain.harness.report.summary import describe_system
 from splitbrain.harness.run import attached_load
 from splitbrain.harness.run import orchestrator as run_orchestrator
 from splitbrain.harness.run.attached_load import FailureWatch
@@ -275,7 +275,7 @@ def test_load_is_hopeless_only_if_every_write_fails_from_before_the_first_fault(
 )
 def test_configuration_is_called_existing_only_if_the_run_attached_and_replaced_nothing(more, says):
     tested = {"target": "db", "workload": "set", "nodes": 1, "options": {}, **more}
-    assert _describe_system(SimpleNamespace(tested=tested, versions={}, nodes={"n1": "host1"})).startswith(f"db with {says};")
+    assert describe_system(SimpleNamespace(tested=tested, versions={}, nodes={"n1": "host1"})).startswith(f"db with {says};")
 
 
 def test_shipped_schedules_late_line_is_not_reported_by_its_number():

@@ -6,12 +6,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.harness.check.crash_sweep import convert_sweep
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import Call, CallPattern, translate_glob
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, decide_verdict, group_failures
-from splitbrain.harness.report.crash_sweep import format_sweep
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.crashes.learning import PointLearner
 from splitbrain.harness.run.crashes.names import belongs_to_glob, generalize_path
 from splitbrain.harness.store.crashes import (
@@ -234,9 +235,13 @@ def test_a_store_that_does_not_open_is_excused_only_before_its_first_acknowledge
     assert bool(_make_finding([failure], "").unpromised) is not has_data
 
 
+def format_sweep(result):
+    return re.sub(r"\n {9,}", " ", make_report(convert_sweep(result, Path(result.path))).format())
+
+
 def test_the_report_names_the_point_the_coverage_and_the_command():
     failure = fail("lost-write", "lost", RENAME, SYNC_FOLDER)
-    finding = Finding(f"{failure.description}: {failure.effect}", "lost-write", [failure], confirmed=True, run="store/a b")
+    finding = Finding(f"{failure.description}: {failure.effect}", "lost-write", [failure], confirmed=True, run="elsewhere/a b")
     coverage = Coverage(43, 41, 90, 88, not_reached=[Missed("before unlink of `\x1b[31m`", "kill", "it did not occur")])
     text = format_sweep(SweepResult("store", False, "", 3.0, coverage, [finding], {}, []))
     assert "power cut after rename of `snap/*.tmp` to `snap/*`, before fsync of `snap/`: 12 acknowledged writes lost" in text

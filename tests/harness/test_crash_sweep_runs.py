@@ -225,6 +225,19 @@ def test_sweep_in_a_container_finds_and_confirms(tmp_path, cluster):
 
 @pytest.mark.slow
 @pytest.mark.cluster
+def test_sweep_is_a_run_like_any_other(tmp_path, splitbrain_run):
+    (tmp_path / "store.py").write_text(IN_PLACE)
+    settings = {"options": {"store": tmp_path / "store.py"}, "store": tmp_path / "runs", "junit": tmp_path / "junit.xml"}
+    judged, latest = splitbrain_run("embedded", crash_points=True, stop_on_anomaly=True, **settings), tmp_path / "runs" / "latest"
+    assert judged.results.broken == ["lost-write"] and latest.resolve() == judged.folder
+    assert 'name="embedded set (crash points)"' in (tmp_path / "junit.xml").read_text()
+    assert all("kill after write" in (latest / name).read_text() for name in ("report.txt", "report.md", "report.html", "results.json"))
+    repeated = splitbrain("run", latest, "--repeat", 1)
+    assert repeated.returncode == 1 and "in 1 of 1 runs" in repeated.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.cluster
 def test_another_load_is_no_fix(tmp_path):
     [finding] = sweep(tmp_path, IN_PLACE, "--stop-on-anomaly")["findings"]
     after = splitbrain("run", finding["run"], "-o", "value_size=100", "-o", "python=python3", "--repeat", 1, "--json")

@@ -11,15 +11,12 @@ from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.report.github import report_to_github
 from splitbrain.harness.report.junit import write_junit
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.scenarios.details import draw_text_diagram
 from splitbrain.harness.report.scenarios.facts import GUIDE, PATTERNS, sanitize_command
-from splitbrain.harness.report.scenarios.markdown import write_markdown_report
-from splitbrain.harness.report.scenarios.page import render_scenario_page
 from splitbrain.harness.report.scenarios.picture import draw_sequence
 from splitbrain.harness.report.scenarios.points import build_point_tables
 from splitbrain.harness.report.scenarios.sequence import MAX_ROWS, build_sequence
-from splitbrain.harness.report.summary import build_summary_parts
-from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.trials import Message, Point
 from splitbrain.harness.testing.calls import Judged
 from testkit.harness.trial_logs import (
@@ -41,8 +38,12 @@ HEADLINE = '"nobody is charged twice" is broken in checkout: len(charges) = 2, l
 REPLAY = "splitbrain run market.toml --compose market --trial checkout.lost-answer-4"
 
 
+def report_on(log, folder="run"):
+    return make_report(check_trials(log, str(folder)))
+
+
 def summarize(log):
-    return dict(build_summary_parts(check_trials(log, "run")))
+    return dict(report_on(log).list_parts())
 
 
 def test_finding_has_rule_values_cause_outcomes_pattern_and_replay():
@@ -66,7 +67,7 @@ def test_rule_that_fails_without_a_fault_says_so_first_and_has_no_pattern():
 
 
 def test_each_of_several_findings_has_a_paragraph_and_an_unbroken_command():
-    head, *findings, coverage = format_verdict(check_trials(make_buggy_log(), "run")).split("\n\n")
+    head, *findings, coverage = report_on(make_buggy_log()).format().split("\n\n")
     assert f'5 findings; 3 rules are broken: "{TWICE}", ' in head and coverage.startswith("  tested ")
     assert [each.split()[:2] for each in findings] == [["finding", str(number)] for number in range(1, 6)]
     assert all(re.search(r"\n  replay +splitbrain run market.toml --compose market --trial \S+$", each) for each in findings)
@@ -96,7 +97,7 @@ def test_unknown_verdict_has_its_reason_the_faults_not_tried_and_a_command():
     assert "raise --time-limit" in parts["UNKNOWN"] and parts["meaning"].startswith("neither a pass nor a failure")
     assert parts["not tried"].endswith("\nand 12 more, listed in report.md")
     assert parts["run again"] == "splitbrain run market.toml --compose market"
-    assert "point 19 (race): the run ended first" in format_verdict(check_trials(log, "run"), in_full=True)
+    assert "point 19 (race): the run ended first" in report_on(log).format(in_full=True)
 
 
 def test_blocked_connections_notes_leftovers_and_an_early_end_are_shown():
@@ -114,13 +115,13 @@ def test_builtin_check_is_a_warning_with_a_replay_and_a_hint(tmp_path):
     log = make_log(make_double_charge())
     for trial in log.trials:
         trial.deadline.broken = {}
-    parts, results = summarize(log), check_trials(log, "run")
+    parts = summarize(log)
     assert parts["VALID"].endswith("; 1 warning from the built-in checks") and parts["replay"] == REPLAY
     assert parts["warning 1"].startswith(
         '"a request that is hit by a fault ends as if it ran once or not at all" does not hold in the scenario checkout'
     )
     assert parts["hint"].endswith('add rule."your words" = "all_or_nothing"')
-    page = render_scenario_page(store_log(tmp_path, log), results)
+    page = report_on(log, store_log(tmp_path, log)).render_page()
     assert 'id="warning-1"' in page and 'href="#warning-1"' in page and "ANSWER LOST" in page
 
 
@@ -137,7 +138,7 @@ def test_every_pattern_has_a_section_in_the_guide():
 def test_stored_command_of_another_form_is_not_shown(command):
     results = check_trials(make_log(make_double_charge()), "run")
     results.anomalies[0].witness["replay"] = command
-    assert "replay" not in dict(build_summary_parts(results))
+    assert "replay" not in dict(make_report(results).list_parts())
 
 
 def test_stored_command_is_quoted_again():
@@ -150,7 +151,7 @@ def test_damaged_witness_and_coverage_keep_the_verdict(damage, tmp_path, capsys)
     results = check_trials(log, str(folder))
     results.anomalies[0].witness |= damage
     results.checkers["scenarios"]["facts"] = {"coverage": []}
-    for text in (format_verdict(results, in_full=True), render_scenario_page(folder, results)):
+    for text in (make_report(results).format(in_full=True), make_report(results).render_page()):
         assert TWICE in text and "details of this finding cannot be read" in text and "the stored coverage is damaged" in text
     assert capsys.readouterr().err == ""
 
@@ -217,7 +218,7 @@ def test_table_has_the_outcome_of_each_fault_at_each_point():
 
 def test_page_leads_with_the_first_diagram_and_links_every_finding(tmp_path):
     folder = store_log(tmp_path, log := make_buggy_log())
-    page = render_scenario_page(folder, check_trials(log, str(folder)))
+    page = report_on(log, folder).render_page()
     assert page.index("ANSWER LOST") < page.index('id="findings"') < page.index("HELD for") < page.index('<table class="points">')
     assert set(re.findall(r'href="#(.*?)"', page)) <= set(re.findall(r' id="(.*?)"', page)) and page.count("<svg") == 5
 
@@ -230,16 +231,15 @@ def test_text_from_the_application_stays_text(tmp_path):
     log.scenarios[0].points["ann"].append(Point(text, text, text))
     log.notes = log.left_behind = [text]
     folder = store_log(tmp_path, log)
-    results = check_trials(log, str(folder))
-    write_markdown_report(folder, results)
-    terminal, page, markdown = format_verdict(results, True), render_scenario_page(folder, results), (folder / "report.md").read_text()
+    (report := report_on(log, folder)).write()
+    terminal, page, markdown = report.format(True), report.render_page(), (folder / "report.md").read_text()
     assert all("\x1b" not in each and not re.search(r"^\s*::error", each, re.MULTILINE) for each in (terminal, page, markdown))
     assert "<img" not in page and "&lt;img" in page and "<svg" in page and "\n````\n" in markdown
 
 
 def test_markdown_has_the_verdict_the_diagram_and_the_table(tmp_path):
     folder = store_log(tmp_path, log := make_log(make_double_charge()))
-    write_markdown_report(folder, check_trials(log, "run"))
+    report_on(log, folder).write()
     text = (folder / "report.md").read_text()
     assert HEADLINE in text and "ANSWER LOST" in text and "| `worker -> payments: POST /charges` |  | finding 1 |  |  |  |  |" in text
 

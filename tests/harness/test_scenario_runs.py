@@ -1,12 +1,14 @@
 """Scenarios against examples/market in Docker: the planted bugs, the Python API, the block on outside hosts, and what a dead run leaves."""
 
 import json
+import os
 import signal
 import subprocess
 import sys
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -128,7 +130,7 @@ def test_connections_that_leave_the_project_are_blocked_and_listed(market, tmp_p
     assert results.valid == "unknown" and "no fault was injected" in results.reason
 
 
-@pytest.mark.parametrize("victim", ["harness", "relay", "interrupt"])
+@pytest.mark.parametrize("victim", ["harness", "child", "relay", "interrupt"])
 def test_the_project_is_as_it_was_after_a_death_in_the_middle_of_a_crash(market, tmp_path, victim):
     (file := tmp_path / "one.toml").write_text(
         'service = "nginx"\nready = "GET /health"\nwithin = 1\n[w]\ngiven.w = "POST /wallets"\n'
@@ -142,12 +144,17 @@ def test_the_project_is_as_it_was_after_a_death_in_the_middle_of_a_crash(market,
             assert events.stdout.readline()
         finally:
             events.kill()
-        if victim == "relay":
-            run_docker("kill", *run_docker("ps", "-q", f"--filter=label=splitbrain.owner={run.pid}").split())
+        child = int(Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text())
+        if victim == "child":
+            os.kill(child, signal.SIGKILL)
+        elif victim == "relay":
+            run_docker("kill", *run_docker("ps", "-q", f"--filter=label=splitbrain.owner={child}").split())
         else:
             run.send_signal(signal.SIGKILL if victim == "harness" else signal.SIGINT)
         output = run.communicate(timeout=120)[0]
-    assert run.returncode == {"harness": -9, "relay": 2, "interrupt": 130}[victim], output
+    assert run.returncode == {"harness": -9, "child": 2, "relay": 2, "interrupt": 130}[victim], output
+    assert victim == "harness" or output.startswith("UNKNOWN")
+    assert sb.check(tmp_path / "latest").unknown
     deadline = time.monotonic() + 60
     while (state := describe_state(market)) != before and time.monotonic() < deadline:
         time.sleep(0.5)

@@ -342,11 +342,12 @@ def test_spec_replay_without_a_verdict_exits_with_2(tmp_path, monkeypatch, capsy
 
 
 def test_scenario_run_without_a_verdict_exits_with_2(tmp_path, monkeypatch, capsys):
-    async def run_campaign(suite, plan, settings, run_id, log, say):
+    async def run_campaign(run, *_):
+        log = run._log
         log.scenarios = [ScenarioRecord("order", ["buy"], {}, 1.0)]
         log.trials = [TrialRecord(number, "order", f"order.{number}", ["buy"]) for number in (1, 2)]
 
-    monkeypatch.setattr("splitbrain.harness.scenarios.runs._run_campaign", run_campaign)
+    monkeypatch.setattr("splitbrain.harness.scenarios.runs.ScenarioRun._run_campaign", run_campaign)
     monkeypatch.setattr(run_command, "find_suite", lambda *_: SimpleNamespace(source=""))
     assert main(["run", "shop.toml", "--compose", "shop", "--no-html", "--json", "--store", str(tmp_path)]) == 2
     assert "2 of 2 trials had no verdict: it never reached its deadline" in json.loads(capsys.readouterr().out)["notes"]

@@ -36,7 +36,7 @@ def check_command(paths: Sequence[Path], request: CheckRequest, as_json: bool, d
         if not as_json:
             raise
         usage_error = str(error)
-    codes, timed_results = [], list[tuple[Results, float]]()
+    codes, timed_results, explained = [], list[tuple[Results, float]](), list[str]()
     paths = list(map(resolve_history_path, paths))
     outcomes = ((make_error_results(str(path), usage_error), 0.0) for path in paths) if usage_error else check_paths(paths, request)
     for path, (results, seconds) in zip(paths, outcomes, strict=True):
@@ -56,22 +56,18 @@ def check_command(paths: Sequence[Path], request: CheckRequest, as_json: bool, d
         elif results.error:
             message = f"{path}: {results.error}" if str(path) not in results.error else results.error
             print(escape_lines(format_error(message)), file=sys.stderr)
-        elif details:
-            from splitbrain.harness.report.text import format_verdict
+        else:
+            from splitbrain.harness.report.kinds import make_report
 
-            print(escape_lines(format_verdict(results, in_full=True)))
-        else:  # the modules of the details take longer to import than a small history takes to check
-            from splitbrain.harness.report.summary import format_summary, get_output_width
-
-            print(escape_lines("\n".join(format_summary(results, get_output_width()))))
-    if 1 in codes and not as_json:
-        from splitbrain.harness.report.scenarios.facts import is_scenario_verdict
+            report = make_report(results)
+            print(escape_lines(report.format(details)))
+            explained += [report.explained] if results.valid is False else []
+    if explained:
         from splitbrain.harness.report.summary import format_labelled
 
-        shown = f"each anomaly in full{'' if details else '; --details adds statistics'}"
-        if all(is_scenario_verdict(results) for results, _ in timed_results):
-            shown = "each finding as a sequence diagram"
-        print(format_labelled("more", f"`splitbrain explain PATH` shows {shown}"))
+        shown = ", or ".join(dict.fromkeys(explained))
+        statistics = "; --details adds statistics" if not details and any("stats" in each.checkers for each, _ in timed_results) else ""
+        print(format_labelled("more", f"`splitbrain explain PATH` shows {shown}{statistics}"))
     undecided = [Undecided(each.error or each.reason, each.path) for each, _ in timed_results if each.valid not in (True, False)]
     if undecided and len(paths) > 1 and not as_json:
         print(describe_undecided(undecided, len(paths), "path"))

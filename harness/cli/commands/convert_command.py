@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from splitbrain.harness.cli.options import resolve_history_path
-from splitbrain.harness.cli.stored_verdict import reject_scenario_run
+from splitbrain.harness.cli.stored_verdict import require_history
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
@@ -18,7 +18,7 @@ from splitbrain.harness.history.write import write_history
 def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:
     """Convert the history and print the number of operations."""
     source = resolve_history_path(source)
-    reject_scenario_run(source, "history to convert")
+    require_history(source, "history to convert")
     history = read_history(source, format, every_op=True)
     written = write_history(history, to, to_format)
     for note in history.notes:

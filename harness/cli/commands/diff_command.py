@@ -17,7 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.cli.options import parse_duration_option, parse_key_values
-from splitbrain.harness.cli.stored_verdict import reject_scenario_run
+from splitbrain.harness.cli.stored_verdict import require_history
 from splitbrain.harness.clusters.client_site import ClientSite, site_at_addresses
 from splitbrain.harness.clusters.detection import can_detect
 from splitbrain.harness.clusters.replicas.compare import Comparison, build_difference_table, compare_replicas, summarize_comparison
@@ -61,7 +61,7 @@ def diff_command(plan: Plan, options: DiffOptions) -> int:
     duration_s = parse_duration_option(options.lasts) if options.lasts else math.inf if options.watch else 0.0
     folder = find_stored_run(Path(plan.store), options.run).resolve() if options.run else None  # resolved because `latest` is a symlink
     if folder is not None:
-        reject_scenario_run(folder, "replicas to compare")
+        require_history(folder, "replicas to compare")
         plan = _read_run_plan(folder, plan)
     plan.target_options |= parse_key_values(list(options.options), "-o")
     target = make_target(plan)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.check.case import Case, CheckRequest, read_recorded_case
-from splitbrain.harness.check.checking import check_case, check_scenario_run, read_and_check
+from splitbrain.harness.check.checking import check_case, check_run
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
@@ -25,12 +25,11 @@ from splitbrain.harness.history.write import write_history
 from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix
+from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.report.message_diagram import draw_anomaly_messages
-from splitbrain.harness.report.scenarios.details import format_scenario_details
 from splitbrain.harness.report.summary import format_summary, get_output_width
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import is_scenario_run
 
 
 class OutputOptions(NamedTuple):
@@ -49,12 +48,12 @@ def explain_command(path: Path, request: CheckRequest, output: OutputOptions) ->
     validate_request(request)
     _validate_output_options(output)
     path = resolve_history_path(path)
-    if is_scenario_run(path):
-        return _explain_scenario_run(path, request, output)
     try:
         case, results = _check_history(path, request, output)
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
+    if case is None:
+        return _explain_findings(make_report(results), request, output)
     selected = [candidate for candidate in results.anomalies if output.anomaly in ("", candidate.type)]
     if output.anomaly and not selected:
         present = ", ".join(results.counts) or "none"
@@ -66,24 +65,27 @@ def explain_command(path: Path, request: CheckRequest, output: OutputOptions) ->
     return results.exit_code
 
 
-def _explain_scenario_run(folder: Path, request: CheckRequest, output: OutputOptions) -> int:
-    """Print the verdict of application scenarios, and the sequence diagram of each finding."""
+def _explain_findings(report: RunReport, request: CheckRequest, output: OutputOptions) -> int:
+    """Print the findings of a run without a history, and explain the runs that show them."""
     if output.minimize or output.dot or output.anomaly:
         option = "--minimize" if output.minimize else "--dot" if output.dot else "--anomaly"
-        hint = "leave it out: each finding is one trial, which is shown as a sequence diagram"
-        raise UsageError(f"{option} does not apply to {folder}, a run of application scenarios", way_out=hint)
-    results = check_scenario_run(folder, request)
-    print(escape_lines("\n".join([*format_summary(results, get_output_width()), *format_scenario_details(results, output.most)])))
-    return results.exit_code
+        hint = f"leave it out: `splitbrain explain` then shows {report.explained}"
+        raise UsageError(f"{option} does not apply to {report.results.path}, which has no history of its own", way_out=hint)
+    print("\n".join([*report.format_summary(get_output_width()), *report.format_details(output.most)]))
+    for number, run in enumerate(report.list_finding_runs()[: output.most], 1):
+        print("", f"── the run of finding {number} ".ljust(118, "─"), "", sep="\n", flush=True)
+        with isolate_failure(f"explaining {run}", report.results.path):
+            explain_command(run, request, output._replace(most=1))
+    return report.results.exit_code
 
 
-def _check_history(path: Path, request: CheckRequest, output: OutputOptions) -> tuple[Case, Results]:
+def _check_history(path: Path, request: CheckRequest, output: OutputOptions) -> tuple[Case | None, Results]:
     """Read and check the history.
 
     If that needs untrusted code from someone else's run, use the stored witnesses instead. Shrinking cannot: it needs the checkers.
     """
     try:
-        return read_and_check(path, request)
+        return check_run(path, request)
     except UntrustedCodeError as refusal:
         stored = None if output.minimize else use_stored_verdict(path, request, str(refusal))
         if stored is None:

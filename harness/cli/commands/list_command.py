@@ -134,7 +134,7 @@ def _build_runs_table(store: Path) -> Any:
     for folder in list_stored_runs(store):
         verdict, kinds = "not checked", ""
         if (results := read_results(folder)) is not None:
-            verdict = "valid" if results.valid is True else "invalid" if results.valid is False else "unknown"
+            verdict = results.label.lower()
             violations = results.broken or results.counts  # older runs do not say which of them violate the promised model
             kinds = ", ".join(f"{kind} ×{count}" for kind, count in results.counts.items() if kind in violations)
         table.add_row(escape(escape_line(folder.name)), verdict, escape(escape_line(kinds)))

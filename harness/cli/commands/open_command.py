@@ -18,16 +18,18 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.check.case import Case, CheckRequest, read_recorded_case
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_run
 from splitbrain.harness.cli.commands.show_command import load_or_check_results
 from splitbrain.harness.cli.options import validate_request
 from splitbrain.harness.cli.stored_verdict import format_results, warn_about_untrusted_code
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.util.formatting import escape_line, escape_lines
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.files import is_regular_file, read_regular_file, replace_file
+from splitbrain.harness.store.kinds import find_plan, is_stored_run
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import find_stored_run
-from splitbrain.harness.store.trials import is_scenario_run
 from splitbrain.harness.store.trust import is_own_page, record_page
 
 HEAD_BYTES = 1024  # a report names its generator within these
@@ -40,7 +42,7 @@ def open_command(what: str, store: str, allow_code: bool = False, request: Check
     if out is not None:
         _check_destination(out)
     path = _find_run_or_history(what, Path(store))
-    if os.path.isfile(path / "plan.toml") and not _format_check_options(request):
+    if is_stored_run(path) and not _format_check_options(request):
         page = _open_stored_run(path, allow_code, out)
     else:  # with other options, a run gets another verdict, which must not replace its own report
         page = _check_and_write(path, request, out)
@@ -79,26 +81,19 @@ def _open_stored_run(folder: Path, allow_code: bool, out: Path | None) -> Path:
     if not allow_code:
         warn_about_untrusted_code(folder)
     try:
-        return ensure_report_page(folder, results) if out is None else _write_elsewhere(_render_stored_run(folder, results), folder, out)
+        return ensure_report_page(folder, results) if out is None else _write_elsewhere(make_report(results).render_page(), folder, out)
     except SplitbrainError:
-        from splitbrain.harness.report.text import format_run_verdict
-
-        print(escape_lines(format_run_verdict(folder, results)), flush=True)
+        print(make_report(results).format_run(), flush=True)
         raise
 
 
 def _check_and_write(path: Path, request: CheckRequest, out: Path | None) -> Path:
-    from splitbrain.harness.check.checking import check_scenario_run, read_and_check
-    from splitbrain.harness.report.page.write import render_page_or_verdict
-
-    if is_scenario_run(path):
-        return _write_elsewhere(_render_stored_run(path, check_scenario_run(path, request)), path, out)
     try:
-        case, results = read_and_check(path, request)
+        case, results = check_run(path, request)
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run folder or a history file") from error
     results = msgspec.json.decode(format_results(results), type=Results)  # masks passwords, as in a stored run
-    return _write_elsewhere(render_page_or_verdict(case, results, _format_check_options(request)), path, out)
+    return _write_elsewhere(make_report(results, case).render_page(_format_check_options(request)), path, out)
 
 
 def _format_check_options(request: CheckRequest) -> list[str]:
@@ -130,30 +125,12 @@ def ensure_report_page(folder: Path, results: Results | None = None) -> Path:
     is_current = PAGE_MARK.encode() in stored[:HEAD_BYTES] and is_own_page(stored)
     if is_current and is_regular_file(results_file) and path.stat().st_mtime >= results_file.stat().st_mtime:
         return path
-    html = _render_stored_run(folder, results)
+    html = make_report(results).render_page()
     if not os.access(folder, os.W_OK):
         return _write_elsewhere(html, folder, None)
     store_page(folder, html, results)
-    record_page(read_regular_file(path), lasting=is_recorded(folder / "plan.toml"))  # reading a foreign run writes nothing outside it
+    record_page(read_regular_file(path), lasting=is_recorded(find_plan(folder)))  # reading a foreign run writes nothing outside it
     return path
-
-
-def _render_stored_run(folder: Path, results: Results) -> str:
-    from splitbrain.harness.report.page.write import render_page_or_verdict
-    from splitbrain.harness.report.scenarios.facts import is_scenario_verdict
-    from splitbrain.harness.report.scenarios.page import render_scenario_page
-
-    if is_scenario_verdict(results):
-        return render_scenario_page(folder, results)
-    return render_page_or_verdict(_read_recorded(folder), results)
-
-
-def _read_recorded(folder: Path) -> Case:
-    try:
-        return read_recorded_case(folder)
-    except OSError as error:
-        hint = "`splitbrain show` prints the verdict, and needs only results.json"
-        raise UsageError(f"{folder} cannot be read: {error.strerror}", way_out=hint) from error
 
 
 def _check_destination(out: Path) -> None:

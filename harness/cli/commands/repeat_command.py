@@ -15,15 +15,19 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.stored_verdict import read_results, reject_scenario_run
+from splitbrain.harness.cli.commands.scenario_command import build_trial_repeat
+from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, UsageError, format_error
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.undecided import Undecided, describe_undecided
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines, format_count
 from splitbrain.harness.experiments.fix_check import MAX_RUNS, FixVerdict, Series, Symptom, append_series, decide_fixed, read_series
-from splitbrain.harness.experiments.single_run import RunEnd, run_plan
+from splitbrain.harness.experiments.single_run import RunEnd, complete_run, run_plan
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.kinds import SCENARIO_RUN, identify_run, is_stored_run
 from splitbrain.harness.store.plan import Plan, locate_files, read_plan
+from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import report_write_errors
 
 BuildPlan = Callable[[Mapping[str, Any], set[str]], tuple[Plan, bool]]
@@ -37,9 +41,9 @@ WIDTH = 100
 
 def repeat_command(options: Mapping[str, Any], explicit: set[str], build_plan: BuildPlan) -> int:
     """Repeat the run. Return 0 if a fix is believable, 1 if a repeat was invalid, and 2 if it is too early to tell."""
-    folder, symptom = _read_original(options, explicit)
-    plan, allow_commands = build_plan({**options, "target": str(folder)}, explicit)
-    series, interrupted = _describe_changes(plan, folder, explicit), False
+    folder, results = _read_original(options, explicit)
+    symptom, interrupted = Symptom.of(results), False
+    plan, series, repeat = _prepare(folder, results, options, explicit, build_plan)
     if "store" not in explicit:
         plan.store = str(folder / "repeats")
         if (folder / "repeats").is_symlink():  # it may lead out of the run's folder
@@ -47,7 +51,7 @@ def repeat_command(options: Mapping[str, Any], explicit: set[str], build_plan: B
     undecided: list[Undecided] = []
     for number in range(1, options["repeat"] + 1):
         try:
-            end = run_plan(copy.deepcopy(plan), True, allow_commands, bool(options["yes"]) or number > 1)
+            end = repeat(number)
         except SplitbrainError as error:
             if number == 1:
                 raise
@@ -69,23 +73,36 @@ def repeat_command(options: Mapping[str, Any], explicit: set[str], build_plan: B
     return EXIT_INTERRUPTED if interrupted else EXIT_UNKNOWN if verdict.valid == "unknown" else int(not verdict.valid)
 
 
-def _read_original(options: Mapping[str, Any], explicit: set[str]) -> tuple[Path, Symptom]:
-    """Return the folder and the anomaly of the run to repeat. Raise UsageError if the options do not name an invalid run."""
+def _prepare(
+    folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str], build_plan: BuildPlan
+) -> tuple[Plan, Series, Callable[[int], RunEnd]]:
+    """Return the plan of the repeats, their empty series, and the function that makes the repeat with a given number."""
+    if identify_run(folder) is SCENARIO_RUN:
+        plan, make_run = build_trial_repeat(folder, results, options, explicit)
+        return plan, Series(), lambda _: complete_run(make_run())
+    plan, allow_commands = build_plan({**options, "target": str(folder)}, explicit)
+    series = _describe_changes(plan, folder, explicit)
+    return plan, series, lambda number: run_plan(copy.deepcopy(plan), True, allow_commands, bool(options["yes"]) or number > 1)
+
+
+def _read_original(options: Mapping[str, Any], explicit: set[str]) -> tuple[Path, Results]:
+    """Return the run to repeat: the one named, or that of its first finding. Raise UsageError if the options name no invalid run."""
     if not 1 <= options["repeat"] <= MAX_RUNS:
         raise UsageError(f"--repeat {options['repeat']} is not a number of runs", way_out=f"give a number from 1 to {MAX_RUNS}")
     if refused := [name for name in REFUSED_OPTIONS if name in explicit]:
         raise UsageError(f"--repeat and --{refused[0].replace('_', '-')} cannot be combined", way_out="remove one of them")
     folder = Path(str(options["target"]))
-    if not options["target"] or not (folder / "plan.toml").is_file():
+    if not options["target"] or not is_stored_run(folder):
         hint = "run the test until it is invalid, then: splitbrain run store/latest --repeat 10"
         raise UsageError("--repeat needs the folder of a stored run", way_out=hint)
     folder = folder.parent / folder.readlink() if folder.is_symlink() else folder
-    reject_scenario_run(folder, "single anomaly to count")
     results = read_results(folder)
+    if results is not None and (runs := make_report(results).list_finding_runs()):
+        folder, results = runs[0], read_results(runs[0])
     if results is None or results.valid is not False or not results.broken:
         hint = "`splitbrain list runs` shows each run's verdict"
         raise UsageError(f"{folder} is not an invalid run, so it has no anomaly to count", way_out=hint)
-    return folder, Symptom.of(results)
+    return folder, results
 
 
 def _describe_changes(plan: Plan, folder: Path, explicit: set[str]) -> Series:

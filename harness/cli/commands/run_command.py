@@ -10,23 +10,25 @@ import os
 import random
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.case import MAX_NODES, Budget
 from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
-from splitbrain.harness.cli.commands.scenario_command import find_suite, run_scenario_file
+from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan, split_urls
 from splitbrain.harness.cli.options import check_budget, check_seed, normalize_labels, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.registry import check_consistency, find
-from splitbrain.harness.core.util.formatting import escape_lines, format_count
-from splitbrain.harness.scenarios.scenario import Suite
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.experiments import single_run
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.kinds import CRASH_SWEEP, identify_run
 from splitbrain.harness.store.plan import Plan, check_attach, locate_files
-from splitbrain.harness.store.results import make_error_results
-from splitbrain.harness.store.trials import INTERRUPTED
+from splitbrain.harness.store.results import Results, make_error_results
 
 _PLAN_FIELD_BY_OPTION = {
     "option": "target_options",
@@ -53,9 +55,10 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
             check_table_options(str(options["target"]), explicit)
             return isolation_command(plan_from_options(options, explicit), options)
         if (suite := find_suite(options, explicit)) is not None:
-            return _run_scenarios(suite, options, explicit)
-        plan, commands_allowed = _build_plan(options, explicit)
-        if "nodes" in explicit and not plan.attach and not plan.urls:
+            complete = partial(single_run.complete_run, build_scenario_run(suite, options, explicit))
+        else:
+            plan, commands_allowed = _build_plan(options, explicit)
+        if suite is None and "nodes" in explicit and not plan.attach and not plan.urls:
             warn_about_node_count(plan)
     except SplitbrainError as error:
         partial_plan = Plan(
@@ -65,6 +68,8 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
         raise
     quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
     html, confirmed = not options.get("no_html"), bool(options.get("yes"))
+    if suite is not None:
+        return report_run(complete, Plan(suite.source), bool(options["json"]), details, options["junit"], html)
     return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed)
 
 
@@ -81,21 +86,6 @@ def _separate_urls(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapp
     """Move a URL that was given as the target to the other URLs."""
     target, urls = split_urls(str(options["target"]), options.get("urls") or ())
     return {**options, "target": target, "urls": urls}, explicit | {"urls"} if urls else explicit - {"urls"}
-
-
-def _run_scenarios(suite: Suite, options: Mapping[str, Any], explicit: set[str]) -> int:
-    from splitbrain.harness.report.text import format_run_verdict
-
-    check_junit_path(options["junit"])
-    start = time.monotonic()
-    folder, results = run_scenario_file(suite, options, explicit)
-    print(
-        results.to_json().decode() if options["json"] else escape_lines(format_run_verdict(folder, results, options["details"])), flush=True
-    )
-    report_to_ci([(results, time.monotonic() - start)], options["junit"], options["json"], Plan(suite.source))
-    if not options.get("no_html"):
-        _write_page(folder)
-    return EXIT_INTERRUPTED if results.cut_short == INTERRUPTED else results.exit_code
 
 
 def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
@@ -124,6 +114,9 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, b
 def _expand_stored_run(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
     """Replace a run folder given as the target by that run's plan and, unless other faults are requested, its recorded schedule."""
     folder = Path(str(options["target"]))
+    if options["target"] and identify_run(folder) is CRASH_SWEEP:
+        hint = "splitbrain search TARGET --crash-points; or add --repeat N, to repeat the crash of its first finding"
+        raise UsageError(f"{folder} is {CRASH_SWEEP.title}, which `search` repeats", way_out=hint)
     if not options["target"] or not (folder / "plan.toml").is_file():
         return options, explicit
     schedule = folder / "schedule.toml"  # a run that replays the steps of a spec has none
@@ -174,22 +167,32 @@ def run_and_report(
     confirmed: bool = False,
 ) -> int:
     """Run and check a plan, print the verdict, and return the exit code."""
-    from splitbrain.harness.experiments.single_run import run_plan
-    from splitbrain.harness.report.text import format_run_verdict
+    return report_run(lambda: single_run.run_plan(plan, quiet, allow_commands, confirmed), plan, as_json, details, junit, html)
 
+
+def report_run(
+    run: Callable[[], single_run.RunEnd],
+    plan: Plan,
+    as_json: bool,
+    details: bool = False,
+    junit: Path | None = None,
+    html: bool = True,
+    encode: Callable[[Results], bytes] = Results.to_json,
+) -> int:
+    """Complete a run of any kind, print its verdict, report it to CI, and return the exit code. `plan` names the test for CI."""
     check_junit_path(junit)
     start = time.monotonic()
     try:
-        run_end = run_plan(plan, quiet, allow_commands, confirmed)
+        run_end = run()
     except SplitbrainError as error:
         _report_no_verdict(plan, str(error), junit, as_json)
         raise
-    if run_end.results is not None and as_json:
-        sys.stdout.buffer.write(run_end.results.to_json() + b"\n")
-        sys.stdout.buffer.flush()
-    elif run_end.results is not None:
-        print(escape_lines(format_run_verdict(run_end.folder, run_end.results, details)), flush=True)
     if run_end.results is not None:
+        if as_json:
+            sys.stdout.buffer.write(encode(run_end.results) + b"\n")
+            sys.stdout.buffer.flush()
+        else:
+            print(make_report(run_end.results).format_run(details), flush=True)
         report_to_ci([(run_end.results, time.monotonic() - start)], junit, as_json, plan)
         if html:
             _write_page(run_end.folder)

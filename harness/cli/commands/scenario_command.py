@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import math
-import sys
-from collections.abc import Mapping
+import shlex
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.cli.options import normalize_labels, split_list_option
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask_distinctive
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.experiments.single_run import Run
 from splitbrain.harness.scenarios.scenario import Suite
-from splitbrain.harness.store.plan import Plan, check_attach
+from splitbrain.harness.store.kinds import SCENARIO_RUN, identify_run
+from splitbrain.harness.store.plan import Plan, check_attach, is_recorded, read_plan
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import is_scenario_run
 
 OPTIONS = {
     "target",
@@ -37,12 +36,13 @@ OPTIONS = {
     "junit",
     "no_html",
 }
+REPEAT_OPTIONS = {"target", "repeat", "store", "quiet", "json", "no_html"}
 
 
 def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
     """Return the scenarios if the target is a scenario file, or else None. Raise UsageError for options that do not fit."""
     target = str(options["target"])
-    if target and (is_scenario_run(Path(target)) or (Path(target).name == "plan.toml" and is_scenario_run(Path(target).parent))):
+    if target and identify_run(Path(target).parent if Path(target).name == "plan.toml" else Path(target)) is SCENARIO_RUN:
         # The folder may be somebody else's, and its scenarios could read this user's environment or allow outside hosts.
         raise UsageError(
             f"{target} is a run of scenarios, which is repeated from their file", way_out="splitbrain run FILE.toml --compose PROJECT"
@@ -60,10 +60,10 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
     return None
 
 
-def run_scenario_file(suite: Suite, options: Mapping[str, Any], explicit: set[str]) -> tuple[Path, Results]:
-    """Run the scenarios as the options say, with progress on stderr."""
+def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[str]) -> Run:
+    """Return the run that the options ask for."""
     from splitbrain.harness.scenarios.campaign import Settings
-    from splitbrain.harness.scenarios.runs import run_suite
+    from splitbrain.harness.scenarios.runs import ScenarioRun
 
     limit_s = options["time_limit"] if "time_limit" in explicit else None
     if limit_s is not None and not (math.isfinite(limit_s) and limit_s >= 1):
@@ -73,9 +73,24 @@ def run_scenario_file(suite: Suite, options: Mapping[str, Any], explicit: set[st
     plan.context, plan.namespace, plan.service = options["context"], options["namespace"], split_list_option(options["service"])
     plan.agent_image, plan.agent_namespace, plan.cluster = options["agent_image"], options["agent_namespace"], plan.attached_cluster
     check_attach(plan)
+    return ScenarioRun(suite, plan, Settings(limit_s, options["trial"]), bool(options["quiet"] or options["json"]))
 
-    def say(line: str) -> None:
-        if not (options["quiet"] or options["json"]):
-            print(escape_line(mask_distinctive(line)), file=sys.stderr, flush=True)
 
-    return run_suite(suite, plan, Settings(limit_s, options["trial"]), say)
+def build_trial_repeat(folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, Callable[[], Run]]:
+    """Return the plan of the user's own stored run, and a function that makes a run of its first finding's trial, from today's file."""
+    from splitbrain.harness.report.scenarios.facts import read_finding
+    from splitbrain.harness.scenarios.campaign import Settings
+    from splitbrain.harness.scenarios.file import load_suite
+    from splitbrain.harness.scenarios.runs import ScenarioRun
+
+    if unused := sorted(explicit - REPEAT_OPTIONS):
+        raise UsageError(f"--{unused[0].replace('_', '-')} does not apply to a repeat of scenarios", way_out="leave it out")
+    hint = f"`splitbrain show {shlex.quote(str(folder))}` has the command that replays each finding once"
+    if not is_recorded(folder / "plan.toml"):  # its plan could name any file and any project
+        raise UsageError(f"{folder} is not known to be yours, so its scenarios are not repeated", way_out=hint)
+    plan, trial = read_plan(folder / "plan.toml", of_run=True), next((read_finding(each).trial for each in results.anomalies), None)
+    if trial is None or not plan.target.lower().endswith(".toml"):
+        raise UsageError(f"{folder} has no trial from a scenario file to repeat", way_out=hint)
+    plan.store = options["store"]
+    suite, settings = load_suite(Path(plan.target)), Settings(only=trial.name if trial.injections else trial.scenario)
+    return plan, lambda: ScenarioRun(suite, plan, settings, quiet=True)

@@ -12,11 +12,9 @@ from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.registry import find, list_registered, load_user_class
-from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import find_stored_run
-from splitbrain.harness.store.trials import is_scenario_run
 
 
 def show_command(name: str, store: str, as_json: bool, details: bool = False, allow_code: bool = False) -> int:
@@ -36,9 +34,9 @@ def show_command(name: str, store: str, as_json: bool, details: bool = False, al
     if as_json:
         sys.stdout.buffer.write(format_results(results) + b"\n")
     else:
-        from splitbrain.harness.report.text import format_run_verdict
+        from splitbrain.harness.report.kinds import make_report
 
-        print(escape_lines(format_run_verdict(folder, results, details)))
+        print(make_report(results).format_run(details))
     return results.exit_code
 
 
@@ -47,17 +45,14 @@ def load_or_check_results(folder: Path, allow_code: bool = False) -> Results:
     if (stored := read_results(folder)) is not None:
         return stored
     from splitbrain.harness.check.case import CheckRequest
-    from splitbrain.harness.check.checking import check_scenario_run, read_and_check
+    from splitbrain.harness.check.checking import check_run
     from splitbrain.harness.report.failures import isolate_failure
 
-    request = CheckRequest(allow_code=allow_code)
-    if is_scenario_run(folder):
-        return check_scenario_run(folder, request)
     try:
-        case, results = read_and_check(folder, request)
+        case, results = check_run(folder, CheckRequest(allow_code=allow_code))
     except OSError as error:
         raise UsageError(f"{folder} cannot be read: {error.strerror}", way_out="give the folder of a complete run") from error
-    if case.complete:
+    if case is not None and case.complete:
         with isolate_failure(f"writing {folder / 'results.json'}", results.path):
             replace_file(folder / "results.json", format_results(results))
     return results

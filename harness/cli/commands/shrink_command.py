@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.cli.commands.url_commands import split_urls
 from splitbrain.harness.cli.options import parse_duration_option
 from splitbrain.harness.cli.replay import Replay
-from splitbrain.harness.cli.stored_verdict import read_results, reject_scenario_run
+from splitbrain.harness.cli.stored_verdict import read_results, require_history
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.experiments.batch import forward_signals
@@ -57,7 +57,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     limit_s = parse_duration_option(options.for_)
     run, urls = split_urls(run, options.urls)
     folder = find_stored_run(Path(options.store), run or "latest")
-    reject_scenario_run(folder, "fault schedule to shrink")
+    require_history(folder, "fault schedule to shrink")
     case, anomaly = _read_test_case(folder, options.allow_code, urls), _choose_anomaly(folder, options.anomaly)
     if by_url := bool(case.plan.urls):
         _admit_urls(case.plan, folder, options._replace(urls=urls))

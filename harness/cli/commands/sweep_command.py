@@ -9,21 +9,21 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.commands.run_command import validate_plan, warn_about_node_count
+from splitbrain.harness.cli.commands.run_command import report_run, validate_plan, warn_about_node_count
 from splitbrain.harness.cli.options import parse_duration_option, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
-from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, UsageError
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.experiments.crash_sweep import run_sweep
-from splitbrain.harness.report.crash_sweep import format_sweep
+from splitbrain.harness.experiments.crash_sweep import SweepRun
+from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.run.crashes.needs import explain_unpromised
+from splitbrain.harness.run.live import is_terminal
 from splitbrain.harness.store.crashes import FAULTS, SweepSettings
-from splitbrain.harness.store.files import replace_file
+from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.plan import Plan, locate_files
 from splitbrain.harness.store.resolve import make_target, supports_workload
-from splitbrain.harness.store.runs import report_write_errors
+from splitbrain.harness.store.results import Results
 
 OTHER_OPTIONS = ("jobs", "interval", "random", "shrink", "scheduler")  # of a search for schedules
 PLAN_OPTIONS = ("cluster", "nodes", "workload", "rate", "concurrency", "consistency", "time_limit")
@@ -40,13 +40,17 @@ def sweep_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     plan, target = _build_plan(options, explicit)
     faults, notes = _choose_faults(split_list_option(options["nemesis"]), target)
     settings = SweepSettings(faults, limit_s, "for_" in explicit, "kill" if explain_unpromised("lost", target) else "lost")
-    result, code = run_sweep(plan, settings, options["name"], notes, _say)
-    if code in (EXIT_USAGE, EXIT_INTERNAL) and not result.coverage.cases_tried and not result.findings:
-        return code  # the run has printed its error
-    print(mask(msgspec.json.encode(result).decode()) if options["json"] else format_sweep(result), flush=True)
-    with report_write_errors(Path(result.path), "the result is shown above"):
-        replace_file(Path(result.path) / "report.txt", format_sweep(result, in_full=True) + "\n")
-    return code if code == EXIT_INTERRUPTED else EXIT_UNKNOWN if result.valid == "unknown" else int(not result.valid)
+    quiet, test = options["json"] or not is_terminal(), Plan(plan.target, workload=plan.workload, nemesis=["crash points"])
+
+    def complete() -> RunEnd:
+        return complete_run(SweepRun(plan, settings, options["name"], notes, quiet, _say))
+
+    return report_run(complete, test, options["json"], junit=options["junit"], encode=_encode_sweep)
+
+
+def _encode_sweep(results: Results) -> bytes:
+    """Return sweep.json as one line."""
+    return msgspec.json.encode(results.checkers[CRASH_SWEEP.checker]["facts"])
 
 
 def _say(line: str) -> None:

@@ -25,15 +25,17 @@ from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
-from splitbrain.harness.report.summary import describe_headline
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.run.live import describe_progress
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
+from splitbrain.harness.store.kinds import SWEEP_FILE, SWEEP_PREFIX, TRIALS_FILE, find_plan, identify_run, list_recordings
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import list_stored_runs
-from splitbrain.harness.store.trials import is_scenario_run
 
 FORMULA_PREFIXES = ("=", "+", "-", "@")  # first characters of a spreadsheet formula
 SILENT_NS = 2_000_000_000  # a node with no ok operation for this long is shown as unresponsive
@@ -41,6 +43,7 @@ SILENT_NS = 2_000_000_000  # a node with no ok operation for this long is shown 
 NOT_LISTED = frozenset({"target", "workload", "nemesis", "schedule", "own_faults", "promised", "steps", "store", "seed", "ssh_password"})
 FLAGS = {"check_timeout": "--timeout", "check_memory_mb": "--memory"}  # fields that are not named after their option
 SECRET_NAME = re.compile("pass|secret|token", re.IGNORECASE)
+LIVE_FILES = ("events.jsonl", "history.jsonl", TRIALS_FILE)  # a run in progress keeps writing to one of these
 TAIL_BYTES = 400_000  # how much of the end of a live history is read
 
 
@@ -99,22 +102,20 @@ class Listing:
 
 def _read_row(folder: Path) -> Row:
     try:
-        plan = read_plan(folder / "plan.toml", locate=False)
-        plan_cells = (Path(plan.target).name, plan.workload, ", ".join(plan.nemesis) or Path(plan.schedule).name, plan.seed)
-        options = list_options(plan)
-        if is_scenario_run(folder):  # its plan's workload, faults and seed are only defaults
-            plan_cells = (Path(plan.target).name, "scenarios", "at each message", 0)
+        plan, kind = read_plan(find_plan(folder), locate=False), identify_run(folder)
+        faults = kind.faults or ", ".join(plan.nemesis) or Path(plan.schedule).name
+        plan_cells, options = (Path(plan.target).name, plan.workload or kind.checker, faults, plan.seed), list_options(plan)
     except (SplitbrainError, OSError):
         plan_cells, options = ("", "", "", 0), ()
     verdict, headline = "not checked", ""
     results = read_stored_results(folder)
     if results is not None:
-        verdict = "valid" if results.valid is True else "invalid" if results.valid is False else "unknown"
+        verdict = results.label.lower()
         with contextlib.suppress(LookupError, TypeError, AttributeError, ValueError):  # one damaged run must not hide the others
-            headline = describe_headline(results)[1].partition(": ")[2]
+            headline = make_report(results).describe_headline().partition(": ")[2]
     elif is_running(folder):
         verdict = "running"
-    timestamp = folder.name[:15]
+    timestamp = folder.name.removeprefix(SWEEP_PREFIX)[:15]
     when = (
         f"{timestamp[:4]}-{timestamp[4:6]}-{timestamp[6:8]} {timestamp[9:11]}:{timestamp[11:13]}:{timestamp[13:15]}"
         if timestamp[:8].isdigit()
@@ -147,7 +148,7 @@ def _format_option(value: Any) -> str:
 def list_settings(folder: Path) -> list[str]:
     """Return a run's plan as one line per setting, such as `time_limit = 30.0` or `target_options.reads = "serializable"`."""
     try:
-        plan: dict[str, Any] = mask_option(msgspec.to_builtins(read_plan(folder / "plan.toml", locate=False)))
+        plan: dict[str, Any] = mask_option(msgspec.to_builtins(read_plan(find_plan(folder), locate=False)))
     except (SplitbrainError, OSError):
         return []
     flat = {name: value for name, value in plan.items() if not isinstance(value, dict) and name != "store"}
@@ -162,23 +163,26 @@ def read_stored_results(folder: Path) -> Results | None:
 
 def is_running(folder: Path) -> bool:
     """Return whether the run has not ended and has written to its files in the last 30 seconds."""
-    events = read_events(folder / "events.jsonl")
-    if not events or any(event.get("phase") == "end" for event in events):
+    recording = list_recordings(folder)[-1]
+    events = read_events(recording / "events.jsonl")
+    has_ended = any(event.get("phase") == "end" for event in events) if recording == folder else (folder / SWEEP_FILE).exists()
+    if not events or has_ended:
         return False
-    newest = max((folder / name).stat().st_mtime for name in ("events.jsonl", "history.jsonl") if (folder / name).is_file())
+    newest = max((recording / name).stat().st_mtime for name in LIVE_FILES if (recording / name).is_file())
     return time.time() - newest < 30  # the pid is no help: it may belong to another namespace
 
 
 def read_live_state(folder: Path) -> dict[str, Any]:
     """Return the live state of a run: phase, elapsed seconds, recent outcomes, responsive nodes and active faults."""
-    events = read_events(folder / "events.jsonl")
-    phases = [event for event in events if event["event"] == "phase"]
+    recording = list_recordings(folder)[-1]
+    events = read_events(recording / "events.jsonl")
+    steps = [event for event in events if event["event"] in ("phase", PROGRESS)] or [{"event": "phase", "phase": "preparing", "time": 0}]
     names = read_node_labels(events)
     counts: Counter[str] = Counter()
     last_invoked: dict[Any, int] = {}  # nemesis process -> history index of its latest invocation
     active: dict[Any, str] = {}  # active faults by that index, which the heal operation refers to
     latest_ns, last_ok = 0, dict[str, int]()  # node -> time of its last successful operation
-    for op in _read_latest_ops(folder / "history.jsonl"):
+    for op in _read_latest_ops(recording / "history.jsonl"):
         latest_ns = max(latest_ns, op.get("time", 0))
         if isinstance(op.get("process"), int):
             counts[op["type"]] += op["type"] != "invoke"
@@ -196,8 +200,8 @@ def read_live_state(folder: Path) -> dict[str, Any]:
             active[last_invoked.get(op["process"], op["index"])] = label_nodes(f"{op['f']} {describe_value(value)}", names)
     return {
         "running": is_running(folder),
-        "phase": phases[-1]["phase"] if phases else "preparing",
-        "seconds": round(latest_ns / 1e9, 1),
+        "phase": steps[-1].get("phase") or describe_progress(steps[-1]),
+        "seconds": round((latest_ns or steps[-1]["time"]) / 1e9, 1),
         "latest": {name: counts[name] for name in ("ok", "fail", "info")},
         "nodes": {names.get(node, node): latest_ns - ok_ns < SILENT_NS for node, ok_ns in sorted(last_ok.items())},
         "faults": list(active.values())[-8:],

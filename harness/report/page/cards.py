@@ -36,7 +36,7 @@ class Overview(NamedTuple):
     verdict: str
     headline: str
     subject: str
-    warnings: Parts
+    alerts: Parts
     cards: list[Card]
 
 

@@ -1,4 +1,4 @@
-// The behaviour of report.html: gives the plots the page's colours, moves their shared x axis, and copies commands.
+// The behaviour of a history's report.html: gives the plots the page's colours, and moves their shared x axis.
 "use strict";
 const TEXT_COLOURS = ["text_color", "label_text_color", "major_label_text_color", "axis_label_text_color"];
 const getAxis = () => Bokeh.documents[0].get_model_by_name("time");
@@ -30,9 +30,6 @@ function showRange(start, end) {
   axis.setv({ start, end: start + width });
 }
 
-function onClick(selector, handle) {
-  for (const button of document.querySelectorAll(selector)) button.addEventListener("click", () => handle(button));
-}
 onClick("[data-zoom], [data-move]", ({ dataset }) => {
   const { start, end } = getAxis(), middle = (start + end) / 2 + (+dataset.move || 0) * (end - start);
   const half = (end - start) / 2 * (+dataset.zoom || 1);
@@ -45,14 +42,3 @@ onClick("[data-ops]", ({ dataset }) => {
   showRange(from - margin, to + margin);
   document.getElementById("timeline").scrollIntoView();
 });
-onClick("[data-copy]", async button => {
-  const code = button.previousElementSibling;
-  getSelection().selectAllChildren(code);  // without access to the clipboard, the command is at least selected
-  await navigator.clipboard?.writeText(code.textContent).then(() => { button.textContent = "Copied"; }, () => {});
-  setTimeout(() => { button.textContent = "Copy"; }, 1500);
-});
-for (const code of document.querySelectorAll(".command code")) {  // wrap commands between words, not after the hyphen of an option
-  const words = code.textContent.split(" ").map(textContent => Object.assign(document.createElement("span"), { textContent }));
-  code.replaceChildren(...words.flatMap(word => [" ", word]).slice(1));
-}
-addEventListener("beforeprint", () => document.querySelectorAll(".group, .printed").forEach(each => { each.open = true; }));

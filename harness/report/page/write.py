@@ -8,10 +8,11 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from html import escape
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.check.case import Case
 from splitbrain.harness.core.errors import SetupError
@@ -32,15 +33,13 @@ from splitbrain.harness.report.text import format_details, format_verdict, list_
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.results import Results
 
+if TYPE_CHECKING:
+    import jinja2
+
 PAGE_FILE = "report.html"
 PAGE_MARK = '<meta name="generator" content="Splitbrain report 2">'  # a stored page with another number is written again
 MAX_NARROW_PICTURE_PX = 470  # a picture up to this width leaves room for the cause and the next steps beside it
 STALE_MTIME = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
-
-
-def write_page(case: Case, results: Results) -> Path:
-    """Write report.html into the run folder."""
-    return store_page(Path(case.path), render_page_or_verdict(case, results), results)
 
 
 def store_page(folder: Path, html: str, results: Results) -> Path:
@@ -59,11 +58,27 @@ def store_page(folder: Path, html: str, results: Results) -> Path:
 def render_page_or_verdict(case: Case, results: Results, check_options: Sequence[str] = ()) -> str:
     """Render the page. If that fails, return a page with the verdict as plain text instead."""
     results = upgrade_results(results, case.context.events, Path(case.path))
-    with isolate_failure(f"drawing {PAGE_FILE}", results.path) as failed:
-        return render_page(case, results, check_options)
-    text = escape("\n".join([format_verdict(results, True, case.context.events), "", *failed]))
-    head = f'<meta charset="utf-8">{PAGE_MARK}<title>{escape(Path(case.path).name)}</title>'
+    render = partial(render_page, case, results, check_options)
+    return render_or_fall_back(results.path, render, partial(format_verdict, results, True, case.context.events))
+
+
+def render_or_fall_back(path: str, render: Callable[[], str], format_text: Callable[[], str]) -> str:
+    """Return the page of the run or file at this path. If `render` fails, return a page with the plain text instead."""
+    with isolate_failure(f"drawing {PAGE_FILE}", path) as failed:
+        return render()
+    text = escape("\n".join([format_text(), "", *failed]))
+    head = f'<meta charset="utf-8">{PAGE_MARK}<title>{escape(Path(path).name)}</title>'
     return f'<!DOCTYPE html>\n<html lang="en">{head}<pre>{text}</pre></html>\n'
+
+
+def load_template(name: str, path: Path) -> jinja2.Template:
+    """Return a template that extends skeleton.html.jinja, for the page of the run or file at this path."""
+    import jinja2
+
+    templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.report.page", "."), autoescape=True)
+    templates.filters |= {"quote": shlex.quote, "printable": escape_line}
+    templates.globals |= {"mark": PAGE_MARK, "name": escape_line(path.name), "picture_css": read_picture_css()}
+    return templates.get_template(name)
 
 
 def render_page(case: Case, results: Results, check_options: Sequence[str] = ()) -> str:
@@ -71,7 +86,6 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
 
     `check_options` are the command line options that the verdict depends on, for the commands that the page suggests.
     """
-    import jinja2
     from bokeh.embed import file_html
     from bokeh.resources import INLINE
 
@@ -91,23 +105,18 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
     commands = list(list_next_steps(path, results)) if case.context.is_run and not check_options else []
     if not commands and results.valid is False:
         commands = [("explain", explain), ("minimize", f"{explain} --minimize")]
-    templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.report.page", "."), autoescape=True)
-    templates.filters["quote"] = shlex.quote
     values = {
         **arrange_summary(results, commands, failures)._asdict(),
-        "mark": PAGE_MARK,
-        "name": escape_line(path.name),
-        "picture_css": read_picture_css(),
         "lead": next((example for _, examples in groups for example in examples if example["is_lead"]), None),
         "groups": [(Group(**_make_printable(group._asdict())), examples) for group, examples in groups],
         "faults": faults,
         "details": strip_prefix("\n".join(format_details(run)).strip("\n"), find_run_prefix(results)),
         "sections": [(panel.title, "\n".join(map(escape_line, panel.full))) for panel in collect_panels(run) if panel.full],
-        "schedule": _read_masked(path / "schedule.toml") if case.context.is_run else "",
-        "plan": _read_masked(path / "plan.toml") if case.context.is_run else "",
+        "schedule": read_masked(path / "schedule.toml") if case.context.is_run else "",
+        "plan": read_masked(path / "plan.toml") if case.context.is_run else "",
         "explain": explain,
     }
-    html: str = file_html(layout, INLINE, template=templates.get_template("page.html.jinja"), template_variables=values)
+    html: str = file_html(layout, INLINE, template=load_template("page.html.jinja", path), template_variables=values)
     return html.lstrip()
 
 
@@ -154,5 +163,6 @@ def _make_printable(value: Any) -> Any:
     return escape_lines(value) if isinstance(value, str) else value
 
 
-def _read_masked(path: Path) -> str:
+def read_masked(path: Path) -> str:
+    """Return a file of the run with the passwords in its URLs masked, or "" if there is none."""
     return mask_urls(read_regular_file(path).decode(errors="replace"))

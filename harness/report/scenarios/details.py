@@ -3,39 +3,17 @@
 from __future__ import annotations
 
 import json
-import textwrap
 from collections.abc import Iterator
 from itertools import accumulate
 
 from splitbrain.harness.core.util.formatting import escape_line, format_count
-from splitbrain.harness.report.scenarios.facts import PATTERNS, Finding, read_facts, read_finding
+from splitbrain.harness.report.outline import Part
+from splitbrain.harness.report.scenarios.facts import PATTERNS, Finding
 from splitbrain.harness.report.scenarios.sequence import Row, build_sequence
-from splitbrain.harness.report.scenarios.summary import Part, list_missed, name_finding, name_warning
-from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import TrialRecord
 
-WIDTH, MAX_NAME_CHARS, MAX_TEXT_CHARS, MAX_SEEN_CHARS = 118, 14, 90, 300
+MAX_NAME_CHARS, MAX_TEXT_CHARS, MAX_SEEN_CHARS = 14, 90, 300
 STROKES = {"answer": "╌", "lost": "━", "held": "━", "released": "━", "duplicate": "━"}
-
-
-def format_scenario_details(results: Results, most: int | None = None) -> list[str]:
-    """Return the detail lines of the first `most` findings and warnings (default: all), and every fault that was not injected."""
-    facts = read_facts(results)
-    findings, warnings = map(read_finding, results.anomalies), map(read_finding, facts.warnings if facts else [])
-    entries = [(f"finding {number}", name_finding(each), each) for number, each in enumerate(findings, 1)]
-    entries += [(f"warning {number}", name_warning(each), each) for number, each in enumerate(warnings, 1)]
-    lines = []
-    for label, title, finding in entries[:most]:
-        lines += ["", f"── {label} ".ljust(WIDTH, "─"), *textwrap.wrap(escape_line(title), WIDTH), ""]
-        for name, texts in describe_trial(finding):
-            wrapped = (line for text in texts for line in textwrap.wrap(escape_line(text), WIDTH - 16, subsequent_indent="  "))
-            lines += [f"  {'' if position else name:<14}{line}" for position, line in enumerate(wrapped)]
-        lines += ["", *draw_text_diagram(finding.trial)] if finding.trial and finding.trial.steps else []
-    if most is not None and len(entries) > most:
-        lines += ["", f"{len(entries) - most} more: --most {len(entries)} shows them all"]
-    if facts and (missed := list_missed([*facts.coverage.not_reached, *facts.coverage.not_tried])):
-        lines += ["", "── faults that were not injected ".ljust(WIDTH, "─"), *(f"  {line}" for line in missed)]
-    return lines or ["", "  no rule was broken, so there is no trial to show; report.md lists every point and fault"]
 
 
 def describe_trial(finding: Finding) -> Iterator[Part]:

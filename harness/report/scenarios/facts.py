@@ -14,10 +14,10 @@ import msgspec
 
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.store.kinds import SCENARIO_RUN
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import TrialRecord
 
-CHECKER = "scenarios"
 GUIDE = "docs/concepts/application-bugs.md"
 # Not --agent-image: somebody else's run folder must not choose the image that runs as root on the user's nodes.
 REPLAY_OPTIONS = frozenset(
@@ -83,15 +83,10 @@ class Facts(msgspec.Struct):
         return match[1] if match else ""
 
 
-def is_scenario_verdict(results: Results) -> bool:
-    """Return True if these are the results of application scenarios. A user's checker may have the same name."""
-    return CHECKER in results.checkers and results.tested.get("workload") == CHECKER and "stats" not in results.checkers
-
-
 def read_facts(results: Results) -> Facts | None:
     """Return what the run tried, or None if that part of the results is damaged."""
     try:
-        return msgspec.convert(results.checkers[CHECKER].get("facts"), Facts)
+        return msgspec.convert(results.checkers[SCENARIO_RUN.checker].get("facts"), Facts)
     except (msgspec.ValidationError, RecursionError):
         return None
 

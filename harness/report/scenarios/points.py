@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, get_args
+from typing import get_args
 
 from splitbrain.harness.check.scenarios.findings import group_findings
+from splitbrain.harness.report.outline import INCONCLUSIVE, NOT_REACHED, NOT_TRIED, PASSED, Cell, Table
 from splitbrain.harness.report.scenarios.facts import read_facts
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import FaultName, TrialLog, TrialRecord
@@ -15,20 +16,6 @@ LEGEND = (
     "may be another reason. not reached: the message did not occur, or the fault could not be verified. An empty cell: that fault was not "
     "planned there. Pairs of faults are not in this table."
 )
-
-
-class Cell(NamedTuple):
-    """An outcome. Of several trials at one point, the cell shows the one with the lowest `rank`. `anchor` names its finding, if any."""
-
-    rank: int
-    text: str
-    style: str
-    anchor: str = ""
-
-
-PASSED, INCONCLUSIVE = Cell(3, "passed", "valid"), Cell(2, "inconclusive", "unknown")
-NOT_REACHED, NOT_TRIED = Cell(4, "not reached", "unknown"), Cell(5, "not tried", "unknown")
-Table = dict[str, dict[str, Cell]]  # point -> fault -> outcome
 
 
 def build_point_tables(log: TrialLog, results: Results) -> dict[str, Table]:
@@ -60,10 +47,8 @@ def _list_failed_trials(log: TrialLog, results: Results) -> dict[int, Cell]:
     """Return trial number -> the first finding or warning of the results that it belongs to."""
     facts = read_facts(results)
     reported = [
-        (anomaly, Cell(rank, f"{label} {number}", style, f"{label}-{number}"))
-        for rank, (label, style, anomalies) in enumerate(
-            [("finding", "invalid", results.anomalies), ("warning", "unknown", facts.warnings if facts else [])]
-        )
+        (anomaly, Cell.link(label, number))
+        for label, anomalies in (("finding", results.anomalies), ("warning", facts.warnings if facts else []))
         for number, anomaly in enumerate(anomalies, 1)
     ]
     failed: dict[int, Cell] = {}

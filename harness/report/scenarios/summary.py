@@ -1,6 +1,6 @@
 """The verdict of a run of scenarios, in the application's words, as (label, text) parts for the terminal and the pages.
 
-It decides nothing and escapes nothing: `report.summary` does the latter for every line.
+It decides nothing and escapes nothing: `report.outline` does the latter for every line.
 """
 
 from __future__ import annotations
@@ -8,33 +8,13 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.report.scenarios.facts import PATTERNS, Facts, Finding, read_facts, read_finding, sanitize_command
+from splitbrain.harness.report.outline import COVERAGE_LABEL, MAX_LISTED, Part, limit_lines, list_missed
+from splitbrain.harness.report.scenarios.facts import PATTERNS, Facts, Finding, sanitize_command
 from splitbrain.harness.store.results import Results
 
-Part = tuple[str, list[str]]  # a label and its lines; a part without lines is not shown
-FINDING_LABEL, COVERAGE_LABEL = "finding", "tested"
-NUMBERED_LABELS = (f"{FINDING_LABEL} ", "warning ")  # each begins a paragraph
-COMMAND_LABELS = ("replay", "run again")
-MAX_NAMED_RULES, MAX_LISTED, MAX_VALUE_CHARS = 3, 8, 400
+MAX_NAMED_RULES, MAX_VALUE_CHARS = 3, 400
 OUTCOME_WORDS = {"ok": "succeeded", "refused": "was refused", "unsure": "has an unknown outcome"}
-
-
-def describe_scenario_run(results: Results) -> Iterator[Part]:
-    """Yield the verdict, each finding, and then what was tried and what to do next."""
-    findings, facts = [read_finding(each) for each in results.anomalies], read_facts(results)
-    label = "VALID" if results.valid is True else "INVALID" if results.valid is False else "UNKNOWN"
-    yield label, [f"{results.path}: {describe_outcome(results, findings, facts)}"]
-    for number, finding in enumerate(findings, 1):
-        if len(findings) > 1:
-            yield f"{FINDING_LABEL} {number}", [name_finding(finding)]
-        yield from describe_finding(finding, is_replay=bool(facts and facts.only))
-    yield from describe_meaning(results)
-    yield from describe_warnings(facts)
-    yield from describe_coverage(results, facts)
-    yield from describe_alerts(results, facts)
-    yield from describe_next_steps(results, facts)
 
 
 def describe_outcome(results: Results, findings: Sequence[Finding], facts: Facts | None) -> str:
@@ -123,34 +103,14 @@ def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
         yield "faults", [f"{singles}{': ' if kinds else ''}{kinds}; {pairs}"]
     else:
         yield "faults", ["none was injected"]
-    yield "not reached", _limit(list_missed(coverage.not_reached))
-    yield "not tried", _limit(list_missed(coverage.not_tried))
+    yield "not reached", limit_lines(list_missed(coverage.not_reached))
+    yield "not tried", limit_lines(list_missed(coverage.not_tried))
     yield "note", results.notes
 
 
-def list_missed(missed: Sequence[Missed]) -> list[str]:
-    """Return a line for each point and reason, with the faults that were not injected there."""
-    faults: dict[tuple[str, str], list[str]] = {}
-    for each in missed:
-        faults.setdefault((each.point, each.why), []).append(each.fault)
-    return [f"{point} ({', '.join(dict.fromkeys(kinds))}): {why}" for (point, why), kinds in faults.items()]
-
-
-def describe_meaning(results: Results) -> Iterator[Part]:
-    """Yield what an unknown verdict means."""
-    if results.valid not in (True, False):
-        yield "meaning", ["neither a pass nor a failure: this run does not establish whether the rules hold under faults"]
-
-
-def describe_warnings(facts: Facts | None) -> Iterator[Part]:
-    """Yield what the built-in checks found."""
-    warnings = [read_finding(each) for each in (facts.warnings if facts else [])]
-    for number, finding in enumerate(warnings, 1):
-        yield f"warning {number}", [name_warning(finding)]
-        yield "cause", [finding.cause]
-        yield "outcome", [_shorten(finding.values)]
-        yield "replay", [finding.replay]
-    yield "hint", [advise_on_warnings(warnings)]
+def describe_warning(finding: Finding) -> list[Part]:
+    """Return what a built-in check found."""
+    return [("cause", [finding.cause]), ("outcome", [_shorten(finding.values)]), ("replay", [finding.replay])]
 
 
 def advise_on_warnings(warnings: Sequence[Finding]) -> str:
@@ -161,6 +121,8 @@ def advise_on_warnings(warnings: Sequence[Finding]) -> str:
 
 def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
     """Yield what needs attention whatever the verdict is."""
+    if results.valid not in (True, False):
+        yield "meaning", ["neither a pass nor a failure: this run does not establish whether the rules hold under faults"]
     yield "cut short", ["" if results.cut_short in results.reason else results.cut_short]
     yield "left behind", results.left_behind
     if facts is None:
@@ -169,7 +131,7 @@ def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
         hosts = json.dumps(list(dict.fromkeys(host for _, host, _ in facts.blocked))[:MAX_LISTED])
         yield (
             "blocked",
-            _limit([f"{service} tried to connect to {host}:{port}, outside the project" for service, host, port in facts.blocked]),
+            limit_lines([f"{service} tried to connect to {host}:{port}, outside the project" for service, host, port in facts.blocked]),
         )
         yield "hint", [f"if the scenarios may really call that, add allow = {hosts} at the top; otherwise put a mock into the project"]
 
@@ -197,10 +159,6 @@ def describe_next_steps(results: Results, facts: Facts | None) -> Iterator[Part]
         advice = "resolve the reason above, and run again"
     yield "next step", [advice]
     yield "run again", [sanitize_command(facts.command) if results.valid not in (True, False) else ""]
-
-
-def _limit(lines: list[str]) -> list[str]:
-    return lines if len(lines) <= MAX_LISTED + 1 else [*lines[:MAX_LISTED], f"and {len(lines) - MAX_LISTED} more, listed in report.md"]
 
 
 def _shorten(text: str) -> str:

@@ -38,7 +38,7 @@ class Campaign:
 
     def __init__(self, runner: CrashRunner, settings: SweepSettings) -> None:
         self._runner, self._settings, self._plan = runner, settings, runner.setup.plan
-        self._log, self._sweep, self._learner = SweepLog(), Sweep[Crash](), PointLearner(runner.run_id)
+        self._log, self._sweep, self._learner = SweepLog(), Sweep[Crash](runner.events.emit), PointLearner(runner.run_id)
         self._begun, self._rng = time.monotonic(), Random(self._plan.seed)
         self._sessions, self._renewal_s = 0, 0.0
         self._is_used, self._is_spoiled, self._is_evidence = False, False, False  # the state of the session

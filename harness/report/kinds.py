@@ -1,0 +1,162 @@
+"""One interface for showing the verdict of any kind of run. Commands, JUnit, GitHub, the pages and the pytest plug-in use only this.
+
+The modules of the details and the pages are imported on use: they take longer to import than a small history takes to check.
+"""
+
+from __future__ import annotations
+
+import shlex
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from pathlib import Path
+
+from splitbrain.harness.check.case import Case, read_recorded_case
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report import outline, summary
+from splitbrain.harness.report.failures import isolate_failure, write_files
+from splitbrain.harness.report.markdown import format_markdown_page
+from splitbrain.harness.store.kinds import CRASH_SWEEP, SCENARIO_RUN
+from splitbrain.harness.store.results import Results
+
+
+class RunReport(ABC):
+    """A verdict in all its forms. Every text is escaped. `explained` says what `splitbrain explain` shows of it."""
+
+    results: Results
+    explained: str
+
+    @abstractmethod
+    def list_parts(self) -> list[tuple[str, str]]:
+        """Return the summary as (label, text) pairs. The first is the verdict, with the text `PATH: headline`."""
+
+    @abstractmethod
+    def format_summary(self, width: int = summary.WIDTH) -> list[str]:
+        """Return the summary lines."""
+
+    @abstractmethod
+    def format_details(self, most: int | None = None) -> list[str]:
+        """Return the lines that `--details` adds. `most` limits how many findings are drawn."""
+
+    @abstractmethod
+    def format_run(self, in_full: bool = False) -> str:
+        """Return the verdict of a stored run, followed by the commands that lead on."""
+
+    @abstractmethod
+    def write(self) -> None:
+        """Write results.json and report.md into the run's folder. If one fails, warn and still write the others."""
+
+    @abstractmethod
+    def render_page(self, check_options: Sequence[str] = ()) -> str:
+        """Return report.html. `check_options` are the command line options that the verdict depends on."""
+
+    def describe_headline(self) -> str:
+        """Return the headline, after `PATH: `."""
+        return self.list_parts()[0][1]
+
+    def format(self, in_full: bool = False) -> str:
+        """Return the summary for the terminal and, with `in_full`, the details."""
+        return "\n".join([*self.format_summary(summary.get_output_width()), *(self.format_details() if in_full else ())])
+
+    def list_finding_runs(self) -> list[Path]:
+        """Return the other runs that show its findings, one each."""
+        return []
+
+
+def make_report(results: Results, case: Case | None = None) -> RunReport:
+    """Return the report of any results. `case` is their history, if it has been read already."""
+    checkers = list(results.checkers)  # a user's checker may have one of these names, but it is never the only one
+    if checkers == [SCENARIO_RUN.checker]:
+        from splitbrain.harness.report.scenarios.outline import outline_scenario_run as build
+    elif checkers == [CRASH_SWEEP.checker]:
+        from splitbrain.harness.report.crash_sweep import outline_sweep as build
+    else:
+        return HistoryReport(results, case)
+    with isolate_failure("the summary", results.path) as failed:
+        return OutlineReport(results, build(results))
+    return OutlineReport(results, outline.Outline(summary.describe_briefly(results), alerts=[("warning", failed)]))
+
+
+class HistoryReport(RunReport):
+    """The report of a run with a history, or of a history file."""
+
+    explained = "each anomaly in full"
+
+    def __init__(self, results: Results, case: Case | None) -> None:
+        self.results, self._case = results, case
+
+    def list_parts(self) -> list[tuple[str, str]]:
+        return summary.build_summary_parts(self.results)
+
+    def describe_headline(self) -> str:
+        return summary.describe_headline(self.results)[1]  # without reading the run's operations
+
+    def format_summary(self, width: int = summary.WIDTH) -> list[str]:
+        return summary.format_summary(self.results, width)
+
+    def format_details(self, most: int | None = None) -> list[str]:
+        from splitbrain.harness.report.panel import RunData
+        from splitbrain.harness.report.text import format_details
+
+        return format_details(RunData(self.results))
+
+    def format_run(self, in_full: bool = False) -> str:
+        from splitbrain.harness.report.text import format_run_verdict
+
+        return format_run_verdict(Path(self.results.path), self.results, in_full)
+
+    def write(self) -> None:
+        from splitbrain.harness.report.text import write_report
+
+        write_report(self._read_case(), self.results)
+
+    def render_page(self, check_options: Sequence[str] = ()) -> str:
+        from splitbrain.harness.report.page.write import render_page_or_verdict
+
+        return render_page_or_verdict(self._read_case(), self.results, check_options)
+
+    def _read_case(self) -> Case:
+        try:
+            return self._case or read_recorded_case(Path(self.results.path))
+        except OSError as error:
+            hint = "`splitbrain show` prints the verdict, and needs only results.json"
+            raise UsageError(f"{self.results.path} cannot be read: {error.strerror}", way_out=hint) from error
+
+
+class OutlineReport(RunReport):
+    """The report of a scenario run or a crash sweep."""
+
+    def __init__(self, results: Results, content: outline.Outline) -> None:
+        self.results, self._outline, self.explained = results, content, content.explained
+
+    def list_parts(self) -> list[tuple[str, str]]:
+        verdict = self.results.label, [f"{self.results.path}: {self._outline.headline}"]
+        return outline.escape_parts([verdict, *outline.iter_parts(self._outline)])
+
+    def format_summary(self, width: int = summary.WIDTH) -> list[str]:
+        return outline.format_parts(self.list_parts(), width)
+
+    def format_details(self, most: int | None = None) -> list[str]:
+        with isolate_failure("the list of findings", self.results.path) as failed:
+            return outline.format_entries(self._outline, most)
+        return [f"  {line}" for line in failed]
+
+    def format_run(self, in_full: bool = False) -> str:
+        more = summary.format_labelled("details", f"splitbrain show {shlex.quote(escape_line(self.results.path))} --details")
+        return self.format(in_full) if in_full else f"{self.format()}\n{more}"  # each finding has its own commands
+
+    def write(self) -> None:
+        def format_markdown() -> str:
+            sections = {"points": lambda: outline.format_tables(self._outline)}
+            return format_markdown_page(self.results.path, self.format_summary(), self.format_details()[1:], sections)
+
+        write_files(Path(self.results.path), {"results.json": self.results.to_json, "report.md": format_markdown})
+
+    def render_page(self, check_options: Sequence[str] = ()) -> str:
+        from splitbrain.harness.report.page.outline import render_outline
+        from splitbrain.harness.report.page.write import render_or_fall_back
+
+        return render_or_fall_back(self.results.path, lambda: render_outline(self._outline, self.results), lambda: self.format(True))
+
+    def list_finding_runs(self) -> list[Path]:
+        return [finding.run for finding in self._outline.findings if finding.run is not None]

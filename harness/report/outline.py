@@ -1,0 +1,147 @@
+"""The report of a run that tries each fault at each point, which is what scenario runs and crash sweeps both do.
+
+Each of the two supplies an `Outline` of plain, unescaped text. This module lays it out for the terminal and report.md, and
+page/outline.py for report.html.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from splitbrain.harness.core.sweep import Missed
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.markdown import format_markdown_cell
+from splitbrain.harness.report.summary import LABEL_COLUMNS, WIDTH, format_labelled, wrap_paragraph
+
+Part = tuple[str, list[str]]  # a label and its lines; a part without lines is not shown
+COVERAGE_LABEL = "tested"
+NUMBERED_LABELS = ("finding ", "warning ")  # each begins a paragraph
+COMMAND_LABELS = ("replay", "run again", "try again", "full evidence")
+MAX_LISTED = 8
+
+
+class Cell(NamedTuple):
+    """What came of a fault at a point. Of several outcomes, the one with the lowest `rank` is shown. `anchor` names its finding, if any."""
+
+    rank: int
+    text: str
+    style: str
+    anchor: str = ""
+
+    @classmethod
+    def link(cls, label: str, number: int) -> Cell:
+        """Return the cell of a "finding" or a "warning"."""
+        return cls(int(label != "finding"), f"{label} {number}", "invalid" if label == "finding" else "unknown", f"{label}-{number}")
+
+
+PASSED, INCONCLUSIVE = Cell(3, "passed", "valid"), Cell(2, "inconclusive", "unknown")
+NOT_REACHED, NOT_TRIED = Cell(4, "not reached", "unknown"), Cell(5, "not tried", "unknown")
+Table = dict[str, dict[str, Cell]]  # point -> fault -> outcome
+
+
+class Entry(NamedTuple):
+    """A finding, or a warning, which does not decide the verdict.
+
+    parts, details   what the summary says about it, and what only the details add; these replace a part with the same label
+    draw_text, draw  return its picture as lines, and as escaped HTML
+    run              the run with a history that shows it, if there is one
+    """
+
+    title: str
+    parts: Sequence[Part]
+    details: Sequence[Part]
+    draw_text: Callable[[], list[str]] = list
+    draw: Callable[[], str] = str
+    run: Path | None = None
+
+
+class Outline(NamedTuple):
+    """All that is said about such a run.
+
+    hint          what to do about the warnings
+    alerts        what needs attention whatever the verdict is
+    missed        the cases that were not injected
+    explained     what `splitbrain explain` shows
+    build_tables  returns title -> table; `faults` are their columns, and `legend` explains their cells
+    """
+
+    headline: str
+    findings: Sequence[Entry] = ()
+    warnings: Sequence[Entry] = ()
+    hint: str = ""
+    coverage: Sequence[Part] = ()
+    alerts: Sequence[Part] = ()
+    next_steps: Sequence[Part] = ()
+    missed: Sequence[Missed] = ()
+    explained: str = "each finding"
+    build_tables: Callable[[], dict[str, Table]] = dict
+    faults: Sequence[str] = ()
+    legend: str = ""
+
+
+def iter_parts(outline: Outline) -> Iterator[Part]:
+    """Yield the summary below the headline: each finding and warning, and then what was tried and what to do next."""
+    for number, finding in enumerate(outline.findings, 1):
+        yield from [(f"finding {number}", [finding.title])] if len(outline.findings) > 1 else []  # else it is the headline
+        yield from finding.parts
+    for number, warning in enumerate(outline.warnings, 1):
+        yield from [(f"warning {number}", [warning.title]), *warning.parts]
+    yield from [("hint", [outline.hint]), *outline.coverage, *outline.alerts, *outline.next_steps]
+
+
+def escape_parts(parts: Iterable[Part]) -> list[tuple[str, str]]:
+    """Return the parts that are not empty as (label, text). A line break in a user's data stays text."""
+    return [(label, "\n".join(map(escape_line, filter(None, lines)))) for label, lines in parts if any(lines)]
+
+
+def format_parts(parts: Iterable[tuple[str, str]], width: int) -> list[str]:
+    """Return the summary lines, with a paragraph for each finding. Commands and links stay on one line."""
+    lines: list[str] = []
+    for label, text in parts:
+        lines += [""] if label.startswith(NUMBERED_LABELS) or (label == COVERAGE_LABEL and "" in lines) else []
+        lines += wrap_paragraph(label, text, width, unwrapped=(*COMMAND_LABELS, "pattern"))
+    return lines
+
+
+def format_entries(outline: Outline, most: int | None = None) -> list[str]:
+    """Return the detail lines of the first `most` findings and warnings (default: all), and every fault that was not injected."""
+    entries = [(f"finding {number}", each) for number, each in enumerate(outline.findings, 1)]
+    entries += [(f"warning {number}", each) for number, each in enumerate(outline.warnings, 1)]
+    lines = []
+    for label, entry in entries[:most]:
+        lines += ["", f"── {label} ".ljust(WIDTH, "─"), *textwrap.wrap(escape_line(entry.title), WIDTH), ""]
+        for name, texts in entry.details:
+            wrapped = (line for text in texts for line in textwrap.wrap(escape_line(text), WIDTH - LABEL_COLUMNS, subsequent_indent="  "))
+            lines += [format_labelled("" if position else name, line) for position, line in enumerate(wrapped)]
+        lines += ["", *picture] if (picture := entry.draw_text()) else []
+    if most is not None and len(entries) > most:
+        lines += ["", f"{len(entries) - most} more: --most {len(entries)} shows them all"]
+    if outline.missed:
+        lines += ["", "── faults that were not injected ".ljust(WIDTH, "─"), *(f"  {line}" for line in list_missed(outline.missed))]
+    return list(map(escape_line, lines)) or ["", "  there is no finding to show; report.md lists every point and fault"]
+
+
+def format_tables(outline: Outline) -> Iterator[str]:
+    """Yield the tables of points as Markdown."""
+    tables, faults = outline.build_tables(), outline.faults
+    yield from ["", "## Points and faults", "", outline.legend] if tables else []
+    for title, table in tables.items():
+        yield from ["", f"### {format_markdown_cell(title)}", "", f"| point | {' | '.join(faults)} |", "|---" * (len(faults) + 1) + "|"]
+        for point, row in table.items():
+            yield f"| {format_markdown_cell(point)} | {' | '.join(row[fault].text if fault in row else '' for fault in faults)} |"
+
+
+def list_missed(missed: Iterable[Missed]) -> list[str]:
+    """Return a line for each point and reason, with the faults that were not injected there."""
+    faults: dict[tuple[str, str], list[str]] = {}
+    for each in missed:
+        faults.setdefault((each.point, each.why), []).append(each.fault)
+    return [f"{point} ({', '.join(dict.fromkeys(kinds))}): {why}" for (point, why), kinds in faults.items()]
+
+
+def limit_lines(lines: list[str]) -> list[str]:
+    """Cut a list that is too long for the summary."""
+    return lines if len(lines) <= MAX_LISTED + 1 else [*lines[:MAX_LISTED], f"and {len(lines) - MAX_LISTED} more, listed in report.md"]

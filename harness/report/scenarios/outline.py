@@ -1,0 +1,45 @@
+"""The outline of a run of scenarios: each finding with its sequence diagram, what was tried, and the table of points."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from splitbrain.harness.report.outline import Entry, Outline
+from splitbrain.harness.report.scenarios import summary
+from splitbrain.harness.report.scenarios.details import describe_trial, draw_text_diagram
+from splitbrain.harness.report.scenarios.facts import Finding, read_facts, read_finding
+from splitbrain.harness.report.scenarios.picture import draw_sequence
+from splitbrain.harness.report.scenarios.points import FAULTS, LEGEND, build_point_tables
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.trials import read_trials
+
+
+def outline_scenario_run(results: Results) -> Outline:
+    """Return what the report says. What a built-in check found is a warning."""
+    findings, facts = [read_finding(each) for each in results.anomalies], read_facts(results)
+    warnings, is_replay = [read_finding(each) for each in (facts.warnings if facts else [])], bool(facts and facts.only)
+    return Outline(
+        summary.describe_outcome(results, findings, facts),
+        [_make_entry(summary.name_finding(each), each, is_replay) for each in findings],
+        [_make_entry(summary.name_warning(each), each, is_replay, is_warning=True) for each in warnings],
+        summary.advise_on_warnings(warnings),
+        list(summary.describe_coverage(results, facts)),
+        list(summary.describe_alerts(results, facts)),
+        list(summary.describe_next_steps(results, facts)),
+        missed=[*facts.coverage.not_reached, *facts.coverage.not_tried] if facts else [],
+        explained="each finding as a sequence diagram",
+        build_tables=lambda: build_point_tables(read_trials(Path(results.path)), results),
+        faults=FAULTS,
+        legend=LEGEND,
+    )
+
+
+def _make_entry(title: str, finding: Finding, is_replay: bool, is_warning: bool = False) -> Entry:
+    parts, details = list(summary.describe_finding(finding, is_replay)), list(describe_trial(finding))
+    if is_warning:  # the summary says less about it
+        details[:0] = [part for part in parts if part[0] not in ("cause", "replay")]
+        parts = summary.describe_warning(finding)
+    if (trial := finding.trial) is None:
+        return Entry(title, parts, details)
+    return Entry(title, parts, details, partial(draw_text_diagram, trial) if trial.steps else list, partial(draw_sequence, trial))

@@ -1,0 +1,55 @@
+"""The three kinds of run, and how a folder shows which one it holds.
+
+Each kind is executed by a `Run` (experiments/single_run.py), checked by `check_run` (check/checking.py) and shown by a `RunReport`
+(report/kinds.py). Commands use only those.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from splitbrain.harness.store.files import is_regular_file
+
+TRIALS_FILE, SWEEP_FILE = "trials.json", "sweep.json"
+SWEEP_PREFIX = "sweep-"
+SWEEP_NAME = re.compile(rf"{SWEEP_PREFIX}\d{{8}}T\d{{6}}-.*-[0-9a-f]{{4}}")  # until its end, a sweep has no file of its own
+
+
+class RunKind(NamedTuple):
+    """`checker` is the only checker in its results, and `faults` says where it injects them. A history has its own of both."""
+
+    title: str
+    checker: str = ""
+    faults: str = ""
+
+
+HISTORY_RUN = RunKind("a run with a history")
+SCENARIO_RUN = RunKind("a run of application scenarios", "scenarios", "at each message")
+CRASH_SWEEP = RunKind("a sweep of crash points", "crash-points", "at each crash point")
+
+
+def identify_run(path: Path) -> RunKind:
+    """Return the kind of run in a folder. Any other path is taken for a history."""
+    if os.path.isfile(path / TRIALS_FILE):
+        return SCENARIO_RUN
+    is_sweep = os.path.isfile(path / SWEEP_FILE) or (os.path.isdir(path) and SWEEP_NAME.fullmatch(path.resolve().name))
+    return CRASH_SWEEP if is_sweep else HISTORY_RUN
+
+
+def is_stored_run(path: Path) -> bool:
+    """Return whether the path is the folder of a run of any kind."""
+    return os.path.isfile(path / "plan.toml") or identify_run(path) is CRASH_SWEEP
+
+
+def list_recordings(folder: Path) -> list[Path]:
+    """Return the folders with a run's plan and events, oldest first: its own, or those of the runs that a sweep consists of."""
+    plans = folder.glob("*/plan.toml") if identify_run(folder) is CRASH_SWEEP else ()
+    return sorted(plan.parent for plan in plans if is_regular_file(plan) and not plan.parent.is_symlink()) or [folder]
+
+
+def find_plan(folder: Path) -> Path:
+    """Return the path of a run's plan."""
+    return list_recordings(folder)[0] / "plan.toml"
