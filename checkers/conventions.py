@@ -18,7 +18,6 @@ import msgspec
 from splitbrain.harness.check.assumptions import format_option
 from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.check.protocol import Otherwise
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays import shapes
@@ -32,8 +31,6 @@ if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.table import Table
     from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 
-NIL_CHOICES = ("value", "unknown")
-NIL_HELP = "meaning of a null read: value (it returned null; default) or unknown (result not recorded, as in Knossos)"
 BLOCK_OPS = 4096  # ops processed at a time
 READS = frozenset({"read", "get"})
 # The shapes of a read, a write and a cas: without keys, with Jepsen's tuples, and with {"key": k, "value": v}.
@@ -45,12 +42,6 @@ _NIL_UNKNOWN_HINT = Otherwise(
 
 
 _KEYED_HINT = Otherwise({"keyed": "tuple"}, "assumes a single register; if every value is [key, value]: -o keyed=tuple")
-
-
-def validate_nil(nil: Any) -> None:
-    """Raise UsageError if the option `nil` has an invalid value."""
-    if nil not in NIL_CHOICES:
-        raise UsageError(f"nil is {nil!r}", way_out="use nil=value (the read returned null) or nil=unknown (its result was not recorded)")
 
 
 def suggest_register_assumptions(

@@ -16,6 +16,7 @@ from typing import ClassVar
 from splitbrain.checkers.findings import Findings
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -33,12 +34,14 @@ class LogFilePattern:
     """Checks the logs of a run, which it gets from the context."""
 
     name: ClassVar[str] = "log-file-pattern"
-    options: ClassVar[dict[str, str]] = {
-        "pattern": "regular expression that no log line may match (default: panics, failed assertions and crashes)",
-        "file": "log files to search: a name or a glob, such as *.log (default: all)",
+    options: ClassVar[dict[str, Option]] = {
+        "pattern": Option(
+            DEFAULT_PATTERN, "regular expression that no log line may match; by default panics, failed assertions and crashes"
+        ),
+        "file": Option("*", "log files to search: a name or a glob, such as *.log"),
     }
 
-    def __init__(self, pattern: str = DEFAULT_PATTERN, file: str = "*") -> None:
+    def __init__(self, pattern: str = DEFAULT_PATTERN, file: str = options["file"].default) -> None:
         try:
             re.compile(pattern)
         except (re.error, TypeError) as error:

@@ -1,25 +1,35 @@
-"""Validation of the options that several checkers share.
+"""The options that several checkers share, and the validation of a constructor's arguments.
 
 An invalid option that silently became the default would give a verdict on a different question than the user asked.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 
 MAX_BUDGET = 10**15  # compiled code counts in 64 bits
-KEYED_CHOICES = ("auto", "tuple")
-FAILED_CAS_CHOICES = ("nothing", "observes")
+BUDGET_OPTION = Option(2_000_000, "maximum number of configurations in the search for one key", bounds=(0, MAX_BUDGET))
+KEYED_OPTION = Option("auto", "key format: auto (detect) or tuple (every value is [key, value])", ("auto", "tuple"))
+FAILED_CAS_OPTION = Option(
+    "nothing", "what a failed cas shows: nothing, or that it observes another value than expected", ("nothing", "observes")
+)
+NIL_OPTION = Option(
+    "value", "meaning of a null read: value (it returned null) or unknown (not recorded, as in Knossos)", ("value", "unknown")
+)
+INITIAL_OPTION = Option(None, "initial value of every key (default: null; for kv, the empty string)", kind=object)
+ONE_ORDER_OPTION = Option(False, "require all processes to agree on one version order")
+VERSIONS_OPTION = Option(
+    "session",
+    "source of version order for session guarantees: session (each process's own writes), realtime or ext",
+    ("session", "realtime", "ext"),
+)
+SHARED_OPTIONS = {"budget": BUDGET_OPTION, "keyed": KEYED_OPTION, "failed_cas": FAILED_CAS_OPTION, "nil": NIL_OPTION}
 
 
-def validate_options(*, keyed: Any = "auto", failed_cas: Any = "nothing", budget: Any = 1) -> None:
-    """Raise UsageError if one of the options has an invalid value."""
-    if keyed not in KEYED_CHOICES:
-        raise UsageError(f"keyed is {keyed!r}", way_out="use keyed=auto (detect keys) or keyed=tuple (every value is [key, value])")
-    if failed_cas not in FAILED_CAS_CHOICES:
-        way_out = "use failed_cas=nothing (a failed cas shows nothing) or failed_cas=observes (it did not find the expected value)"
-        raise UsageError(f"failed_cas is {failed_cas!r}", way_out=way_out)
-    if type(budget) is not int or not 0 <= budget <= MAX_BUDGET:
-        raise UsageError(f"budget is {budget!r}", way_out="use a whole number from 0 to 10^15, or omit the option")
+def validate_options(declared: Mapping[str, Option] = SHARED_OPTIONS, /, **values: Any) -> None:
+    """Raise UsageError if one of the values is invalid. An option that is not in `declared` must be a shared one."""
+    for name, value in values.items():
+        (declared.get(name) or SHARED_OPTIONS[name]).check(name, value)

@@ -160,8 +160,7 @@ def format_checkers() -> Iterator[str]:
     )
     yield format_table(("model", "default consistency model", "checkers"), rows)
     for name, cls in classes.items():
-        options = ((f"`{option}`", escape(text)) for option, text in getattr(cls, "options", {}).items())
-        yield from (f"## {name}", format_docstring(cls.__doc__), format_table(("option", "description"), options))
+        yield from (f"## {name}", format_docstring(cls.__doc__), _format_options(getattr(cls, "options", {})))
 
 
 PAGES: dict[str, Callable[[], Iterator[str]]] = {

@@ -11,9 +11,10 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.bank import NEGATIVE, NIL, TOTAL, UNEXPECTED
 from splitbrain.checkers.findings import Findings
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -27,23 +28,18 @@ class Bank:
 
     name: ClassVar[str] = "bank"
     signature = signatures.BANK
-    options: ClassVar[dict[str, str]] = {
-        "total": "sum of all balances (default: the sum in the first read)",
-        "accounts": "list of all account names (default: any account is accepted)",
-        "negative": "allow negative balances: true or false (default: false)",
+    options: ClassVar[dict[str, Option]] = {
+        "total": Option(None, "sum of all balances (default: the sum in the first read)", kind=int),
+        "accounts": Option(None, "all account names, such as [0,1,2] (default: any account is accepted)", kind=list),
+        "negative": Option(False, "allow negative balances"),
     }
 
     demands: ClassVar[tuple[str, ...]] = ("accounts",)
 
-    def __init__(self, total: int | None = None, accounts: Sequence[Any] | None = None, negative: bool = False) -> None:
-        if total is not None and type(total) is not int:
-            raise UsageError(f"the bank's total is {total!r}, not a whole number", way_out="use a whole number, such as -o total=100")
-        if accounts is not None and not isinstance(accounts, list | tuple):
-            raise UsageError(
-                f"the bank's accounts are {accounts!r}, not a list", way_out='use a list, such as -o accounts=[0,1,2] or ["a","b"]'
-            )
-        if type(negative) is not bool:
-            raise UsageError(f"negative is {negative!r}", way_out="use -o negative=true or -o negative=false")
+    def __init__(
+        self, total: int | None = None, accounts: Sequence[Any] | None = None, negative: bool = options["negative"].default
+    ) -> None:
+        validate_options(Bank.options, total=total, accounts=accounts, negative=negative)
         self.total, self.negative = total, negative
         self.accounts = None if accounts is None else frozenset(map(str, accounts))
 

@@ -21,13 +21,14 @@ from splitbrain.checkers.counter import BACKWARDS, IMPOSSIBLE, OUTSIDE
 from splitbrain.checkers.counter.minimum import MinimumTracker
 from splitbrain.checkers.final_reads import PAUSE_NS, find_final_reads, is_eventual
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_excerpt, take_sample
 from splitbrain.checkers.transactions.txns import to_json_value
 from splitbrain.harness.check.final_state import COUNTER_AMOUNT
 from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
@@ -64,11 +65,10 @@ class Counter:
 
     name: ClassVar[str] = "counter"
     signature = signatures.COUNTER
-    options: ClassVar[dict[str, str]] = {"initial": "initial value of the counter (default: 0)"}
+    options: ClassVar[dict[str, Option]] = {"initial": Option(0, "initial value of the counter")}
 
-    def __init__(self, initial: int = 0) -> None:
-        if type(initial) is not int:
-            raise UsageError(f"initial is {initial!r}", way_out="use a whole number, such as -o initial=0")
+    def __init__(self, initial: int = options["initial"].default) -> None:
+        validate_options(Counter.options, initial=initial)
         self.starts = initial  # the initial value
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:

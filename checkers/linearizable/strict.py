@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.conventions import apply_nil_option, validate_nil
+from splitbrain.checkers.conventions import apply_nil_option
 from splitbrain.checkers.linearizable.explanation import describe_next_ops, explain_conflict, explain_stuck
 from splitbrain.checkers.linearizable.operations import (
     CAS,
@@ -29,7 +29,7 @@ from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
 from splitbrain.checkers.linearizable.search import MAX_PYTHON_CONFIGS, search, search_briefly
 from splitbrain.checkers.linearizable.window import shrink_window
 from splitbrain.checkers.linearizable.zones import Conflict, find_zone_conflict
-from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.options import BUDGET_OPTION, FAILED_CAS_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -60,14 +60,13 @@ class LinearizabilityCheck:
     def __init__(
         self,
         model: str = "register",
-        keyed: str = "auto",
+        keyed: str = KEYED_OPTION.default,
         initial: Any = None,
-        failed_cas: str = "nothing",
-        budget: int = 2_000_000,
-        nil: str = "value",
+        failed_cas: str = FAILED_CAS_OPTION.default,
+        budget: int = BUDGET_OPTION.default,
+        nil: str = NIL_OPTION.default,
     ) -> None:
-        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget)
-        validate_nil(nil)
+        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget, nil=nil)
         self.nil = nil
         self.model, self.keyed, self.failed_cas, self.budget = model, keyed, failed_cas, budget
         self.initial = "" if model == "kv" and initial is None else freeze(initial)

@@ -34,12 +34,13 @@ from splitbrain.checkers.log.rules import (  # fmt: skip
     UNSEEN,
     Finding,
 )
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.transactions.cycles import CYCLE_TYPES
 from splitbrain.checkers.transactions.edges import WW
 from splitbrain.checkers.transactions.txns import format_value
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
@@ -54,17 +55,15 @@ class Log:
 
     name: ClassVar[str] = "log"
     signature = signatures.LOG
-    options: ClassVar[dict[str, str]] = {
-        "final": "true if the history ends by polling everything; a value that was never polled is then an anomaly",
-        "rewinds": "whether an aborted transaction puts its consumer back where it was: true (default) or false",
+    options: ClassVar[dict[str, Option]] = {
+        "final": Option(False, "the history ends by polling everything, so a value that was never polled is an anomaly"),
+        "rewinds": Option(True, "an aborted transaction puts its consumer back where it was"),
     }
 
     demands: ClassVar[tuple[str, ...]] = ("final",)
 
-    def __init__(self, final: bool = False, rewinds: bool = True) -> None:
-        for name, value in (("final", final), ("rewinds", rewinds)):
-            if type(value) is not bool:
-                raise UsageError(f"{name} is {value!r}", way_out=f"use -o {name}=true or -o {name}=false")
+    def __init__(self, final: bool = options["final"].default, rewinds: bool = options["rewinds"].default) -> None:
+        validate_options(Log.options, final=final, rewinds=rewinds)
         self.final, self.rewinds = final, rewinds
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Iterable, Sequence
 from functools import cache, partial
 from itertools import pairwise
@@ -11,12 +12,14 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.findings import Findings, find_models_ruled_out
 from splitbrain.checkers.long_fork import ABORTED, FORK, GARBAGE
 from splitbrain.checkers.models import weakest
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, format_value, read_register_txns, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import HistoryError, UsageError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -45,16 +48,15 @@ class LongFork(InitialValueOption):
 
     name: ClassVar[str] = "long-fork"
     signature = signatures.REGISTER_TXNS
-    options: ClassVar[dict[str, str]] = {
-        "group": "number of keys in a group (default: as many as in the first read)",
+    options: ClassVar[dict[str, Option]] = {
+        "group": Option(None, "number of keys in a group (default: as many as in the first read)", kind=int, bounds=(1, math.inf)),
         **InitialValueOption.starting,
     }
     demands: ClassVar[tuple[str, ...]] = ("group",)
 
     def __init__(self, group: int | None = None, initial: Any = None) -> None:
         self.initial = initial
-        if group is not None and (type(group) is not int or group < 1):
-            raise UsageError(f"invalid group size {group!r}", way_out="use a whole number, such as -o group=2")
+        validate_options(LongFork.options, group=group)
         self.group = group
 
     def check(self, history: History, context: CheckContext) -> Verdict:

@@ -24,9 +24,9 @@ from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, OBJECT_
 from splitbrain.checkers.monitors.table import Conflict, Table, has_unique_adds
 from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_conflict
 from splitbrain.checkers.objects.conventions import suggest_opposite_order
-from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.options import BUDGET_OPTION, KEYED_OPTION, validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.shapes import KEYED
 from splitbrain.harness.history.history import History
@@ -64,13 +64,10 @@ class Monitor:
 
     name: ClassVar[str]
     object_: ClassVar[str]
-    options: ClassVar[dict[str, str]] = {
-        "keyed": "key format: auto (detect; default) or tuple (every value is [key, value])",
-        "budget": "maximum number of configurations in the search for one key (default: 2000000)",
-    }
+    options: ClassVar[dict[str, Option]] = {"keyed": KEYED_OPTION, "budget": BUDGET_OPTION}
     smallest_first = False
 
-    def __init__(self, keyed: str = "auto", budget: int = 2_000_000) -> None:
+    def __init__(self, keyed: str = KEYED_OPTION.default, budget: int = BUDGET_OPTION.default) -> None:
         validate_options(keyed=keyed, budget=budget)
         self.keyed, self.budget = keyed, budget
         self.signature = signatures.MONITORS[self.object_]
@@ -283,12 +280,16 @@ class PriorityQueue(Monitor):
 
     name, object_ = "priority-queue", "priority-queue"
     title: ClassVar[str] = "linearizability of priority queues with unique values, in O(n log n)"
-    options: ClassVar[dict[str, str]] = {**Monitor.options, "first": "which value is dequeued first: largest (default) or smallest"}
+    options: ClassVar[dict[str, Option]] = {
+        **Monitor.options,
+        "first": Option("largest", "which value is dequeued first", ("largest", "smallest")),
+    }
 
-    def __init__(self, keyed: str = "auto", budget: int = 2_000_000, first: str = "largest") -> None:
+    def __init__(
+        self, keyed: str = KEYED_OPTION.default, budget: int = BUDGET_OPTION.default, first: str = options["first"].default
+    ) -> None:
         super().__init__(keyed, budget)
-        if first not in ("largest", "smallest"):
-            raise UsageError(f"first = {first!r}", way_out="use -o first=largest or -o first=smallest")
+        validate_options(PriorityQueue.options, first=first)
         self.smallest_first = first == "smallest"
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, validate_nil
+from splitbrain.checkers.conventions import apply_nil_option
 from splitbrain.checkers.linearizable.operations import show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
 from splitbrain.checkers.objects.conventions import suggest_model_settings
@@ -26,8 +26,9 @@ from splitbrain.checkers.objects.order import describe_longest_order
 from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
 from splitbrain.checkers.objects.search import DEFAULT_BUDGET, OutOfBudget, search_model
 from splitbrain.checkers.objects.window import shrink_window
-from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.options import BUDGET_OPTION, FAILED_CAS_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -42,31 +43,30 @@ class Linearizable:
     """Checks linearizability against a model, given by name or as a user's ./file.py:Class. Other keywords are the model's settings."""
 
     name: ClassVar[str] = "linearizable"
-    options: ClassVar[dict[str, str]] = {
-        "model": "model of the object: a name from `splitbrain list models`, or your own as ./my_model.py:Class",
-        "keyed": "key format: auto (detect; default) or tuple (every value is [key, value])",
-        "failed_cas": "what a failed operation shows: nothing (default) or observes (a failed cas did not find the expected value)",
-        "budget": f"maximum number of configurations in the search for one object (default: {DEFAULT_BUDGET})",
-        "initial": "initial state of a register, multi-register or counter",
-        "nil": f"registers: {NIL_HELP}",
-        "permits": "initial number of permits of a semaphore",
-        "holder": "who may release a mutex: process (its holder), or anyone",
-        "smallest_first": "true: a priority queue returns its smallest element first",
+    options: ClassVar[dict[str, Option]] = {
+        "model": Option("register", "model of the object: a name from `splitbrain list models`, or your own as ./my_model.py:Class"),
+        "keyed": KEYED_OPTION,
+        "failed_cas": FAILED_CAS_OPTION,
+        "budget": BUDGET_OPTION,
+        "initial": Option(None, "initial state of a register, multi-register or counter", kind=object),
+        "nil": NIL_OPTION,
+        "permits": Option(None, "initial number of permits of a semaphore", kind=object),
+        "holder": Option(None, "who may release a mutex: process (its holder), or anyone", kind=object),
+        "smallest_first": Option(None, "true: a priority queue returns its smallest element first", kind=object),
     }
 
     demands: ClassVar[tuple[str, ...]] = ("failed_cas",)
 
     def __init__(
         self,
-        model: str = "register",
-        keyed: str = "auto",
-        failed_cas: str = "nothing",
+        model: str = options["model"].default,
+        keyed: str = KEYED_OPTION.default,
+        failed_cas: str = FAILED_CAS_OPTION.default,
         budget: int = DEFAULT_BUDGET,
-        nil: str = "value",
+        nil: str = NIL_OPTION.default,
         **settings: Any,
     ) -> None:
-        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget)
-        validate_nil(nil)
+        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget, nil=nil)
         self.nil = nil
         self.model_name, self.settings = model, settings
         self.model, self.signature = make_model(model, settings), signatures.OBJECTS.get(model)

@@ -39,8 +39,9 @@ from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import Model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 from splitbrain.checkers.objects.supply import CrashedSupply
+from splitbrain.checkers.options import BUDGET_OPTION
 
-DEFAULT_BUDGET = 2_000_000
+DEFAULT_BUDGET: int = BUDGET_OPTION.default
 FIRST_PASS_BUDGET = 60_000  # with crashed ops, the complete search gives way to the cheaper passes after this many configurations
 MAX_SNAPSHOT_CONFIGS = 17  # configurations remembered per return, as possible starts of a window
 BEAM_BUDGET = 60_000  # budget of a beam search, per unit of its width

@@ -30,6 +30,7 @@ from splitbrain.checkers.orders.names import (
 from splitbrain.checkers.transactions.txns import format_value, to_hashable
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
@@ -41,13 +42,13 @@ class Orders(Invariant):
 
     name: ClassVar[str] = "orders"
     signature = signatures.ORDERS
-    options: ClassVar[dict[str, str]] = {"grace": "seconds after an offer ends during which it may still accept orders"}
+    options: ClassVar[dict[str, Option]] = {"grace": Option(0.0, "seconds after an offer ends during which it may still accept orders")}
     anomalies: ClassVar[Mapping[str, Sequence[str]]] = {
         **dict.fromkeys((OVERSOLD, DOUBLE, LOST, LOST_CHANGE, LATE, PHANTOM, PHANTOM_CHANGE), ()),
         STALE: ("linearizable",),
     }
 
-    def __init__(self, grace: float = 0.0) -> None:
+    def __init__(self, grace: float = options["grace"].default) -> None:
         self.grace = float(grace)
 
     def check(self, history: History, context: CheckContext) -> Verdict:

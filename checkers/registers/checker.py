@@ -10,13 +10,24 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.conventions import NIL_HELP, suggest_register_assumptions
+from splitbrain.checkers.conventions import suggest_register_assumptions
 from splitbrain.checkers.linearizable.eventual import EventualRegister
 from splitbrain.checkers.linearizable.operations import READ, WRITE, Operation, thaw
 from splitbrain.checkers.linearizable.prepared import prepare
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, check_weaker_model, resolve_object_model
+from splitbrain.checkers.options import (
+    BUDGET_OPTION,
+    FAILED_CAS_OPTION,
+    INITIAL_OPTION,
+    KEYED_OPTION,
+    NIL_OPTION,
+    ONE_ORDER_OPTION,
+    VERSIONS_OPTION,
+    validate_options,
+)
 from splitbrain.harness.check.protocol import CheckContext, Checker, Otherwise
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import Columns
 from splitbrain.harness.history.history import History
@@ -32,32 +43,31 @@ class LinearizableRegister(LinearizabilityCheck):
     signature = signatures.REGISTER
     demands: ClassVar[tuple[str, ...]] = ("versions", "one_order", "failed_cas")
     telling: ClassVar[frozenset[str]] = frozenset({"read", "get", "cas"})  # one of these must have succeeded, or nothing was observed
-    options: ClassVar[dict[str, str]] = {
-        "initial": "initial value of each register (default: null)",
-        "keyed": "key format: auto (detect; default) or tuple (every value is [key, value])",
-        "failed_cas": "what a failed cas shows: nothing (default) or observes (the register did not hold the expected value)",
-        "nil": NIL_HELP,
-        "budget": "maximum number of configurations in the search for one key (default: 2000000)",
-        "versions": "for session guarantees, the source of version order: session, realtime or ext",
-        "one_order": "for session guarantees and causal, require all processes to agree on one version order: true or false",
+    options: ClassVar[dict[str, Option]] = {
+        "initial": INITIAL_OPTION,
+        "keyed": KEYED_OPTION,
+        "failed_cas": FAILED_CAS_OPTION,
+        "nil": NIL_OPTION,
+        "budget": BUDGET_OPTION,
+        "versions": VERSIONS_OPTION,
+        "one_order": ONE_ORDER_OPTION,
     }
 
     def __init__(
         self,
         model: str = "register",
-        keyed: str = "auto",
+        keyed: str = KEYED_OPTION.default,
         initial: Any = None,
-        failed_cas: str = "nothing",
-        budget: int = 2_000_000,
-        versions: str = "session",
-        one_order: bool = False,
-        nil: str = "value",
+        failed_cas: str = FAILED_CAS_OPTION.default,
+        budget: int = BUDGET_OPTION.default,
+        versions: str = VERSIONS_OPTION.default,
+        one_order: bool = ONE_ORDER_OPTION.default,
+        nil: str = NIL_OPTION.default,
     ) -> None:
         super().__init__(model, keyed, initial, failed_cas, budget, nil)
         self.starts = initial  # the initial value
         self.sessions = {"versions": versions, "one_order": one_order}
-        if versions != "session" or one_order is not False:
-            make_weaker_checker("monotonic-reads", self.sessions, {})  # reports invalid values now
+        validate_options(LinearizableRegister.options, **self.sessions)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with one anomaly per key: at most 8, those with the smallest window first.

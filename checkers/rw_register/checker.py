@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.models import model_named, ruled_out
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.rw_register.complete import run_complete_searches
 from splitbrain.checkers.rw_register.cycle_search import find_cycles
 from splitbrain.checkers.rw_register.dependencies import Dependencies, infer_dependencies
@@ -36,8 +37,8 @@ from splitbrain.checkers.transactions.verdicts import (
     select_findings,
 )
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -56,10 +57,12 @@ class RwRegister(InitialValueOption):
 
     name: ClassVar[str] = "rw-register"
     signature = signatures.REGISTER_TXNS
-    options: ClassVar[dict[str, str]] = {
-        "wfr_keys": "true: assume that writes follow reads (a transaction that reads and then writes a key writes its next version)",
-        "sequential_keys": "true: assume that each key is sequentially consistent",
-        "linearizable_keys": "true: assume that each key is linearizable",
+    options: ClassVar[dict[str, Option]] = {
+        "wfr_keys": Option(
+            False, "assume that writes follow reads (a transaction that reads and then writes a key writes its next version)"
+        ),
+        "sequential_keys": Option(False, "assume that each key is sequentially consistent"),
+        "linearizable_keys": Option(False, "assume that each key is linearizable"),
         **InitialValueOption.starting,
     }
 
@@ -68,17 +71,15 @@ class RwRegister(InitialValueOption):
     def __init__(
         self,
         consistency: str = "",
-        wfr_keys: bool = False,
-        sequential_keys: bool = False,
-        linearizable_keys: bool = False,
+        wfr_keys: bool = options["wfr_keys"].default,
+        sequential_keys: bool = options["sequential_keys"].default,
+        linearizable_keys: bool = options["linearizable_keys"].default,
         initial: Any = None,
     ) -> None:
         self.initial = initial
         self.consistency = model_named(consistency) if consistency else ""
         chosen = dict(zip(ASSUMABLE, (wfr_keys, sequential_keys, linearizable_keys), strict=True))
-        for name, value in chosen.items():
-            if not isinstance(value, bool):
-                raise UsageError(f"{name} must be true or false, not {value!r}", way_out=f"use {name}=true, or omit the option")
+        validate_options(RwRegister.options, wfr_keys=wfr_keys, sequential_keys=sequential_keys, linearizable_keys=linearizable_keys)
         self.assumed = tuple(name for name, value in chosen.items() if value)
 
     @staticmethod

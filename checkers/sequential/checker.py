@@ -19,18 +19,26 @@ from collections.abc import Iterator
 from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
+from splitbrain.checkers.conventions import apply_nil_option, suggest_register_assumptions
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, freeze, thaw
 from splitbrain.checkers.linearizable.prepared import OutOfBudget
 from splitbrain.checkers.models import load_model_table, weakest
-from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.options import (
+    BUDGET_OPTION,
+    FAILED_CAS_OPTION,
+    INITIAL_OPTION,
+    KEYED_OPTION,
+    NIL_OPTION,
+    ONE_ORDER_OPTION,
+    validate_options,
+)
 from splitbrain.checkers.sequential.explanation import explain_violation
 from splitbrain.checkers.sequential.programs import Program, Sources, read_program
 from splitbrain.checkers.sequential.search import has_order
 from splitbrain.checkers.sequential.shrink import SEQUENTIAL, build_forced_order, shrink_violation
 from splitbrain.checkers.sequential.views import CAUSAL, CONVERGENT, PRAM, find_view_violation
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -47,25 +55,24 @@ class _MemoryModelChecker:
     name: ClassVar[str] = ""
     signature = signatures.REGISTER
     model: ClassVar[str] = SEQUENTIAL
-    options: ClassVar[dict[str, str]] = {
-        "keyed": "key format: auto (detect; default) or tuple (every value is [key, value])",
-        "initial": "initial value of every key (default: null; for kv, the empty string)",
-        "nil": NIL_HELP,
-        "budget": "maximum number of states in the search (default: 300000)",
+    options: ClassVar[dict[str, Option]] = {
+        "keyed": KEYED_OPTION,
+        "initial": INITIAL_OPTION,
+        "nil": NIL_OPTION,
+        "budget": BUDGET_OPTION._replace(default=300_000, doc="maximum number of states in the search"),
     }
     demands: ClassVar[tuple[str, ...]] = ("one_order", "failed_cas")
 
     def __init__(
         self,
         register: str = "register",
-        keyed: str = "auto",
+        keyed: str = KEYED_OPTION.default,
         initial: Any = None,
-        failed_cas: str = "nothing",
-        budget: int = 300_000,
-        nil: str = "value",
+        failed_cas: str = FAILED_CAS_OPTION.default,
+        budget: int = options["budget"].default,
+        nil: str = NIL_OPTION.default,
     ) -> None:
-        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget)
-        validate_nil(nil)
+        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget, nil=nil)
         self.nil = nil
         self.register, self.keyed, self.failed_cas, self.budget = register, keyed, failed_cas, budget
         self.initial = "" if register == "kv" and initial is None else freeze(initial)
@@ -215,13 +222,9 @@ class CausalRegister(_MemoryModelChecker):
     name = "causal-register"
     title: ClassVar[str] = "causal consistency of registers: each process sees writes in causal order"
     model = CAUSAL
-    options: ClassVar[dict[str, str]] = {
-        **_MemoryModelChecker.options,
-        "one_order": "require all processes to agree on one order of writes: true or false",
-    }
+    options: ClassVar[dict[str, Option]] = {**_MemoryModelChecker.options, "one_order": ONE_ORDER_OPTION}
 
-    def __init__(self, one_order: bool = False, **options: Any) -> None:
+    def __init__(self, one_order: bool = ONE_ORDER_OPTION.default, **options: Any) -> None:
         super().__init__(**options)
-        if not isinstance(one_order, bool):
-            raise UsageError(f"one_order is {one_order!r}", way_out="use true or false")
+        validate_options(CausalRegister.options, one_order=one_order)
         self.checked_model = CONVERGENT if one_order else CAUSAL

@@ -8,6 +8,7 @@ session order and satisfies that.
 from __future__ import annotations
 
 import gc
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -15,6 +16,7 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.models import load_model_table, model_named, prohibited, strongest, weakest
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.serial.certificate import respects_time_order
 from splitbrain.checkers.serial.decide import DEFAULT_BUDGET, MODELS, Decision, decide_model
 from splitbrain.checkers.serial.explanation import explain_finding, explain_refutation, sort_weakest_first
@@ -22,8 +24,8 @@ from splitbrain.checkers.serial.problem import Finding
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -41,18 +43,15 @@ class Serial(InitialValueOption):
 
     name: ClassVar[str] = "serial"
     signature = signatures.REGISTER_TXNS
-    options: ClassVar[dict[str, str]] = {
-        "budget": f"maximum number of solver conflicts before the search stops (default: {DEFAULT_BUDGET})",
+    options: ClassVar[dict[str, Option]] = {
+        "budget": Option(DEFAULT_BUDGET, "maximum number of solver conflicts before the search stops", bounds=(0, math.inf)),
         **InitialValueOption.starting,
     }
 
     def __init__(self, consistency: str = "", budget: int = DEFAULT_BUDGET, initial: Any = None) -> None:
         self.initial = initial
         self.consistency = model_named(consistency) if consistency else ""
-        if type(budget) is not int or budget < 0:
-            raise UsageError(
-                f"budget must be a number of conflicts, not {budget!r}", way_out=f"omit it to use the default, {DEFAULT_BUDGET}"
-            )
+        validate_options(Serial.options, budget=budget)
         self.budget = budget
 
     @staticmethod

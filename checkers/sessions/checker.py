@@ -11,12 +11,20 @@ from collections.abc import Callable, Iterator
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
+from splitbrain.checkers.conventions import apply_nil_option, suggest_register_assumptions
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
 from splitbrain.checkers.models import load_model_table, model_named, strongest, weakest
-from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.options import (
+    FAILED_CAS_OPTION,
+    INITIAL_OPTION,
+    KEYED_OPTION,
+    NIL_OPTION,
+    ONE_ORDER_OPTION,
+    VERSIONS_OPTION,
+    validate_options,
+)
 from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister
 from splitbrain.checkers.sequential.programs import Program, Sources, read_program
 from splitbrain.checkers.sessions import monotonic_reads, monotonic_writes, read_your_writes, writes_follow_reads
@@ -24,13 +32,12 @@ from splitbrain.checkers.sessions.explanation import build_anomaly
 from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import KeyVersions, build_key_versions, identify_versions
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
-VERSION_ORDERS = ("session", "realtime", "ext")
 
 
 class Guarantee(NamedTuple):
@@ -52,32 +59,27 @@ class _SessionChecker:
     name: ClassVar[str] = ""
     signature = signatures.REGISTER
     guarantees: tuple[str, ...] = ()
-    options: ClassVar[dict[str, str]] = {
-        "versions": "source of version order, besides the guarantees: session (each process's own writes), realtime or ext",
-        "one_order": "require all processes to agree on one version order: true or false",
-        "keyed": "key format: auto (detect; default) or tuple (every value is [key, value])",
-        "initial": "initial value of every key (default: null; for kv, the empty string)",
-        "nil": NIL_HELP,
+    options: ClassVar[dict[str, Option]] = {
+        "versions": VERSIONS_OPTION,
+        "one_order": ONE_ORDER_OPTION,
+        "keyed": KEYED_OPTION,
+        "initial": INITIAL_OPTION,
+        "nil": NIL_OPTION,
     }
     demands: ClassVar[tuple[str, ...]] = ("versions", "one_order")
 
     def __init__(
         self,
-        versions: str = "session",
-        one_order: bool = False,
+        versions: str = VERSIONS_OPTION.default,
+        one_order: bool = ONE_ORDER_OPTION.default,
         register: str = "register",
-        keyed: str = "auto",
+        keyed: str = KEYED_OPTION.default,
         initial: Any = None,
-        failed_cas: str = "nothing",
-        nil: str = "value",
+        failed_cas: str = FAILED_CAS_OPTION.default,
+        nil: str = NIL_OPTION.default,
     ) -> None:
-        validate_nil(nil)
         self.nil = nil
-        if versions not in VERSION_ORDERS:
-            raise UsageError(f"unknown version order {versions!r}", way_out=f"choose one of: {', '.join(VERSION_ORDERS)}")
-        validate_options(keyed=keyed, failed_cas=failed_cas)
-        if not isinstance(one_order, bool):
-            raise UsageError(f"one_order is {one_order!r}", way_out="use true or false")
+        validate_options(_SessionChecker.options, versions=versions, one_order=one_order, keyed=keyed, failed_cas=failed_cas, nil=nil)
         self.versions, self.one_order, self.register, self.keyed, self.failed_cas = versions, one_order, register, keyed, failed_cas
         self.initial = "" if register == "kv" and initial is None else freeze(initial)
 

@@ -8,12 +8,12 @@ from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
+from splitbrain.checkers.conventions import apply_nil_option, suggest_register_assumptions
 from splitbrain.checkers.findings import MAX_REPORTED, unknown_without_real_time
 from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, show, thaw
-from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.options import INITIAL_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -28,12 +28,19 @@ class Staleness:
 
     name: ClassVar[str] = "staleness"
     signature = signatures.REGISTER
-    options: ClassVar[dict[str, str]] = {
-        "max_versions": "maximum number of newer acknowledged versions that a read may miss (default: no bound)",
-        "max_seconds": "maximum seconds since the oldest write that a read misses was acknowledged (default: no bound)",
-        "keyed": "key format: auto (detect; default) or tuple (every value is [key, value])",
-        "initial": "initial value of every key (default: null)",
-        "nil": NIL_HELP,
+    options: ClassVar[dict[str, Option]] = {
+        "max_versions": Option(
+            None, "maximum number of newer acknowledged versions that a read may miss (default: no bound)", kind=float, bounds=(0, inf)
+        ),
+        "max_seconds": Option(
+            None,
+            "maximum seconds since the oldest write that a read misses was acknowledged (default: no bound)",
+            kind=float,
+            bounds=(0, inf),
+        ),
+        "keyed": KEYED_OPTION,
+        "initial": INITIAL_OPTION._replace(doc="initial value of every key (default: null)"),
+        "nil": NIL_OPTION,
     }
 
     def __init__(
@@ -41,16 +48,12 @@ class Staleness:
         max_versions: int | None = None,
         max_seconds: float | None = None,
         register: str = "cas-register",
-        keyed: str = "auto",
+        keyed: str = KEYED_OPTION.default,
         initial: Any = None,
-        nil: str = "value",
+        nil: str = NIL_OPTION.default,
     ) -> None:
-        validate_nil(nil)
         self.nil = nil
-        for name, bound in (("max_versions", max_versions), ("max_seconds", max_seconds)):
-            if bound is not None and (isinstance(bound, bool) or not isinstance(bound, int | float) or not bound >= 0):
-                raise UsageError(f"{name} is {bound!r}", way_out="use a number that is 0 or more")
-        validate_options(keyed=keyed)
+        validate_options(Staleness.options, max_versions=max_versions, max_seconds=max_seconds, keyed=keyed, nil=nil)
         self.max_versions, self.max_seconds = max_versions, max_seconds
         self.register, self.keyed, self.initial = register, keyed, freeze(initial)
 

@@ -11,13 +11,14 @@ from typing import Any, ClassVar
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import NEVER, format_value, to_hashable, to_json_value
 from splitbrain.harness.check.final_state import ENQUEUES
 from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INFO
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count, format_times
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
@@ -135,12 +136,13 @@ class TotalQueue:
 
     name: ClassVar[str] = "total-queue"
     signature = signatures.TOTAL_QUEUE
-    options: ClassVar[dict[str, str]] = {"delivery": "delivery guarantee: at-least-once (duplicates are allowed; default) or exactly-once"}
+    options: ClassVar[dict[str, Option]] = {
+        "delivery": Option("at-least-once", "delivery guarantee; at-least-once allows duplicates", DELIVERIES)
+    }
     demands: ClassVar[tuple[str, ...]] = ("delivery",)
 
-    def __init__(self, delivery: str = "at-least-once") -> None:
-        if delivery not in DELIVERIES:
-            raise UsageError(f"unknown delivery guarantee {delivery!r}", way_out=f"choose one of: {', '.join(DELIVERIES)}")
+    def __init__(self, delivery: str = options["delivery"].default) -> None:
+        validate_options(TotalQueue.options, delivery=delivery)
         self.delivery = delivery
 
     def check(self, history: History, context: CheckContext) -> Verdict:

@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers.conventions import suggest_register_assumptions
 from splitbrain.checkers.transactions.txns import Txn, to_hashable
 from splitbrain.harness.check.protocol import Otherwise
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import NULL
 from splitbrain.harness.history.arrays.txn_columns import TxnColumns
@@ -22,10 +23,10 @@ from splitbrain.harness.history.history import History
 class InitialValueOption:
     """A mixin that gives a checker of register transactions the option `initial`.
 
-    `starting` maps each option that describes the state at the start of the history to its description.
+    `starting` maps each option that describes the state at the start of the history to its declaration.
     """
 
-    starting: ClassVar[dict[str, str]] = {"initial": "initial value of every key (default: null)"}
+    starting: ClassVar[dict[str, Option]] = {"initial": Option(None, "initial value of every key (default: null)", kind=object)}
     initial: Any = None
 
     @property

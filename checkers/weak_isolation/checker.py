@@ -28,6 +28,7 @@ from splitbrain.checkers.weak_isolation.graph import Level
 from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, LevelResult, check_levels
 from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, AmbiguousRead
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Valid, Verdict
 from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.history.history import History
@@ -40,7 +41,7 @@ class WeakIsolation(InitialValueOption):
 
     name: ClassVar[str] = "weak-isolation"
     signature = signatures.REGISTER_TXNS
-    options: ClassVar[dict[str, str]] = InitialValueOption.starting
+    options: ClassVar[dict[str, Option]] = InitialValueOption.starting
 
     def __init__(self, consistency: str = "", initial: Any = None) -> None:
         self.initial = initial

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+from inspect import signature
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ from splitbrain.harness.check.statements import annotate_statements
 from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
 from splitbrain.harness.check.verify import check_conforming, find_misfit
 from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
+from splitbrain.harness.core.options import Option, get_options
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.core.util.node_labels import read_node_labels
@@ -218,20 +220,19 @@ def _downgrade_if_nothing_observed(case: Case, request: CheckRequest, verdicts: 
         verdicts[main_spec.name] = Verdict("unknown", reason=reason, facts=verdicts[main_spec.name].facts)
 
 
-def get_checker_options(name: str) -> Mapping[str, str]:
-    """Return the options of a checker that users may set: name -> one line of help."""
+def get_checker_options(name: str) -> Mapping[str, Option]:
+    """Return the options of a checker that users may set."""
     from splitbrain.harness.core.registry import find
 
-    declared: Mapping[str, str] = getattr(find("checkers", name), "options", {})
-    return declared
+    return get_options(find("checkers", name))
 
 
 def check_options_are_known(specs: Sequence[CheckerSpec], request: CheckRequest) -> None:
     """Raise UsageError for an option that none of the checkers has."""
-    known_options = {option: help_text for spec in specs for option, help_text in get_checker_options(spec.name).items()}
+    known_options = {name: option for spec in specs for name, option in get_checker_options(spec.name).items()}
     unknown = sorted(request.options.keys() - known_options.keys())
     if unknown:
-        available = "; ".join(f"{option}: {help_text}" for option, help_text in sorted(known_options.items())) or "none"
+        available = "; ".join(f"{name}: {option.doc}" for name, option in sorted(known_options.items())) or "none"
         raise UsageError(f"no checker of this history has an option {unknown[0]!r}", way_out=f"available: {available}")
 
 
@@ -243,9 +244,13 @@ def make_checker(spec: CheckerSpec, request: CheckRequest) -> Checker:
     user_options = dict(request.options)
     if request.failed_cas != "nothing":
         user_options["failed_cas"] = request.failed_cas
-    checker: Checker = find("checkers", spec.name)(
-        **{**spec.options, **{name: value for name, value in user_options.items() if name in accepted}}
-    )
+    given = {name: value for name, value in user_options.items() if name in accepted}
+    for name, value in given.items():
+        accepted[name].check(name, value)
+    cls = find("checkers", spec.name)
+    # A parameter's own default is left alone: a subclass may have changed it.
+    required = [name for name, each in signature(cls).parameters.items() if each.default is each.empty] if accepted else []
+    checker: Checker = cls(**{name: accepted[name].default for name in required if name in accepted} | dict(spec.options) | given)
     return checker
 
 

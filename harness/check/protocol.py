@@ -134,7 +134,7 @@ class Checker(Protocol):
     Attributes of the class:
 
     name          a stable name, its key in results.json
-    options       the constructor keywords that users may set with `-o name=value`: name -> one line of help
+    options       the constructor keywords that users may set with `-o name=value`: name -> Option
     signature     the argument and result that each operation may have (signature.py); any other history gets the verdict `unknown`
     otherwise     if the verdict rests on assumptions: otherwise(history, verdict) yields an `Otherwise` for each one in doubt
     demands       the options that require more than the promised model

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import mask_option
 
 TYPE_DESCRIPTIONS: dict[type, str] = {
     int: "an integer",
@@ -59,8 +60,11 @@ class Option(NamedTuple):
         self.check(name, converted, f"option {name}={value!r}")
         return converted
 
-    def check(self, name: str, value: Any, subject: str) -> None:
-        """Raise UsageError if the value has the wrong type or is not allowed. The message begins with `subject`."""
+    def check(self, name: str, value: Any, subject: str = "") -> None:
+        """Raise UsageError if the value has the wrong type or is not allowed. `subject` replaces the beginning of the message."""
+        if value is None and self.default is None:
+            return
+        subject = subject or f"option {name}={value!r}"
         kind = self.value_type
         expected = TYPE_DESCRIPTIONS.get(kind, f"a valid {kind.__name__}")
         if self.choices:
@@ -79,6 +83,11 @@ class Option(NamedTuple):
             return "|".join(map(str, self.choices))
         kind = "time" if self.is_time else "any" if self.kind is object else self.value_type.__name__
         return kind + self._format_bounds()
+
+    def describe(self, name: str) -> str:
+        """Return the name with its allowed values and its default, in one line."""
+        default = mask_option(self.format_default())
+        return f"{name}={self.shape()}" + (f"  (default: {default})" if default else "")
 
     def format_default(self) -> str:
         """Return the default as a user would write it, or "" if there is none."""

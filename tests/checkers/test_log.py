@@ -206,7 +206,7 @@ def test_malformed_ops_are_rejected(lines, error):
 
 
 def test_invalid_final_option_is_rejected():
-    with pytest.raises(UsageError, match="-o final=true"):
+    with pytest.raises(UsageError, match="set final to true or false"):
         Log(final="yes")
 
 

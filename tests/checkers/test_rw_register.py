@@ -296,7 +296,7 @@ def test_causality_violation_is_detected():
 def test_invalid_options_and_malformed_ops_are_rejected():
     with pytest.raises(UsageError, match="unknown consistency model 'serialisable'"):
         RwRegister("serialisable")
-    with pytest.raises(UsageError, match="wfr-keys must be true or false, not 'maybe'"):
+    with pytest.raises(UsageError, match="wfr_keys='maybe' is not true or false"):
         RwRegister(wfr_keys="maybe")
     for value, seen in [(7, "list of micro-ops"), ([["append", "x", 1]], "not a micro-op"), ([["r", "x"]], "not a micro-op")]:
         ops = [Op(0, 0, 0, "invoke", "txn", [["r", "x", None]]), Op(1, 0, 0, "ok", "txn", value)]

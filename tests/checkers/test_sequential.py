@@ -106,7 +106,7 @@ def test_no_observations_or_spent_budget_is_unknown():
     many = history("\n".join(f"{i % 3} write x {i % 2}\n{3 + i % 3} read x {i * i % 2}" for i in range(12)))
     spent = SequentialRegister(budget=1).check(many, CheckContext())
     assert spent.valid == "unknown" and "more than 1 states" in spent.reason
-    with pytest.raises(UsageError, match="one_order is 'x'"):
+    with pytest.raises(UsageError, match="one_order='x' is not true or false"):
         CausalRegister(one_order="x")
 
 

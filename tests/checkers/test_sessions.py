@@ -109,7 +109,7 @@ def test_unobserved_or_ambiguous_is_unknown_and_garbage_is_invalid():
     assert linear.valid is True and linear.holds == ["linearizable"]
     garbage = MonotonicReads().check(history("0 write x 1\n2 read x 7\n2 read x 1"), CheckContext())
     assert garbage.valid is False and garbage.counts == {"garbage-read": 1}
-    with pytest.raises(UsageError, match="unknown version order 'clock'"):
+    with pytest.raises(UsageError, match="versions='clock' is not a valid value"):
         Sessions(versions="clock")
 
 
@@ -134,7 +134,7 @@ def test_register_checker_passes_on_session_options():
     context = CheckContext(expected="monotonic-reads")
     assert LinearizableRegister().check(stale, context).valid is True
     assert LinearizableRegister(versions="realtime").check(stale, context).valid is False
-    with pytest.raises(UsageError, match="unknown version order 'clock'"):
+    with pytest.raises(UsageError, match="versions='clock' is not a valid value"):
         LinearizableRegister(versions="clock")
 
 

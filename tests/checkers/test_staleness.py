@@ -79,7 +79,7 @@ def test_unmeasurable_reads_give_unknown_or_garbage_read():
     assert early.valid is False and early.counts == {"garbage-read": 1}
     untimed = check(history(TWO_BEHIND, step=0), max_seconds=1)
     assert untimed.valid == "unknown" and "no times" in untimed.reason
-    with pytest.raises(UsageError, match="max_versions is -1"):
+    with pytest.raises(UsageError, match="max_versions=-1 is out of range"):
         Staleness(max_versions=-1)
 
 

@@ -329,7 +329,7 @@ def test_queue_rejects_malformed_ops_and_options():
         check_lines(TotalQueue(), done(0, "peek"))
     with pytest.raises(HistoryError, match="a drain returned '1'"):
         check_lines(TotalQueue(), done(0, "drain", 1))
-    with pytest.raises(UsageError, match="at-least-once, exactly-once"):
+    with pytest.raises(UsageError, match=r"at-least-once\|exactly-once"):
         TotalQueue("twice")
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.runs import list_stored_runs
@@ -104,7 +105,7 @@ def _build_registry_table(kind: str) -> Any:
             table.add_row(name, escape(str(error)))
             continue
         options = (
-            "".join(f"\n  -o {option}: {description}" for option, description in getattr(cls, "options", {}).items())
+            "".join(f"\n  -o {option.describe(key)}: {option.doc}" for key, option in get_options(cls).items())
             if kind == "checkers"
             else ""
         )

@@ -9,7 +9,6 @@ from typing import Any
 
 from splitbrain.harness.cli.stored_verdict import format_results, read_results, warn_about_untrusted_code
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.registry import find, list_registered, load_user_class
 from splitbrain.harness.store.files import replace_file
@@ -116,8 +115,7 @@ def _show_options(cls: Any, kind: str, flag: str, options: Any = None) -> int:
     declared = options if options is not None else cls.options
     print(f"{kind} {cls.name}: {cls.title}", f"options ({flag} key=value):{'' if declared else ' none'}", sep="\n\n")
     for name, option in sorted(declared.items()):
-        default = mask_option(option.format_default())
-        print(f"  {name}={option.shape()}" + (f"  (default: {default})" if default else ""))
+        print(f"  {option.describe(name)}")
         if option.doc:
             print(wrap_to_terminal(option.doc, " " * 6))
     return 0
