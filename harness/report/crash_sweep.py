@@ -25,7 +25,7 @@ from splitbrain.harness.store.results import Results
 MAX_REASON_CHARS = 80
 LEGEND = (
     "passed: the fault was injected, and the data was correct afterwards. inconclusive: the data could not be checked. not reached: the "
-    "point did not occur again, or the fault failed. An empty cell: that fault does not apply there, or was optional. lost, metadata, torn "
+    "point did not occur again, or the fault failed. An empty cell: that fault was not planned there, or optional. lost, metadata, torn "
     "and reordered are power cuts; eio and enospc are calls that fail."
 )
 
