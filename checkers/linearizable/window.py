@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from splitbrain.checkers.linearizable.operations import AFTER_WINDOW, APPEND, CAS, FAILED_CAS, HELD, READ, WRITE, Operation
 from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
 from splitbrain.checkers.linearizable.search import search
+from splitbrain.harness.core.util.minimize import minimize
 
 MAX_SEARCHES = 400  # maximum number of searches
 MAX_ANCHORS = 24  # number of reads tried as the start of the window
@@ -43,6 +44,9 @@ class _BudgetedSearch:
 
     def __init__(self, initial: object) -> None:
         self.initial, self.left, self.tries = initial, MAX_CONFIGS, MAX_SEARCHES
+
+    def has_budget(self) -> bool:
+        return self.left > 0 and self.tries > 0
 
     def fails(self, window: Sequence[Operation]) -> bool:
         """Return True if the window certainly has no linearization."""
@@ -135,18 +139,14 @@ def _may_produce(op: Operation, text: object) -> bool:
 
 
 def _drop_ops(window: list[Operation], stuck_op: Operation, searcher: _BudgetedSearch) -> list[Operation]:
-    """Drop operations while the violation remains, in chunks of halving size. `stuck_op`, where the search got stuck, always stays."""
-    chunk = len(window)
-    while searcher.left and searcher.tries:
-        droppable = [op for i, op in enumerate(window) if op.index != stuck_op.index and is_removable(op, window[:i] + window[i + 1 :])]
-        chunk = max(1, min(chunk, len(droppable)))
-        changed = False
-        for start in range(0, len(droppable), chunk):
-            dropped = {op.index for op in droppable[start : start + chunk]}
-            rest = [op for op in window if op.index not in dropped]
-            if searcher.fails(rest):
-                window, changed = rest, True
-        if chunk == 1 and not changed:
-            break
-        chunk = chunk if changed else max(1, chunk // 2)
-    return window
+    """Drop operations while the violation remains. `stuck_op`, where the search got stuck, always stays."""
+    by_index = {op.index: op for op in window}
+
+    def select(indices: list[int]) -> list[Operation]:
+        return [by_index[index] for index in indices]
+
+    def list_droppable(indices: list[int]) -> list[int]:
+        kept = select(indices)
+        return [op.index for i, op in enumerate(kept) if op.index != stuck_op.index and is_removable(op, kept[:i] + kept[i + 1 :])]
+
+    return select(minimize(by_index, lambda indices: searcher.fails(select(indices)), searcher.has_budget, list_droppable))

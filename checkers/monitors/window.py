@@ -7,12 +7,12 @@ that changes nothing. verifier.py verifies every window.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable, Hashable, Sequence
 
 from splitbrain.checkers.linearizable.operations import INFINITY
 from splitbrain.checkers.monitors.operations import ADD, EMPTY, PEEK, REMOVE, Act
 from splitbrain.checkers.monitors.table import Conflict
+from splitbrain.harness.core.util.minimize import minimize
 
 MAX_ATTEMPTS, MAX_EXAMINED_OPS = 600, 3_000_000  # attempts to drop something; operations that all attempts together may examine
 Decide = Callable[[Sequence[Act]], Conflict | None]
@@ -37,37 +37,25 @@ def _add_ops_of_value(conflict: Conflict, acts: Sequence[Act]) -> list[Act]:
 
 
 def _drop_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> list[Act]:
-    """Drop units (a whole value, a peek, an "empty" answer) in chunks of halving size while the conflict remains."""
-    acts, tries = list(acts), min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(acts))
-    # A unit is a predicate that selects the ops to drop together.
-    units: list[Callable[[Act], bool]] = [_match_value(value) for value in dict.fromkeys(act.value for act in acts if act.kind == ADD)]
-    units += [_match_op(act.index) for act in acts if act.kind in (PEEK, EMPTY)]
-    chunk = max(1, len(units) // 2)
-    while units and tries:
-        changed, at = False, 0
-        while at < len(units) and tries:
-            subset = units[at : at + chunk]
-            rest = [act for act in acts if not any(unit(act) for unit in subset)]
-            tries -= 1
-            if len(rest) < len(acts) and fails(rest):
-                acts, changed = rest, True
-                del units[at : at + chunk]
-            else:
-                at += chunk
-        if chunk == 1 and not changed:
-            break
-        chunk = max(1, chunk // 2)
+    """Drop units (a whole value, a peek, an "empty" answer) while the conflict remains."""
+    tries = min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(acts))
+    units = [(ADD, value) for value in dict.fromkeys(act.value for act in acts if act.kind == ADD)]
+    units += [(PEEK, act.index) for act in acts if act.kind in (PEEK, EMPTY)]
+
+    def select(kept: Sequence[Hashable]) -> list[Act]:
+        dropped = set(units).difference(kept)
+        of_kept_values = (act for act in acts if act.kind not in (ADD, REMOVE, PEEK) or (ADD, act.value) not in dropped)
+        return [act for act in of_kept_values if (PEEK, act.index) not in dropped]
+
+    def fails_with(kept: Sequence[Hashable]) -> bool:
+        nonlocal tries
+        tries -= 1
+        return bool(rest := select(kept)) and fails(rest)
+
+    acts = select(minimize(units, fails_with, lambda: tries > 0))
     last = max(act.ret for act in acts if act.ret < INFINITY)
     trimmed = [act for act in acts if act.call < last]  # if this drops a remove, a crashed one may take its value, so check again
     return trimmed if fails(trimmed) else acts
-
-
-def _match_value(value: Any) -> Callable[[Act], bool]:
-    return lambda act: act.kind in (ADD, REMOVE, PEEK) and act.value == value
-
-
-def _match_op(index: int) -> Callable[[Act], bool]:
-    return lambda act: act.index == index
 
 
 def shrink_element_conflict(conflict: Conflict, acts: Sequence[Act], decide: Decide, is_read_only: Callable[[Act], bool]) -> list[Act]:

@@ -21,6 +21,7 @@ from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import ANY_PART, Model
 from splitbrain.checkers.objects.operations import Operation
 from splitbrain.checkers.objects.search import Budget, OutOfBudget, Start, Stuck, find_starts, search_model
+from splitbrain.harness.core.util.minimize import minimize
 
 MAX_SEARCHES = 300
 MAX_CONFIGS = 60_000  # for all searches together
@@ -107,40 +108,26 @@ class _Shrinker:
         other_parts = [
             part for part in dict.fromkeys(self.part[op.call] for op in self.kept) if part is not ANY_PART and part != stuck_part
         ]
-
-        def rest(without: Sequence[Hashable]) -> list[Operation]:
-            dropped = set(without)
-            return [op for op in self.kept if self.part[op.call] not in dropped]
-
-        self._leave_out(other_parts, rest)
+        self._leave_out(other_parts, lambda op: self.part[op.call])
         if len(self.kept) < size_before:
             self.parts = list(dict.fromkeys(repr(self.part[op.call]) for op in self.kept if self.part[op.call] is not ANY_PART))
 
     def leave_out_reads(self) -> None:
         """Try to drop the read-only operations, except the one at which the search got stuck."""
         droppable = [op.call for op in self.kept if self.is_read[op.call] and op.call != self.stuck.op.call]
+        self._leave_out(droppable, lambda op: op.call)
 
-        def rest(without: Sequence[Hashable]) -> list[Operation]:
-            dropped = set(without)
-            return [op for op in self.kept if op.call not in dropped]
+    def _leave_out(self, items: Sequence[Hashable], get_item: Callable[[Operation], Hashable]) -> None:
+        """Drop items while the violation remains. `get_item` returns the item that an operation belongs to."""
 
-        self._leave_out(droppable, rest)
+        def fails_with(kept_items: Sequence[Hashable]) -> bool:
+            dropped = set(items).difference(kept_items)
+            candidate = [op for op in self.kept if get_item(op) not in dropped]
+            if has_failed := self.fails(candidate, self.starts, self.begin):
+                self.kept = candidate
+            return has_failed
 
-    def _leave_out(self, items: Sequence[Hashable], rest: Callable[[Sequence[Hashable]], list[Operation]]) -> None:
-        """Drop items in chunks of halving size while the violation remains. `rest` returns the operations without some items."""
-        chunk = max(1, len(items))
-        while items and self.tries:
-            needed_items: list[Hashable] = []
-            for start in range(0, len(items), chunk):
-                batch = items[start : start + chunk]
-                candidate = rest(batch)
-                if self.fails(candidate, self.starts, self.begin):
-                    self.kept = candidate
-                else:
-                    needed_items += batch
-            if chunk == 1 and len(needed_items) == len(items):
-                return
-            items, chunk = needed_items, max(1, min(chunk // 2, len(needed_items)))
+        minimize(items, fails_with, lambda: self.tries > 0)
 
     def begin_later(self) -> None:
         """Try to start the window at a later return, after which few configurations were possible."""

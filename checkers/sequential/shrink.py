@@ -13,11 +13,11 @@ from splitbrain.checkers.sequential.graph import Graph
 from splitbrain.checkers.sequential.programs import Program, Sources
 from splitbrain.checkers.sequential.search import has_order
 from splitbrain.checkers.sequential.views import find_view_violation
+from splitbrain.harness.core.util.minimize import minimize
 
 SEQUENTIAL = "sequential"
 MAX_ATTEMPTS = 600  # subsets that are tried
 MAX_STATES = 60_000  # states that all attempts together may visit
-MAX_NODES_ONE_BY_ONE = 400  # with more nodes, dropping them one by one takes too long
 
 
 def build_forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] | None]:
@@ -58,30 +58,26 @@ def shrink_violation(program: Program, model: str, suspects: set[int]) -> Progra
     tries, budget_left = MAX_ATTEMPTS, MAX_STATES
     as_writes: set[int] = set()
 
+    def has_budget() -> bool:
+        return tries > 0 and budget_left > 0
+
+    def list_droppable(places: list[int]) -> list[int]:
+        part = set(places)
+        return [place for place in places if _is_removable(program, place, part - {place}, as_writes)]
+
     def fails(part: set[int], relaxed: set[int]) -> bool:
         nonlocal tries, budget_left
-        if tries <= 0 or budget_left <= 0:
+        if not has_budget():
             return False
         tries -= 1
         max_states = min(budget_left, 20 * len(part) + 500)
         budget_left -= len(part)
         return violates_model(program.restrict(part, frozenset(relaxed)), model, max_states)
 
-    # Drop nodes in ever smaller chunks. When no single one can go, relax cas to writes, which may free more.
-    chunk = max(1, len(kept) // 2)
+    # Drop nodes. When no single one can go, relax cas to writes, which may free more.
     while True:
+        kept = set(minimize(sorted(kept), lambda places: fails(set(places), as_writes), has_budget, list_droppable))
         changed = False
-        droppable = [place for place in sorted(kept) if _is_removable(program, place, kept - {place}, as_writes)]
-        for first in range(0, len(droppable), chunk):
-            batch = [p for p in droppable[first : first + chunk] if p in kept]
-            rest = kept - set(batch)
-            if batch and all(_is_removable(program, p, rest, as_writes) for p in batch) and fails(rest, as_writes):
-                kept, changed = rest, True
-        if changed:
-            continue
-        if chunk > 1:
-            chunk = 1 if len(kept) <= MAX_NODES_ONE_BY_ONE else chunk // 2
-            continue
         for place in sorted(kept):
             node = program.nodes[place]
             if node.op.f == CAS and place not in as_writes and fails(kept, as_writes | {place}):

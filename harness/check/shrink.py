@@ -8,8 +8,6 @@ write that it saw. How a history divides into parts depends on its checker. The 
 checker's name or its `shrinks_like`.
 
 Invariant: after every step the checker still finds an anomaly of the same type.
-
-Source: Zeller & Hildebrandt, Simplifying and isolating failure-inducing input, IEEE TSE 2002 (ddmin).
 """
 
 from __future__ import annotations
@@ -26,6 +24,7 @@ from splitbrain.harness.check.verify import check_and_verify
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util.formatting import format_count, format_times
+from splitbrain.harness.core.util.minimize import minimize
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -190,31 +189,9 @@ def _minimize(
         around_witness = parts.with_needed(parts.holding(witness_ops))
         if len(around_witness) < len(kept) and shows_anomaly(parts.of(around_witness)):
             kept = around_witness
-    # ddmin: try to remove one of several chunks. If none can go, halve the chunks, down to single parts.
-    chunk_count = 2
-    while len(kept) > 1 and time.monotonic() < deadline:
-        chunk_count = min(chunk_count, len(kept))
-        smaller = _remove_one_chunk(chunk_count, parts, kept, shows_anomaly, deadline)
-        if smaller is not None:
-            # One chunk fewer keeps the chunks about the same size.
-            kept, chunk_count = smaller, max(2, chunk_count - 1)
-        # Every chunk was a single part, and none can go.
-        elif chunk_count == len(kept):
-            break
-        else:
-            chunk_count *= 2
-    return kept
 
+    def fails(rest: list[int]) -> bool:
+        return bool(rest) and shows_anomaly(parts.of(set(rest)))
 
-def _remove_one_chunk(chunk_count: int, parts: Divided, kept: set[int], shows_anomaly: ShowsAnomaly, deadline: float) -> set[int] | None:
-    """Split `kept` into chunks and return it without one, trying the last first. Return None if all are needed."""
-    ordered = sorted(kept)
-    for chunk in reversed(range(chunk_count)):
-        if time.monotonic() >= deadline:
-            return None
-        removed = ordered[chunk * len(ordered) // chunk_count : (chunk + 1) * len(ordered) // chunk_count]
-        # Parts that depend on a removed one must go with it.
-        remaining = kept - parts.with_needing(removed)
-        if remaining and len(remaining) < len(kept) and shows_anomaly(parts.of(remaining)):
-            return remaining
-    return None
+    # Try to drop later parts first: few others depend on them.
+    return set(minimize(sorted(kept, reverse=True), fails, lambda: time.monotonic() < deadline, add_dependents=parts.with_needing))

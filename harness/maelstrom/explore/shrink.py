@@ -1,9 +1,6 @@
 """Shrinks an order to the fewest operations and irregular messages that still show its anomaly.
 
-An order with eighty messages shows that something is wrong; one with eight shows why. The method is a simple form of delta debugging
-(Zeller and Hildebrandt, 2002): try removing chunks, keep each removal after which the same type of anomaly appears, and halve the chunk
-size. For operations a, b, c, d, of which b and c matter, removing a, b or c, d fails; then removing a succeeds, b and c fail, and d
-succeeds.
+An order with eighty messages shows that something is wrong; one with eight shows why.
 
 Invariant: `best` is always an execution that really showed the anomaly, so shrinking can stop at any time. Removals tend to succeed because
 each message keeps its delay when others disappear (`order.py`). If a nondeterministic program does not repeat the anomaly, the order is
@@ -18,6 +15,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from splitbrain.harness.core.util.minimize import minimize
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.search import OrderOutcome, OrderPlayer
 
@@ -57,21 +55,15 @@ class _OrderShrinker:
         return True
 
     def minimize(self, parts: Sequence[T], order_of: Callable[[list[T]], Order]) -> list[T]:
-        """Remove chunks of `parts`, from halves down to single items, while the anomaly remains. Return the remaining parts.
+        """Remove `parts` while the anomaly remains. Return the remaining parts.
 
         `order_of` builds the order that has only the given parts.
         """
-        remaining, chunk_size = list(parts), max(1, len(parts) // 2)
-        while chunk_size and time.monotonic() < self.deadline:
-            start = 0
-            while start < len(remaining):
-                candidate = remaining[:start] + remaining[start + chunk_size :]
-                if self.reproduces(order_of(candidate)):
-                    remaining = candidate  # the next chunk now starts at the same position
-                else:
-                    start += chunk_size
-            chunk_size = chunk_size // 2
-        return remaining
+
+        def fails(positions: list[int]) -> bool:
+            return self.reproduces(order_of([parts[i] for i in positions]))
+
+        return [parts[i] for i in minimize(range(len(parts)), fails, lambda: time.monotonic() < self.deadline)]
 
 
 def shrink_order(player: OrderPlayer, first: OrderOutcome, patience_s: float) -> ShrunkOrder:
