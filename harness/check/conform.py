@@ -23,6 +23,7 @@ import msgspec
 from splitbrain.harness.check.signature import NULL, Operation, Shape, Signature, get_signature
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.history.arrays.code_layout import NULL as NULL_CODE
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.history.keys import has_named_key, has_tuple_results, is_keyed_by_tuples, is_keyed_txn, is_pair
@@ -304,5 +305,4 @@ def _is_same(one: Any, other: Any) -> bool:
 
 
 def _show(value: Any) -> str:
-    text = msgspec.json.encode(value, enc_hook=str).decode()
-    return text if len(text) <= MAX_SHOWN_CHARS else f"{text[: MAX_SHOWN_CHARS - 1]}…"
+    return shorten(msgspec.json.encode(value, enc_hook=str).decode(), MAX_SHOWN_CHARS)

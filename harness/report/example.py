@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.values import format_value, split_key
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
 
@@ -25,7 +25,7 @@ MAX_OPERATIONS = 10  # rows of operations
 MAX_TRANSACTIONS = 12  # a longer cycle is described by its dependencies alone
 MAX_MICRO_OPS = 6  # a longer transaction is reduced to the keys that the anomaly is about
 MAX_LIST_ELEMENTS, LIST_HEAD, LIST_TAIL = 8, 2, 4  # as in the checkers' messages, so that a list looks the same in both
-MAX_VALUE_CHARS, MAX_MESSAGE_CHARS = 90, 2000
+MAX_MESSAGE_CHARS = 2000
 DEPENDENCY_NAMES = {"ww": "write-write", "wr": "write-read", "rw": "read-write", "realtime": "real time", "process": "session order"}
 OUTCOME_NAMES = {"ok": "committed", "fail": "aborted", "info": "outcome unknown"}
 COUNTER_KINDS = ("held-twice-lost", "lost-change")  # anomalies about the counter that a lease protects
@@ -56,7 +56,7 @@ def describe_example(anomaly: Anomaly, results: Results) -> list[str]:
     if not operations:  # the op numbers in the message are then the only link to the history
         return [_shorten_message(anomaly.message)]
     shown = _select_operations(operations, anomaly.message)
-    subject = "operations" if anomaly.key is None else f"operations on key {_format_value(anomaly.key)}"
+    subject = "operations" if anomaly.key is None else f"operations on key {format_value(anomaly.key)}"
     part = f", {len(shown)} of {len(operations)}" if len(shown) < len(operations) else ""
     heading = f"{subject}{part} (#request/#response, time since the run began; a process is one client):"
     return [heading, *_format_operations(shown, anomaly), WHY + _shorten_message(_OP_NUMBERS.sub("", anomaly.message))]
@@ -100,12 +100,12 @@ def _format_transaction(txn: Mapping[str, Any], keys: Sequence[Any], relevant: S
     shown = mops if len(mops) <= MAX_MICRO_OPS else [mop for mop in mops if mop[1] in keys] or mops[:MAX_MICRO_OPS]
     steps = []
     for f, key, value in shown:
-        name = f"key {key}" if isinstance(key, int) else _format_value(key)
+        name = f"key {key}" if isinstance(key, int) else format_value(key)
         if f == "r":
             kept = [element for of_key, element in relevant if of_key == key]
-            steps.append(f"read {name} = {_format_list(value, kept) if isinstance(value, list) else _format_value(value)}")
+            steps.append(f"read {name} = {_format_list(value, kept) if isinstance(value, list) else format_value(value)}")
         else:
-            written = _format_value(value)
+            written = format_value(value)
             steps.append(f"append {written} to {name}" if f == "append" else f"{'write' if f == 'w' else f} {name} = {written}")
     if omitted := len(mops) - len(shown):
         steps.append(f"and {format_count(omitted, 'other operation')}")
@@ -118,7 +118,7 @@ def _format_list(elements: Sequence[Any], kept: Sequence[Any]) -> str:
     parts: list[str] = []
     for position, element in enumerate(elements):
         if len(elements) <= MAX_LIST_ELEMENTS or not LIST_HEAD <= position < len(elements) - LIST_TAIL or element in kept:
-            parts.append(_format_value(element))
+            parts.append(format_value(element))
         elif parts[-1] != "…":
             parts.append("…")
     return f"[{' '.join(parts)}]"
@@ -187,33 +187,17 @@ def _format_operations(operations: Sequence[CitedOperation], anomaly: Anomaly) -
 def _format_outcome(operation: CitedOperation, anomaly: Anomaly) -> str:
     """Format what was requested and what came back: `write 14: acknowledged`, `read: returned 13`."""
     invoke, done = operation
-    f, argument = operation.entries[0].f, _drop_key(invoke.value) if invoke is not None else None
-    request = f if argument is None else f"{f} {_format_value(argument)}"
+    f, argument = operation.entries[0].f, split_key(invoke.value)[1] if invoke is not None else None
+    request = f if argument is None else f"{f} {format_value(argument)}"
     if f == "use" and anomaly.kind in COUNTER_KINDS:
         request += " (increment the protected counter)"
     if done is None or done.type != OK:
         return f"{request}: {'failed' if done is not None and done.type == FAIL else 'outcome unknown'}"
-    result = _drop_key(done.value)
+    result = split_key(done.value)[1]
     if f not in ("read", "dequeue") and result in (None, argument):
         return f"{request}: acknowledged"
     if f == "read" and isinstance(result, list) and "element" in anomaly.witness:
         element = anomaly.witness["element"]
         presence = "including" if element in result else "without"
-        return f"{request}: {format_count(len(result), 'element')}, {presence} element {_format_value(element)}"
-    return f"{request}: returned {_format_value(result)}"
-
-
-def _drop_key(value: Any) -> Any:
-    """Return the value of a keyed operation without its key, which the heading names."""
-    return value.get("value") if isinstance(value, dict) and "key" in value and value.keys() <= {"key", "value"} else value
-
-
-def _format_value(value: Any) -> str:
-    """Format a value on one line. A large collection is described by its size."""
-    if isinstance(value, dict):
-        text = "{" + ", ".join(f"{key}: {_format_value(item)}" for key, item in value.items()) + "}"
-        return text if len(text) <= 2 * MAX_VALUE_CHARS else format_count(len(value), "entry", "entries")
-    text = mask_urls(value if isinstance(value, str) and value else msgspec.json.encode(value, enc_hook=str).decode())
-    if len(text) <= MAX_VALUE_CHARS:
-        return text
-    return format_count(len(value), "element") if isinstance(value, list) else f"{text[: MAX_VALUE_CHARS - 15]}…{text[-12:]}"
+        return f"{request}: {format_count(len(result), 'element')}, {presence} element {format_value(element)}"
+    return f"{request}: returned {format_value(result)}"

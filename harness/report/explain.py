@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
@@ -191,8 +191,7 @@ def _format_key(key: Any) -> str:
 def _format_value(value: Any, max_chars: int = 90) -> str:
     if isinstance(value, dict) and value.keys() == {"key", "value"}:
         return f"{_format_key(value['key'])}: {_format_value(value['value'], max_chars)}"
-    text = msgspec.json.encode(value, enc_hook=str).decode()
-    return text if len(text) <= max_chars else f"{text[: max_chars - 15]}…{text[-12:]}"
+    return shorten(msgspec.json.encode(value, enc_hook=str).decode(), max_chars, 12)  # as in the history
 
 
 def _format_edges(witness: dict[str, Any]) -> list[str]:

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.util.formatting import shorten
 
 PLACEHOLDER = re.compile(r"\{(unique|[A-Za-z_][\w-]*(?:\.[\w-]+)+)\}")
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS")
@@ -128,7 +129,7 @@ def shorten_value(value: Any, limit: int = 80) -> str:
     """Format a value as JSON of at most `limit` characters, with secrets masked."""
     text = mask(json.dumps(sorted(value, key=str) if isinstance(value, set) else value, ensure_ascii=False, default=str))
     text = text.encode(errors="replace").decode()  # JSON can hold half of a surrogate pair
-    return text if len(text) <= limit else f"{text[: limit - 1]}…"
+    return shorten(text, limit)
 
 
 def fill_text(text: str, lookup: Lookup, escape: Callable[[str], str] = str) -> str:

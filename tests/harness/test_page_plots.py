@@ -98,7 +98,7 @@ def test_data_in_the_page_does_not_grow_with_a_large_history(monkeypatch):
             [["r", "x", list(range(1, 100))], ["append", "y", 5]],
             ["read x → [1, 2, …, 97, 98, 99] (99 elements)", "append y 5", "ok"],
         ),
-        ("txn", [["r", "x", None], ["w", "y", 5]], "fail", None, ["read x", "write y 5", "failed"]),
+        ("txn", [["r", "x", None], ["w", "y", 5]], "fail", None, ["read x → ?", "write y 5", "failed"]),
     ],
 )
 def test_operation_is_described_in_words(f, asked, outcome, given, lines):

@@ -16,6 +16,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.store.trials import TrialRecord
 
 GENERATED_FIELD = re.compile(
@@ -116,5 +117,4 @@ def _list_differences(got: Any, wanted: Any, path: str) -> Iterator[tuple[str, s
 
 
 def _format_value(value: Any) -> str:
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= MAX_SHOWN else f"{text[: MAX_SHOWN - 1]}…"
+    return shorten(json.dumps(value, ensure_ascii=False), MAX_SHOWN)

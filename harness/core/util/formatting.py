@@ -26,6 +26,11 @@ def escape_lines(text: str) -> str:
     return "\n".join(map(escape_line, text.split("\n")))
 
 
+def shorten(text: str, max_chars: int, tail_chars: int = 0) -> str:
+    """Cut a text to `max_chars` characters, with an ellipsis before its last `tail_chars`."""
+    return text if len(text) <= max_chars else f"{text[: max_chars - tail_chars - 1]}…{text[len(text) - tail_chars :]}"
+
+
 def format_count(number: int, thing: str, things: str = "") -> str:
     """Format a count: `1 read`, `2,042 reads`. `things` is the plural, if it is irregular."""
     return f"{number:,} {thing if number == 1 else things or f'{thing}s'}"

@@ -6,15 +6,14 @@ by their estimated width, so that they cover no other label or point.
 
 from __future__ import annotations
 
-import html
 import math
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-from splitbrain.harness.report.chart import Scale, choose_ticks
+from splitbrain.harness.report.chart import WIDTH, Scale, draw_axes, draw_text, wrap_svg
 
-WIDTH, HEIGHT = 860, 520
+HEIGHT = 520
 LEFT, RIGHT, TOP, BOTTOM = 70, 150, 50, 60  # wide on the right, for labels
 CHAR_WIDTH, LINE_HEIGHT, RADIUS = 7.0, 15.0, 5.0  # a letter's width and a line's height at 12 px, for the widest common sans-serif font
 
@@ -47,21 +46,13 @@ def draw_scatter_plot(title: str, x_name: str, y_name: str, points: Sequence[Poi
     y_scale = Scale(0, 1.05 * max(1.0, *(point.y for point in points)), HEIGHT - BOTTOM, TOP)  # all levels may be at 0
     positions = [(x_scale.at(math.log10(point.x)), y_scale.at(point.y)) for point in points]
     boxes = place_labels([point.label for point in points], positions)
-    lines = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" font-size="12" fill="#222">',
-        f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#fff"/>',
-        f'<text x="{LEFT}" y="26" font-size="16">{html.escape(title)}</text>',
-        *_draw_axes(ticks, x_scale, y_scale),
-        f'<text x="{(LEFT + WIDTH - RIGHT) / 2}" y="{HEIGHT - 16}" text-anchor="middle">{html.escape(x_name)}</text>',
-        f'<text transform="translate(18 {HEIGHT / 2}) rotate(-90)" text-anchor="middle">{html.escape(y_name)}</text>',
-    ]
+    lines = list(draw_axes(x_scale, y_scale, {tick: x_scale.at(math.log10(tick)) for tick in ticks}, x_name, y_name))
     for (x, y), box in zip(positions, boxes, strict=True):
         lines.append(f'<path d="M{x:.1f} {y:.1f}L{box.left:.1f} {box.bottom - LINE_HEIGHT / 2:.1f}" stroke="#999" stroke-width="0.7"/>')
     lines += [f'<circle cx="{x:.1f}" cy="{y:.1f}" r="{RADIUS:g}" fill="#0058ad"/>' for x, y in positions]
     for point, box in zip(points, boxes, strict=True):  # last, and with a white outline, so that lines are behind them
-        coordinates = f'x="{box.left + 2:.1f}" y="{box.bottom - 4:.1f}"'
-        lines.append(f'<text {coordinates} stroke="#fff" stroke-width="3" paint-order="stroke">{html.escape(point.label)}</text>')
-    return "\n".join([*lines, "</svg>"]) + "\n"
+        lines.append(draw_text(box.left + 2, box.bottom - 4, point.label, style='stroke="#fff" stroke-width="3" paint-order="stroke"'))
+    return wrap_svg(title, HEIGHT, lines)
 
 
 def choose_log_ticks(values: Sequence[float]) -> list[float]:
@@ -78,18 +69,6 @@ def _generate_ticks(size: float) -> Iterator[float]:
     while True:
         yield from (size, 2 * size, 5 * size)
         size *= 10
-
-
-def _draw_axes(ticks: Sequence[float], x_scale: Scale, y_scale: Scale) -> Iterator[str]:
-    for tick in ticks:
-        x = x_scale.at(math.log10(tick))
-        yield f'<path d="M{x:.1f} {TOP}V{HEIGHT - BOTTOM}" stroke="#eee"/>'
-        yield f'<text x="{x:.1f}" y="{HEIGHT - BOTTOM + 18}" text-anchor="middle">{tick:g}</text>'
-    for tick in choose_ticks(y_scale.low, y_scale.high, 10):
-        y = y_scale.at(tick)
-        yield f'<path d="M{LEFT} {y:.1f}H{WIDTH - RIGHT}" stroke="#eee"/>'
-        yield f'<text x="{LEFT - 8}" y="{y + 4:.1f}" text-anchor="end">{tick:g}</text>'
-    yield f'<path d="M{LEFT} {TOP}V{HEIGHT - BOTTOM}H{WIDTH - RIGHT}" fill="none" stroke="#222"/>'
 
 
 def place_labels(texts: Sequence[str], positions: Sequence[tuple[float, float]]) -> list[Box]:

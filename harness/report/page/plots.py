@@ -29,7 +29,7 @@ from bokeh.models import (
 from bokeh.plotting import figure
 
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.arrays.outline import KINDS
@@ -38,9 +38,10 @@ from splitbrain.harness.report.chart import COLOURS
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.page.calls import Calls, assign_lanes, choose_described
-from splitbrain.harness.report.page.op_text import OUTCOME_NAMES, describe_call
+from splitbrain.harness.report.page.op_text import describe_call
 from splitbrain.harness.report.panel import Panel, RunData, collect_panels
 from splitbrain.harness.report.panels.kubernetes import list_reactions
+from splitbrain.harness.report.pictures.op_text import OUTCOME_NAMES
 from splitbrain.harness.store.results import Results
 
 OUTCOME_COLOURS = {"ok": "#4d9ad0", "fail": "#e69f00", "info": "#cc79a7"}
@@ -372,4 +373,4 @@ def _plot_panel(panel: Panel, results: Results, time_axis: Range1d) -> Iterator[
 
 def _shorten_legend_name(name: str, limit: int = MAX_LEGEND_CHARS) -> str:
     """Shorten a name for a legend, keeping its end: containers of one service differ only there, and Bokeh merges equal names."""
-    return (name if len(name) <= limit else f"{name[: limit // 2 - 1]}…{name[-limit // 2 :]}") or "no name"
+    return shorten(name, limit, limit // 2) or "no name"

@@ -8,6 +8,7 @@ the outer margin. So no two edges cross.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
@@ -24,7 +25,7 @@ from splitbrain.harness.report.pictures.dependencies import (
     read_dependency,
     read_transactions,
 )
-from splitbrain.harness.report.pictures.op_text import encode, format_key, format_micro_op, list_focus
+from splitbrain.harness.report.pictures.op_text import encode, format_key, format_micro_op, format_value, list_focus
 from splitbrain.harness.report.pictures.scene import Scene
 from splitbrain.harness.report.pictures.svg import add, add_badge, measure, start_figure
 
@@ -161,7 +162,8 @@ def _build_box(txn: Txn, marks: Mapping[int, str], focus: Sequence[Any], scene: 
         if (skipped := index - previous - 1) > 0:
             rows.append((None, f"… {skipped:,} more", ""))
         if index < len(txn.steps):
-            rows.append((index, scene.show(format_micro_op(txn.steps[index], txn.outcome, focus)), marks.get(index, "")))
+            text = format_micro_op(txn.steps[index], txn.outcome, partial(format_value, focus=focus))
+            rows.append((index, scene.show(text), marks.get(index, "")))
         previous = index
     outcome = "" if txn.outcome == OK else ", failed" if txn.outcome == FAIL else ", indeterminate"
     span = scene.format_span(txn.ops[0], txn.ops[1] if len(txn.ops) > 1 else None)

@@ -15,6 +15,7 @@ from splitbrain.harness.check.final_state import ON_SOME_NODES
 from splitbrain.harness.check.intervals import format_fault_phrase
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Anomaly, Loss
+from splitbrain.harness.report.chart import choose_ticks
 from splitbrain.harness.report.explain import list_anomaly_bars
 from splitbrain.harness.report.pictures.op_text import format_operation, list_focus
 from splitbrain.harness.report.pictures.scene import Scene
@@ -56,7 +57,7 @@ def draw_losses(anomaly: Anomaly | None, scene: Scene) -> Element | None:
     context = [("Faults", _describe_faults(axis, scene)), ("Primary", _describe_primaries(axis, scene))]
     caption = CAPTION if losses or any(row.css == "sb-wrong" for row in sections[0][1]) else PLAIN_CAPTION
     figure = start_figure("sb-losses", caption if anomaly is not None else f"This history also has lost writes. {caption}")
-    chart, ticks = add(figure, "div", "sb-chart"), _choose_ticks(axis, whole=not scene.timed)
+    chart, ticks = add(figure, "div", "sb-chart"), choose_ticks(*axis, MAX_TICKS, min_step=1e-6 if scene.timed else 1)
     _draw_axis(chart, axis, ticks, scene)
     for title, rows in [sections[0], *context, *sections[1:]]:
         if rows:
@@ -155,13 +156,6 @@ def _describe_primaries(axis: tuple[float, float], scene: Scene) -> list[Row]:
         when = f"{len(known)} times" if others else f"from {begin:.1f} s" + ("" if end == math.inf else f" to {end:.1f} s")
         rows.append(Row(scene.show_nodes(f"{node} reported itself as primary {when}"), "sb-primary", known))
     return rows
-
-
-def _choose_ticks(axis: tuple[float, float], *, whole: bool) -> list[float]:
-    """Return round values on the axis, 1, 2 or 5 times a power of ten apart."""
-    rough = max((axis[1] - axis[0]) / MAX_TICKS, 1 if whole else 1e-6)
-    step = next(step for factor in (1, 2, 5, 10) if (step := factor * 10.0 ** math.floor(math.log10(rough))) >= rough)
-    return [round(i * step, 6) for i in range(math.ceil(axis[0] / step), math.floor(axis[1] / step) + 1)]
 
 
 def _to_percent(time: float, axis: tuple[float, float]) -> float:

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
-from splitbrain.harness.core.op import FAIL, OK, Op
+from splitbrain.harness.core.masking import mask_urls
+from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.report.pictures.svg import shorten
+from splitbrain.harness.report.values import split_key
 
 MAX_ELEMENTS = 5  # a list up to this long is shown whole
 MAX_VALUE_CHARS = 48
 MAX_MICRO_OPS = 4  # in the one-line form of a transaction
+OUTCOME_NAMES = {"ok": "ok", "fail": "failed", "info": "indeterminate"}
 VERBS = {"r": "read", "w": "write"}
 
 
@@ -22,13 +26,13 @@ def encode(value: Any) -> str:
 
 def format_key(key: Any) -> str:
     """Format a key: a name without quotes, anything else as JSON."""
-    return shorten(key if isinstance(key, str) and key else encode(key), MAX_VALUE_CHARS)
+    return shorten(mask_urls(key if isinstance(key, str) and key else encode(key)), MAX_VALUE_CHARS)
 
 
 def format_value(value: Any, focus: Sequence[Any] = ()) -> str:
     """Format a value. A long list keeps its last two elements, and those in `focus` with their predecessors: `[…, 4, 5, …, 12, 13]`."""
     if not isinstance(value, list):
-        return shorten(encode(value), MAX_VALUE_CHARS)
+        return _format_json(value)
     kept = set(range(len(value)))
     if len(value) > MAX_ELEMENTS:
         wanted = {encode(element) for element in focus}
@@ -37,8 +41,12 @@ def format_value(value: Any, focus: Sequence[Any] = ()) -> str:
     parts = []
     for i in sorted(kept):
         parts += ["…"] if i and i - 1 not in kept else []
-        parts.append(shorten(encode(value[i]), MAX_VALUE_CHARS))
+        parts.append(_format_json(value[i]))
     return f"[{', '.join(parts)}]"
+
+
+def _format_json(value: Any) -> str:
+    return shorten(mask_urls(encode(value)), MAX_VALUE_CHARS)  # shortening first could hide that it is a URL
 
 
 def format_difference(one: Any, other: Any) -> tuple[str, str]:
@@ -52,18 +60,18 @@ def format_difference(one: Any, other: Any) -> tuple[str, str]:
     return first, second
 
 
-def format_micro_op(micro_op: Sequence[Any], outcome: str, focus: Sequence[Any] = ()) -> str:
+def format_micro_op(micro_op: Sequence[Any], outcome: str, show: Callable[[Any], str]) -> str:
     """Format one step of a transaction: `append x 13`, `read x → […, 12, 13]`. Only a committed transaction's reads have results."""
     f, *arguments = micro_op
     verb = VERBS.get(f, str(f))
     if f == "poll" and arguments and isinstance(arguments[0], dict):
-        return "poll → " + (", ".join(f"{format_key(key)}: {format_value(items, focus)}" for key, items in arguments[0].items()) or "{}")
+        return "poll → " + (", ".join(f"{format_key(key)}: {show(items)}" for key, items in arguments[0].items()) or "{}")
     if len(arguments) != 2:
-        return " ".join([verb, *map(format_value, arguments)])
+        return " ".join([verb, *map(show, arguments)])
     key, value = arguments
     if verb == "read":
-        return f"read {format_key(key)} → {format_value(value, focus) if value is not None or outcome == OK else '?'}"
-    return f"{verb} {format_key(key)} {format_value(value, focus)}"
+        return f"read {format_key(key)} → {show(value) if value is not None or outcome == OK else '?'}"
+    return f"{verb} {format_key(key)} {show(value)}"
 
 
 def is_transaction(value: Any) -> bool:
@@ -74,27 +82,29 @@ def is_transaction(value: Any) -> bool:
 def format_operation(invoke: Op, done: Op | None, focus: Sequence[Any] = ()) -> str:
     """Format any operation in one line: `write x 7`, `dequeue → 3`, `read x → 1; write y 2`. `focus` has the elements that matter."""
     outcome = "info" if done is None else done.type
-    suffix = "" if outcome == OK else " (failed)" if outcome == FAIL else " (indeterminate)"
+    steps = list_steps(invoke, done, MAX_MICRO_OPS, partial(format_value, focus=focus), partial(_format_result, focus=focus))
+    return "; ".join(steps) + ("" if outcome == OK else f" ({OUTCOME_NAMES[outcome]})")
+
+
+def list_steps(invoke: Op, done: Op | None, max_steps: int, show: Callable[[Any], str], show_result: Callable[[Any], str]) -> list[str]:
+    """Describe what an operation did: each step of a transaction, or else its function, key, argument and result."""
+    outcome = "info" if done is None else done.type
     result = done.value if done is not None and outcome == OK else invoke.value
     if is_transaction(invoke.value) and is_transaction(result):
-        steps = [format_micro_op(step, outcome, focus) for step in result[:MAX_MICRO_OPS]]
-        return "; ".join(steps) + (f"; {len(result) - len(steps)} more" if len(result) > len(steps) else "") + suffix
-    (key, argument), (result_key, result) = _split_key(invoke.value), _split_key(result)
-    words = [invoke.f, key or result_key, "" if argument is None else format_value(argument, focus)]
-    if outcome == OK and (encode(result) != encode(argument) if result is not None else argument is None and _asks(invoke.f)):
-        words += ["→", _format_result(result, focus)]
-    return " ".join(filter(None, words)) + suffix
+        steps = [format_micro_op(step, outcome, show) for step in result[:max_steps]]
+        return steps + ([f"{len(result) - max_steps:,} more"] if len(result) > max_steps else [])
+    (key, argument), (result_key, result) = split_key(invoke.value), split_key(result)
+    key = result_key if key is None else key
+    words = [invoke.f, "" if key is None else format_key(key), "" if argument is None else show(argument)]
+    is_news = result is not None and (argument is None or encode(result) != encode(argument))
+    if outcome == OK and (is_news or (argument is None and _asks(invoke.f))):
+        words += ["→", show_result(result)]
+    return [" ".join(filter(None, words))]
 
 
 def _asks(f: str) -> bool:
     """Return whether a result of null means something for this function."""
     return f.startswith(("read", "get", "deq", "pop", "poll", "peek", "take", "remove"))
-
-
-def _split_key(value: Any) -> tuple[str, Any]:
-    if isinstance(value, dict) and "key" in value and value.keys() <= {"key", "value"}:
-        return format_key(value["key"]), value.get("value")
-    return "", value
 
 
 def _format_result(result: Any, focus: Sequence[Any]) -> str:

@@ -6,6 +6,8 @@ import math
 import unicodedata
 from xml.etree.ElementTree import Element
 
+from splitbrain.harness.core.util import formatting
+
 CHAR_WIDTH = 7.3  # pixels of a character in the pictures' 12 px monospace font
 
 
@@ -32,8 +34,7 @@ def measure(text: str) -> int:
 
 def shorten(text: str, max_chars: int) -> str:
     """Shorten a text in the middle, keeping more of its end."""
-    head = max_chars // 3
-    return text if len(text) <= max_chars else f"{text[:head]}…{text[head + 1 - max_chars :]}"
+    return formatting.shorten(text, max_chars, max_chars - max_chars // 3 - 1)
 
 
 def add_badge(parent: Element, x: float, y: float, label: str, css: str = "") -> None:
