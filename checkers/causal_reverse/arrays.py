@@ -107,6 +107,7 @@ def _classify_reads(acts: ActArrays, inserts: _Inserts, key: Ints, done: Ints, o
     pairs = np.sort((owner << 32 | insert)[visible])
     pairs = pairs[mark_changes(pairs)]
     owner, insert = pairs >> 32, pairs & 0xFFFFFFFF
+    # A read must have every insert of its table that completed before its latest visible one began. Count these, and those it has.
     latest = reduce_by_group(np.maximum, owner, inserts.call[insert], len(key))
     base = key * len(acts.table.kind)
     required = np.searchsorted(inserts.ends, base + latest) - np.searchsorted(inserts.ends, base)

@@ -60,6 +60,7 @@ def select_sample(history: History, initial: int, context: CheckContext) -> Samp
     if (counter := _read_counter(history)) is None or abs(initial) >= MAX_ADDEND:
         return None
     acts, amount, reads = counter.acts, counter.amount, counter.reads
+    # A read is `inside` the bounds that real time sets, and `possible` if it lies between the sums of all negative and all positive adds.
     value = np.where(counter.given == NULL, 0, counter.given - initial)
     low, high = _compute_bound(counter, 1), _compute_bound(counter, -1)
     least, most = int(amount.clip(max=0).sum()), int(amount.clip(min=0).sum())
@@ -189,6 +190,8 @@ def _merge_adds(counter: _Counter, reads: Ints) -> History:
     acts, adds = counter.acts, counter.adds
     if not len(adds):
         return acts.excerpt(reads)
+    # These reads cannot tell adds apart that begin and end between the same marks, have the same sign, and belong to the same
+    # reading process or to none. The last add of each such group stands for it, with the sum of the amounts.
     marks = np.unique(np.concatenate((acts.call[reads], acts.done[reads])))
     process = acts.process[adds]
     # An add with unknown outcome ends after one that was acknowledged after all reads.

@@ -70,8 +70,10 @@ class _Sequence:
         order = np.argsort(columns[0], kind="stable")
         self.revision, self.key, self.value, self.by = (column[order] for column in columns)
         self.revisions = Lookup(self.revision)
+        # Sorted by key, each change follows the previous one of its key.
         by_key, self.previous = np.argsort(self.key, kind="stable"), np.empty(len(order), np.int64)
         self.previous[by_key] = np.where(mark_changes(self.key[by_key]), -1, np.roll(by_key, 1))
+        # What a correct event reports: the previous value, and whether it creates the key.
         before = np.where(self.previous < 0, MISSING, self.value[self.previous])
         self.prev = np.where(before == MISSING, NULL, before)
         self.create = np.where((before == MISSING) & (self.value != MISSING), TRUE, FALSE)
@@ -85,28 +87,35 @@ def select_streams(history: History) -> Selection | None:
     if (acts := _read_acts(history)) is None or (writes := _read_writes(history)) is None:
         return None
     streams = _list_streams(acts)
+    # Read the streams' events and marks. A batch with an unusual item is left out, and the count below then gives up.
     batches = [items for items in acts.map_batches(partial(_read_items, acts), streams) if items is not None]
     acked = _Writes(*(column[writes.revision != MISSING] for column in writes))
     if sum(len(items.numbers) for items in batches) < len(streams) or not len(streams) or not len(acked.number):
         return None
+    # Build the sequence from the acknowledged writes, and from the others as far as events reveal their revisions.
     unnumbered, _ = read_writes_and_streams(acts.excerpt(writes.number[writes.revision == MISSING]))
     placing, placed, unplaced = _place_events(acts, unnumbered, Lookup(acked.revision), batches)
     sequence = _Sequence(*map(np.concatenate, zip((*acked[1:], acts.call[acked.number]), placed, strict=True)))
+    # Compare every stream with the sequence.
     results = [result for items in batches if (result := _check_streams(acts, sequence, items)) is not None]
     if len(results) < len(batches) or not sequence.revisions.is_distinct or not _match_prefixes(acts, streams, sequence.key):
         return None
     suspect, resumes, gaps, low, high = map(np.concatenate, zip(*results, strict=True))
+    # The first clean streams that missed events become suspects too, so that the rules explain each kind of finding.
     for missed in (resumes, gaps):
         suspect[find_first((missed > 0) & ~suspect)] = True
-    # The rules need the writes in the suspects' ranges of the sequence, and those whose revisions contradict real time.
+    # The rules need the writes in the suspects' ranges of the sequence. Adding 1 where a range begins and -1 where it ends,
+    # the running sum is the number of ranges that cover each change.
     depth = np.cumsum(
         np.bincount(low[suspect], minlength=len(sequence.by) + 1) - np.bincount(high[suspect], minlength=len(sequence.by) + 1)
     )
     covered = depth[sequence.revisions.find(acked.revision)] > 0
+    # They also need each `late` write, whose revision is lower than that of one completed before it began, and that other one.
     highest = find_greatest_completed(acked.revision, acts.done[acked.number], acts.call[acked.number])
     late = (highest >= 0) & (acked.revision < acked.revision[highest])
     excerpt = acts.excerpt(streams[suspect], acked.number[covered | late], acked.number[highest[late]])
     chosen_writes, checked = read_writes_and_streams(excerpt)
+    # The facts and the missed events of the remaining streams are counted here, since the rules never see them.
     events = sum(count(items.key != MISSING) for items in batches)
     marks = sum(len(items.key) for items in batches) - events
     facts = {"streams": len(streams), "events": events, "marks": marks, "writes": len(writes.number), "unplaced": unplaced}
@@ -187,6 +196,7 @@ def _read_items(acts: ActArrays, numbers: Ints) -> _Items | None:
     items.cells[is_list[delivery]] = deliveries.items()[1].cells
     kind, key, prev, create = (np.where(is_event, items.member(name).codes, MISSING) for name in ("kind", "key", "prev", "create"))
     revision, value = np.where(is_event, items.member("revision").codes, progress[delivery]), _get_values(items, kind == encode(PUT))
+    # The arrays cover only puts and deletes of scalars, in streams that filter neither by key nor by kind.
     is_regular = ((kind == encode(PUT)) & is_scalar(value) | (kind == encode(DELETE))) & is_scalar(key)
     is_regular &= (is_scalar(prev) | (prev == MISSING)) & (_is_absent(create) | (create == TRUE) | (create == FALSE))
     has_no_filter = _is_absent(requests.member("key").codes) & _is_absent(requests.member("kinds").codes)
@@ -218,6 +228,7 @@ def _place_events(acts: ActArrays, writes: list[Write], acked: Lookup, batches: 
         parts.append(
             np.stack((acts.call[number], acts.done[number], items.revision[chosen], items.key[chosen], items.value[chosen]), axis=1)
         )
+    # A row is (invocation, completion, revision, key, value). Order the streams by completion, keeping each one's events in order.
     rows = np.concatenate(parts)
     rows = rows[np.argsort(rows[:, 1], kind="stable")]
 
@@ -248,6 +259,8 @@ def _check_streams(acts: ActArrays, sequence: _Sequence, items: _Items) -> tuple
     is_event, at = items.key != MISSING, sequence.revisions.find(revision)
     if (is_event & (at >= 0) & (sequence.key[at] != items.key)).any():
         return None
+    # An event is clean if it equals a change that began before its stream ended, comes after the start and all earlier items,
+    # and has the right `prev` and `create` where it has them. `at` is its place in the sequence, or -1.
     highest = find_greatest_before(revision, mark_changes(owner))
     is_clean = (at >= 0) & (sequence.value[at] == items.value) & (sequence.by[at] < acts.done[items.numbers][owner])
     is_clean &= (revision > items.start[owner]) & ((highest < 0) | (revision > revision[highest]))
@@ -259,8 +272,10 @@ def _check_streams(acts: ActArrays, sequence: _Sequence, items: _Items) -> tuple
     end = np.maximum(begin, sequence.count_up_to(reduce_by_group(np.maximum, owner, revision, size, -NEVER)))
     missed = end - begin - np.bincount(owner[is_event], minlength=size)
     resumes = np.where(missed > 0, reduce_by_group(np.minimum, owner, at, size, NEVER) - begin, 0)
+    # A stream is suspect if it has an unclean event, or has both marks and missed events.
     suspect = np.zeros(size, np.bool_)
     suspect[owner[np.where(is_event, ~is_clean, missed[owner] > 0)]] = True
+    # The range reaches back to the previous change of each event's key, from which the rules check `prev`.
     earliest = np.where(at < 0, 0, sequence.previous[at].clip(0))
     return (
         suspect,

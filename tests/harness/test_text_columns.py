@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.formats import text_objects
 from splitbrain.harness.history.formats.text_objects import METHODS, read_large, read_lines
 
 HEADERS = {"queue": "queue", "stack": "stack", "priority-queue": "priorityqueue", "deque": "deque", "set-object": "set"}
@@ -49,4 +48,6 @@ def test_columns_match_general_reader(object_):
 
 
 def test_semaphore_is_left_to_general_reader():
-    assert read_large(Path("h"), b"# semaphore\nincr 1 0 1\n") is None and text_objects.OBJECTS["semaphore"] == "semaphore"
+    data = b"# semaphore\nincr 1 0 1\n"
+    assert read_large(Path("h"), data) is None
+    assert [op.type for op in read_general(data).ops] == ["invoke", "ok"]
