@@ -3,12 +3,12 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.serial import prune, verify_witness
-from splitbrain.checkers.serial.certificate import verify_order
 from splitbrain.checkers.serial.checker import explain_decision
 from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.core.verdict import Anomaly
 from testkit.checkers import oracle_serial as oracle
+from testkit.checkers.serial_order import verify_order
 
 PRUNING_MODES = {"few": {}, "many": {"MAX_PLAIN_PAIRS": -1}, "search": {"MAX_PAIRS": -1}}  # pruned in plain Python, with numpy, not at all
 

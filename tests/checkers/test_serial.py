@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.serial import Serial, verify_witness
-from splitbrain.checkers.serial.certificate import OrderStep, verify_order
+from splitbrain.checkers.serial.certificate import OrderStep
 from splitbrain.checkers.serial.checker import check_serial
 from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
@@ -15,6 +15,7 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from testkit.checkers.histories_serial import tpcc_like, valid_history
+from testkit.checkers.serial_order import verify_order
 from tests.checkers.serial_examples import history, together
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"

@@ -1,5 +1,7 @@
 """Tests of the weak-isolation checker: recorded histories, cases that other checkers get wrong, planted anomalies, and unknown verdicts."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -8,7 +10,6 @@ from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.shrink.transactions import split_register_txns
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
-from splitbrain.checkers.weak_isolation.fast import compile_all
 from splitbrain.checkers.weak_isolation.graph import BaseOrder
 from splitbrain.checkers.weak_isolation.levels import Level, check_levels
 from splitbrain.checkers.weak_isolation.reads_from import ReadsFrom
@@ -266,4 +267,12 @@ def test_witness_with_a_tampered_edge_is_rejected():
 
 
 def test_all_kernels_are_compiled_by_one_call():
-    compile_all()
+    # In a new process, since other tests load kernels too.
+    program = """
+from splitbrain.checkers.weak_isolation import edge_kernels, fast, kernels
+from splitbrain.harness.compiled.kernels import Kernel
+fast.compile_all()
+print(*(name for module in (kernels, edge_kernels) for name, each in vars(module).items() if isinstance(each, Kernel) and each.signatures))
+"""
+    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+    assert {"index_writes", "fill_external_reads", "fill_written_keys", "fill_base_edges", "read_committed_edges"} <= set(loaded)

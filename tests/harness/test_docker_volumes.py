@@ -4,7 +4,6 @@ import json
 import socket
 import struct
 
-import pytest
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
@@ -12,8 +11,6 @@ from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.engine import ROLE
 from splitbrain.harness.clusters.docker.helper import EXIT_MARK
 from splitbrain.harness.clusters.docker.images import helper_tag
-
-pytestmark = pytest.mark.cluster
 
 
 class RecordingEngine:
