@@ -155,6 +155,12 @@ def instance_for_node(instance: Instance, container: Container) -> Instance:
     return msgspec.structs.replace(instance, options={}, addresses=tuple(filter(None, container.networks.values())), logs=container.logs)
 
 
+def select_instance_nodes(nodes: Sequence[Node], instances: Mapping[str, Instance], containers: Mapping[str, Container]) -> list[Node]:
+    """Return the nodes that have an instance, each with it."""
+    by_name = {name: instance_for_node(instance, containers[name]) for name, instance in instances.items()}
+    return [msgspec.structs.replace(node, instance=by_name[node.name]) for node in nodes if node.name in by_name]
+
+
 def describe_undetected(container: Container) -> str:
     """Describe what runs in a container that no target detects."""
     program = next((argv[0].rpartition("/")[2].rstrip(":") for argv in container.processes if argv), "")

@@ -35,7 +35,7 @@ from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
 from splitbrain.harness.clusters.kubernetes.selection import select_pods
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Say
-from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.util.deadlines import Deadline, finish_all
 from splitbrain.harness.scenarios.application import POLL_S, START_TIMEOUT_S, Application
 
 API_POLL_S = 0.2
@@ -81,9 +81,7 @@ class PodApplication(Application):
         self._stack.callback(record.release)
         self._opening = {"token": secrets.token_hex(16), "allow": list(allow), "hub": []}
         kube_nodes = list(dict.fromkeys(pod.machine for pod in self._pods.values()))
-        for started in await asyncio.gather(*(self._get_machine(each).open() for each in kube_nodes), return_exceptions=True):
-            if isinstance(started, BaseException):
-                raise started
+        await finish_all(self._get_machine(each).open() for each in kube_nodes)
         for name, pod in self._pods.items():
             if not await self._intercept(name, pod, block=False):
                 problem = f"the processes of {name} are not visible on its node, as under gVisor or Kata"

@@ -68,9 +68,11 @@ class Shelf(Target):
     """A user's target that detects no containers."""
 
     name, ports, options = "shelf", {"client": 5000}, {"room": Option("hall", "where")}
+    tidied = ()
 
     async def tidy(self, site, prefix):
-        return [node.name for node in site.nodes], self.opt["room"], prefix
+        Shelf.tidied = [([node.name for node in site.nodes], self.opt["room"], prefix)]
+        return 2
 
 
 async def test_after_a_kill_data_is_removed_where_the_run_wrote_it(monkeypatch):
@@ -84,13 +86,15 @@ async def test_after_a_kill_data_is_removed_where_the_run_wrote_it(monkeypatch):
         yield SimpleNamespace(seen=seen, site=site)
 
     monkeypatch.setattr(leftover_data, "open_project", project)
-    monkeypatch.setattr(leftover_data, "load_target_class", lambda name: Shelf)
-    noted = {"target": "Shelf", "options": {"room": "cellar"}}
-    assert await leftover_data._remove_with_target("ab", noted, ["web", "db"]) == ((["n2"], "cellar", "ab-"), "")
+    monkeypatch.setattr(run_data, "load_target_class", lambda name: Shelf)
+    volume = {"Name": "record", "Labels": {run_data.WROTE_LABEL: json.dumps({"target": "Shelf", "options": {"room": "cellar"}})}}
+    docker = engine(volume, there=["web", "db"])
+    assert remove_leftover_data(docker, "ab", ["web", "db"]) == (["removed 2 objects that run ab had written to web, db"], [])
+    assert Shelf.tidied == [(["n2"], "cellar", "ab-")]
     del seen["n2"]
-    assert await leftover_data._remove_with_target("ab", noted, ["web"]) == (
-        0,
-        "its data (ab-…) was not removed: shelf is not running in web",
+    assert remove_leftover_data(docker, "ab", ["web"]) == (
+        [],
+        ["its data (ab-…) was not removed: shelf is not running in web; to leave the data and forget this run: docker volume rm record"],
     )
 
 

@@ -9,13 +9,19 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from sys import modules
 from typing import Any
 
+from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SplitbrainError, is_denied
 from splitbrain.harness.core.node_roles import make_target_site
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
+from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 
@@ -62,3 +68,26 @@ async def remove_run_data(target: Target, cluster_or_site: Any, run_id: str) -> 
             if time.monotonic() > deadline or isinstance(error, NotImplementedError) or is_denied(error):
                 return 0, f"the run's data ({data_prefix(run_id)}…) may still be there: {_describe(error)}"
         await asyncio.sleep(RETRY_INTERVAL_S)
+
+
+def remove_recorded_data(label: str, run_id: str, open_site: Callable[[Target], AbstractAsyncContextManager[Any]]) -> tuple[int, str]:
+    """Remove a killed run's data with the target that its label names. Raise SplitbrainError if that or its site cannot be opened."""
+
+    async def remove() -> tuple[int, str]:
+        recorded = json.loads(label)
+        cls = load_target_class(recorded["target"])
+        target = cls(read_target_options(cls, recorded.get("options", {})))
+        async with open_site(target) as site:
+            return await remove_run_data(target, site, run_id)
+
+    with ThreadPoolExecutor(1) as pool:  # `heal` may be called from an event loop
+        return pool.submit(asyncio.run, remove()).result()
+
+
+def announce_scope(spec: ClusterSpec, left_out: Sequence[ExcludedContainer]) -> None:
+    """Say what an attached run writes, and record and say which containers it leaves alone."""
+    if cleanup_label(spec.target, spec.run_id, spec.keep_data):
+        spec.say(f"all data that clients write has {data_prefix(spec.run_id)} in its name, and is removed at the end")
+    spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in left_out]})
+    if left_out:
+        spec.say(f"no faults are injected into {format_exclusions((each.name, each.why) for each in left_out)}")

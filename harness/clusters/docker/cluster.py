@@ -37,7 +37,6 @@ from splitbrain.harness.clusters.docker.proxy_backends import find_backends
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
-from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
@@ -50,7 +49,7 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
-from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.deadlines import finish_all, scale_limit
 
 T = TypeVar("T")
 THREADS, PENDING_STEPS_TIMEOUT_S = 32, 20.0
@@ -104,11 +103,7 @@ class DockerCluster(DockerSite, DockerMaintenance):
             self._baseline = await self._in_thread(Baseline, engine, self.nodes)
             for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
                 self.spec.emit("warning", {"says": warning})
-            if run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
-                self.spec.say(f"all data that clients write has {run_data.data_prefix(self.run_id)} in its name, and is removed at the end")
-            self.spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in self.left_out]})
-            if self.left_out:
-                self.spec.say(f"no faults are injected into {format_exclusions((each.name, each.why) for each in self.left_out)}")
+            run_data.announce_scope(self.spec, self.left_out)
         else:
             self._created = await self._in_thread(self._make_network)
             if self.spec.needs & EFFECTS_NEEDING_VOLUME:
@@ -126,9 +121,7 @@ class DockerCluster(DockerSite, DockerMaintenance):
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
             steps += [self._in_thread(self._make_node, node) for node in self.nodes]
-        for result in await asyncio.gather(*steps, return_exceptions=True):
-            if isinstance(result, BaseException):
-                raise result
+        await finish_all(steps)
         if self.spec.attach:
             await self._for_each_node(self._containers.follow_output, [node.name for node in self.nodes])
             await self._first_start()
@@ -308,9 +301,7 @@ class DockerCluster(DockerSite, DockerMaintenance):
 
     async def _for_each_node(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
         """Run a blocking step for several nodes concurrently. When all are done, raise the first error."""
-        for result in await asyncio.gather(*(self._in_thread(step, self._node(name)) for name in names), return_exceptions=True):
-            if isinstance(result, BaseException):
-                raise result
+        await finish_all(self._in_thread(step, self._node(name)) for name in names)
 
     async def _first_start(self) -> None:
         """Choose a route to each node after the services first start. From here on, failures count as part of the run."""

@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, instance_for_node
+from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, select_instance_nodes
 from splitbrain.harness.clusters.docker.attach import find_nodes, select_containers
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
@@ -39,8 +39,7 @@ class Project:
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> ClientSite:
         """Return a site on which these instances are reached as a run's clients would reach them. `ports` are the target's."""
-        by_name = {name: instance_for_node(instance, self.seen[name]) for name, instance in instances.items()}
-        nodes = [msgspec.structs.replace(node, instance=by_name[node.name]) for node in self.nodes if node.name in by_name]
+        nodes = select_instance_nodes(self.nodes, instances, self.seen)
         with self._engine.translate_errors("inspecting the containers"):
             snapshots = {node.name: await asyncio.to_thread(Inspector(self._engine).inspect, node.label) for node in nodes}
         running = {name: each for name, each in snapshots.items() if each.running}

@@ -29,7 +29,7 @@ from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.kubernetes.record import RunRecord
 from splitbrain.harness.clusters.kubernetes.selection import PodSelection, select_pods
 from splitbrain.harness.clusters.services import classify_other_services
-from splitbrain.harness.core.aliases import format_exclusions, format_name_list
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, ExcludedContainer, Say, Status
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
@@ -103,7 +103,7 @@ class KubernetesCluster:
         admitting = asyncio.to_thread(admit, self._kubectl, attach, self.run_id, selection.pods.values(), wrote, spec.say)
         self._admitting = asyncio.ensure_future(admitting)
         await asyncio.shield(self._admitting)  # after an interruption, `down` must still find the lock
-        self._announce(selection.pods, bool(wrote))
+        self._announce(selection.pods)
         containers = {node: each.container for node, each in self._inspected.items()}
         self._host = PodHost(self._kubectl, spec, self.nodes, containers, choose_agent_namespace(attach), choose_agent_image(attach))
         for node, each in self._inspected.items():
@@ -131,17 +131,13 @@ class KubernetesCluster:
             raise SetupError(problem, UNTOUCHED, f"see what is running with `splitbrain look {self._kubectl.format_options()}`")
         self.apart = {node: f"nothing listens on port {ports} there" for node in seen if node not in members}
 
-    def _announce(self, pods: Mapping[str, Pod], writes_data: bool) -> None:
+    def _announce(self, pods: Mapping[str, Pod]) -> None:
         """Record and print what the run leaves out, and what it puts at risk."""
         spec, seen = self.spec, {node: each.facts for node, each in self._inspected.items()}
         for node, each in self._inspected.items() if spec.needs & ENDING_EFFECTS else ():
             if each.facts.no_restart and not explain_data_loss(pods[node], each.container, False):  # the host warns of that
                 spec.emit("warning", {"says": each.facts.no_restart})
-        if writes_data:
-            spec.say(f"all data that clients write has {run_data.data_prefix(self.run_id)} in its name, and is removed at the end")
-        spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in self.left_out]})
-        if self.left_out:
-            spec.say(f"no faults are injected into {format_exclusions((each.name, each.why) for each in self.left_out)}")
+        run_data.announce_scope(spec, self.left_out)
         if self.apart:
             services, self.fragile = classify_other_services(seen, find_calls(self._inspected), self.apart)
             if services:

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import shlex
-from collections.abc import AsyncIterator, Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from collections.abc import AsyncIterator, Callable
+from functools import partial
 
 import msgspec
 
 from splitbrain.harness.clusters.attached.records import Record, delete_record, list_records
-from splitbrain.harness.clusters.attached.run_data import WROTE_LABEL, cleanup_label, data_prefix, remove_run_data
+from splitbrain.harness.clusters.attached.run_data import WROTE_LABEL, cleanup_label, data_prefix, remove_recorded_data, remove_run_data
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.kubernetes.faults.leftovers import heal_leftovers
 from splitbrain.harness.clusters.kubernetes.guards import check_rights, choose_agent_namespace
@@ -33,7 +31,6 @@ from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Diagnosis, Say
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util.formatting import format_count
 
 
@@ -131,10 +128,8 @@ def _remove_data(record: Record, attach: Attach, say: Say) -> bool:
     """Remove a killed run's data as its record describes. Return whether none is left."""
     if WROTE_LABEL not in record.details["wrote"]:
         return True
-    recorded = json.loads(record.details["wrote"][WROTE_LABEL])
     try:
-        with ThreadPoolExecutor(1) as pool:  # `heal` may be called from an event loop
-            removed, left = pool.submit(lambda: asyncio.run(_remove_with_target(record.run_id, recorded, attach))).result()
+        removed, left = remove_recorded_data(record.details["wrote"][WROTE_LABEL], record.run_id, partial(open_target_pods, attach))
     except SplitbrainError as error:
         removed, left = 0, "" if _is_gone(attach, error) else f"the run's data ({data_prefix(record.run_id)}…) is still there: {error.seen}"
     if left:
@@ -142,13 +137,6 @@ def _remove_data(record: Record, attach: Attach, say: Say) -> bool:
     elif removed:
         say(f"removed {format_count(removed, 'object')} that run {record.run_id} had written in {attach.namespace}")
     return not left
-
-
-async def _remove_with_target(run_id: str, recorded: Mapping[str, Any], attach: Attach) -> tuple[int, str]:
-    cls = load_target_class(recorded["target"])
-    target = cls(read_target_options(cls, recorded["options"]))
-    async with open_target_pods(attach, target) as site:
-        return await remove_run_data(target, site, run_id)
 
 
 @contextlib.asynccontextmanager

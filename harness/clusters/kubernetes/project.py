@@ -12,11 +12,9 @@ import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
-import msgspec
-
 from splitbrain.harness.clusters.attached.sockets import trace_calls
 from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, find_listening, instance_for_node
+from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, find_listening, select_instance_nodes
 from splitbrain.harness.clusters.kubernetes.facts import inspect_pods, map_addresses
 from splitbrain.harness.clusters.kubernetes.faults.services import match_services
 from splitbrain.harness.clusters.kubernetes.forward import PodForward
@@ -46,8 +44,7 @@ class PodProject:
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> ClientSite:
         """Return a site on which these instances are reached through the API server. `ports` are the target's."""
-        by_name = {name: instance_for_node(instance, self.seen[name]) for name, instance in instances.items()}
-        nodes = [msgspec.structs.replace(node, instance=by_name[node.name]) for node in self.nodes if node.name in by_name]
+        nodes = select_instance_nodes(self.nodes, instances, self.seen)
         running = [node for node in nodes if self.seen[node.name].state == "running"]
         await asyncio.gather(*(asyncio.to_thread(self._forwards[node.label].open, node.own_ports(ports)) for node in running))
         return _PodSite(nodes, options, self._find_endpoint)

@@ -50,6 +50,7 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node, Service, Target
+from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
 T = TypeVar("T")
@@ -372,10 +373,7 @@ class SshCluster:
 
     async def _for_each_host(self, step: Callable[[NodeHost], Any], names: Sequence[str] | Mapping[str, Any]) -> None:
         """Run a blocking step on several hosts concurrently. When all are done, raise the first error."""
-        results = await asyncio.gather(*(self._in_thread(step, self._hosts[name]) for name in names), return_exceptions=True)
-        for result in results:
-            if isinstance(result, BaseException):
-                raise result
+        await finish_all(self._in_thread(step, self._hosts[name]) for name in names)
 
     async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking step in a thread."""

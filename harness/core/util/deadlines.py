@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterable
 from typing import Any, TypeVar
 
 from splitbrain.harness.core.errors import UsageError
@@ -77,3 +77,10 @@ class Deadline:
             await asyncio.wait({task})
             raise
         return await asyncio.wait_for(task, 0)
+
+
+async def finish_all(steps: Iterable[Awaitable[Any]]) -> None:
+    """Run the steps concurrently, and raise the first error only when all have ended, so that a clean-up finds what each has made."""
+    for result in await asyncio.gather(*steps, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result

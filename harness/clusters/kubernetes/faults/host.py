@@ -33,6 +33,7 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, LinkController, NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node, list_secrets
+from splitbrain.harness.core.util.deadlines import finish_all
 
 SERVICE_NETWORK = "service of "  # and the node's name: no two nodes share such a network, so its addresses are not probed
 MAX_ATTACH_ATTEMPTS, ATTACH_RETRY_S = 5, 2.0
@@ -80,9 +81,7 @@ class PodHost:
         self._spawn(self._tracker.watch.run())
         members = self._tracker.members
         # Wait for all of them even if one fails, so that `down` finds every pod.
-        for result in await asyncio.gather(*map(self.open_agent, {each.pod.machine for each in members.values()}), return_exceptions=True):
-            if isinstance(result, BaseException):
-                raise result
+        await finish_all(map(self.open_agent, {each.pod.machine for each in members.values()}))
         relay = self._relay = PodRelay(self._locate)
         one_per_machine = {member.pod.machine: name for name, member in members.items() if ports.get(name)}
         _, *connected = await asyncio.gather(self.plane.open(), *map(relay.connect, one_per_machine.values()))
