@@ -1,4 +1,4 @@
-"""The project's own lint rules: no import cycles, the length of files and functions, and module docstrings.
+"""The project's own lint rules: no import cycles, no probing for members, the length of files and functions, and module docstrings.
 
 `./dev lint` calls this. The layers of packages are checked by import-linter, from pyproject.toml.
 """
@@ -32,6 +32,11 @@ IMPORT_BY_NAME = ("checkers/__init__.py", "checkers/objects/models/__init__.py",
 HIDDEN_IMPORT = re.compile(r'\b(import_module|__import__)\((?!"numpy")')
 ARRAYS_IMPORT = re.compile(r'\btake_(?:sample|excerpt)\("(\w+)"')  # checkers/samples.py then imports that package's `arrays`
 FORBIDDEN = re.compile(r"\b(TODO|FIXME|XXX)\b|(^|[^A-Za-z0-9_.])/(work|farm)/")
+# A cluster, fault, target or the like, recognized by the end of the expression that names it, such as `self._host` or `faults[kind]`.
+PROBE = re.compile(
+    r'\b(?:getattr|hasattr)\(\s*[\w.]*(?:cluster|host|links|plane|backend|site|node|target|(?<!de)fault)(?:_class|s\[.*?\])?,\s*"(\w+)"'
+)
+ALLOWED_PROBES = {("harness/store/runs.py", "name")}  # a target's name has no default
 
 
 def find_problems(path: Path) -> list[str]:
@@ -57,6 +62,10 @@ def find_problems(path: Path) -> list[str]:
             found.append(f"{where}:{number}: left open, or a path of one machine: {line.strip()[:80]}")
         if where.parts[0] == "checkers" and str(where) not in IMPORT_BY_NAME and HIDDEN_IMPORT.search(line):
             found.append(f"{where}:{number}: use an import statement, so that cycles are found")
+    for probe in PROBE.finditer(text) if where.parts[0] in PACKAGES else ():
+        if (str(where), probe[1]) not in ALLOWED_PROBES:
+            number = text.count("\n", 0, probe.start()) + 1
+            found.append(f"{where}:{number}: declare {probe[1]} in its protocol, with a default (harness/core/protocols/optional.py)")
     if where.parts[0] == "nemeses" and re.search(LABELS["fault"][0], text):
         missing = [label for label in LABELS["fault"][1] if f"\n{label} " not in opening]
         if missing:

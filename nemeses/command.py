@@ -125,10 +125,9 @@ def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -
     port = node_port = own_node.port("client", default_port)
     if beside:
         port = cluster.endpoint(own_node, node_port)[1]
-    container_name = getattr(cluster, "container", None)
     return {
         "SPLITBRAIN_NODE": name,
-        "SPLITBRAIN_NAME": container_name(name) if container_name is not None else own_node.label or name,
+        "SPLITBRAIN_NAME": cluster.container(name) or own_node.label or name,
         "SPLITBRAIN_ADDRESS": address(own_node),
         "SPLITBRAIN_PORT": str(port or ""),
         "SPLITBRAIN_NODES": " ".join(node.name for node in cluster.nodes),

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, get_affected_nodes, select_active
-from splitbrain.harness.core.registry import find, is_registered
+from splitbrain.harness.core.protocols.fault import Fault, load_fault_class
+from splitbrain.harness.core.registry import is_registered
 from splitbrain.harness.core.verdict import ROLE, SERVING, Downtime
 from splitbrain.harness.history.history import History
 
@@ -160,15 +161,15 @@ def _list_down_events(intervals: Sequence[FaultInterval]) -> list[tuple[int, boo
 def _list_simultaneous_groups(fault: FaultInterval, affected: Collection[str]) -> list[frozenset[str]]:
     """Return the sets of nodes that a restart had down together: one set of all, or single nodes if it was rolling."""
     params = fault.value.get("params") if isinstance(fault.value, dict) else None
-    is_rolling = getattr(_find_fault_class(fault.kind), "in_turn", None)
-    return [frozenset({node}) for node in affected] if is_rolling is not None and is_rolling(params or {}) else [frozenset(affected)]
+    is_rolling = (cls := _find_fault_class(fault.kind)) is not None and cls.in_turn(params or {})
+    return [frozenset({node}) for node in affected] if is_rolling else [frozenset(affected)]
 
 
 def _get_effect(fault: FaultInterval) -> str:
-    return getattr(_find_fault_class(fault.kind), "effect", "")
+    return cls.effect if (cls := _find_fault_class(fault.kind)) is not None else ""
 
 
 @cache
-def _find_fault_class(kind: str) -> Any:
+def _find_fault_class(kind: str) -> type[Fault] | None:
     """Return the registered fault class, or None for one from a user's file."""
-    return find("faults", kind) if is_registered("faults", kind) else None
+    return load_fault_class(kind) if is_registered("faults", kind) else None

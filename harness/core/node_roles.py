@@ -10,20 +10,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults
 from splitbrain.harness.core.protocols.target import Node, Target
 
 
-def get_non_target_nodes(cluster: Cluster) -> Mapping[str, str]:
+def get_non_target_nodes(cluster: ClusterDefaults) -> Mapping[str, str]:
     """Return the nodes that do not run the target, each with the reason."""
-    reasons: Mapping[str, str] = getattr(cluster, "apart", {})
-    return reasons
+    return cluster.apart
 
 
 def find_other_services(cluster: Cluster) -> dict[str, bool]:
     """Return each compose service of which no container runs the target -> whether random faults may stop it."""
     own = {node.role for node in cluster.nodes if node.name not in get_non_target_nodes(cluster)}
-    return {node.role: node.role not in getattr(cluster, "fragile", ()) for node in cluster.nodes if node.role not in own}
+    return {node.role: node.role not in cluster.fragile for node in cluster.nodes if node.role not in own}
 
 
 def list_serving_nodes(target: Target, cluster: Cluster) -> list[str]:
@@ -40,13 +39,13 @@ def list_data_nodes(cluster: Cluster) -> list[str]:
     ]
 
 
-def make_target_site(cluster: Cluster) -> Any:
+def make_target_site(cluster: ClusterDefaults) -> Any:
     """Return the cluster as a `Site` (a target's view of it) that has only the target's nodes."""
     return _TargetSite(cluster) if get_non_target_nodes(cluster) else cluster
 
 
 class _TargetSite:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Any) -> None:
         self._cluster = cluster
 
     def __getattr__(self, name: str) -> Any:

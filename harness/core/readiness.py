@@ -111,7 +111,7 @@ def _start_ready_timeout(target: Target) -> Deadline:
 
 
 def _has_default_timeout(target: Target) -> bool:
-    option = getattr(target, "options", {}).get("ready_timeout", BASE_OPTIONS["ready_timeout"])
+    option = target.options.get("ready_timeout", BASE_OPTIONS["ready_timeout"])
     return bool(target.opt.get("ready_timeout") == option.default)
 
 

@@ -145,8 +145,8 @@ class HistoryRun:
             from splitbrain.harness.clusters.url.session import remove_data_or_warn
 
             asyncio.run(remove_data_or_warn(self.setup.target, run_id))
-        elif (heal_run := getattr(self.setup.cluster, "heal_run", None)) is not None:
-            heal_run(run_id, say)
+        else:
+            self.setup.cluster.heal_run(run_id, say)
 
     def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
         from splitbrain.harness.check.case import Budget, CheckRequest, read_case

@@ -84,7 +84,7 @@ class LoadDriver:
         self.serving, self.threads = workload.context.nodes, workload.context.concurrency
         failovers_s = 2 * setup.failover_s if self.plan.nemesis or self.plan.schedule else 0.0  # a run without faults causes none
         self.settle_s = max(3.0, failovers_s, self.target.settle_s)
-        self.fixed_load: bool = getattr(self.target, "fixed_load", False)  # the load is the user's choice, and ends at the time limit
+        self.fixed_load = self.target.fixed_load  # the load is the user's choice, and ends at the time limit
         self.conditions = workload.conditions()
         self.backends: list[str] = []  # nodes without clients that the clients' nodes connect to
         self.stop_load = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
@@ -309,11 +309,11 @@ class LoadDriver:
 
     async def _find_backends(self, after_s: float) -> None:
         """Once the load has made its connections, find the services behind the clients' nodes, so that faults choose them too."""
-        if not get_non_target_nodes(self.cluster) or not self.driver.lines or (find := getattr(self.cluster, "backends", None)) is None:
+        if not get_non_target_nodes(self.cluster) or not self.driver.lines:
             return
         await asyncio.sleep(after_s)
         with contextlib.suppress(SplitbrainError):  # on failure they stay listed as left out
-            self.backends = await find()
+            self.backends = list(await self.cluster.backends())
         if self.backends:
             self.events.emit("backends", {"nodes": self.backends})
 

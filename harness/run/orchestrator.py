@@ -108,7 +108,7 @@ class _Orchestrator:
         try:
             async with self.view.display():
                 await self._run_phases()
-            if self.plan.keep and not self.interrupted and getattr(self.cluster, "holds", False):
+            if self.plan.keep and not self.interrupted and self.cluster.holds:
                 await self._hold()
         except LostError as error:
             self.events.emit("lost", {"says": error.seen})
@@ -237,14 +237,14 @@ class _Orchestrator:
             await self._run_with_deadline(UP_LIMIT_S, cluster.start(names), "the services did not start")
             await self._run_with_deadline(ready_s, retry_hook(target, "form_cluster", cluster, folder), "the nodes did not join")
         else:
-            self._set_cluster_attribute("needs_tidying", False)  # a clean-up is a write too, and there is nothing to remove yet
+            cluster.needs_tidying = False  # a clean-up is a write too, and there is nothing to remove yet
             await self._preflight()
         await self._run_with_deadline(ready_s, await_ready(target, cluster, self.access, folder), "the nodes did not become ready")
         if self.plan.attach:
             if not self.plan.admission.inspected:
                 await self._run_with_deadline(UP_LIMIT_S, self._admit(), "the system did not answer")
             check_fit(target, self.setup.workload, self.setup.options)  # the survey may have shown that the system lacks a capability
-            self._set_cluster_attribute("needs_tidying", not self.plan.keep_data)
+            cluster.needs_tidying = not self.plan.keep_data
         await self._run_with_deadline(ready_s, retry_hook(target, "set_up", cluster, folder), "the run was not set up")
 
     async def _preflight(self) -> None:
@@ -257,11 +257,6 @@ class _Orchestrator:
         """Apply the preflight check that the command could not: the system was not ready then, or only this cluster reaches it."""
         clients, admission = self.plan.threads(len(serving_nodes(self.target, self.cluster))), self.plan.admission
         await admit_ready_system(self.target, make_target_site(self.cluster), clients, admission.confirmed, admission.warned)
-
-    def _set_cluster_attribute(self, name: str, value: Any) -> None:
-        """Set an attribute of the cluster, if it has it. Only clusters that attach to a running system do."""
-        if hasattr(self.cluster, name):
-            setattr(self.cluster, name, value)
 
     async def _run_directed(self, names: Sequence[str], workload: Workload) -> None:
         from splitbrain.harness.run.step_runner import StepRunner
@@ -307,8 +302,7 @@ class _Orchestrator:
                 await retry_hook(self.target, "form_cluster", self.cluster, self.folder)
         unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
         self.not_recovered = [entry["node"] for entry in unrecovered]
-        if (retire := getattr(self.cluster, "retire", None)) is not None:
-            retire(self.not_recovered)
+        self.cluster.retire(self.not_recovered)
         return unrecovered
 
     async def _record_serving_nodes(self) -> None:
@@ -317,7 +311,7 @@ class _Orchestrator:
             down = self.not_recovered
             with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
                 down = await find_still_down(self.target, self.cluster, self.access, down)
-            self._set_cluster_attribute("serves", {node.name: node.name not in down for node in make_target_site(self.cluster).nodes})
+            self.cluster.serves = {node.name: node.name not in down for node in make_target_site(self.cluster).nodes}
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""
@@ -355,7 +349,7 @@ class _Orchestrator:
             outcome = "the pods are left as they were"
         if self.plan.urls:
             outcome = "the run's data is kept" if self.plan.keep_data else "whatever the run wrote is removed"
-        if keep and not is_attached and not getattr(self.cluster, "holds", False):
+        if keep and not is_attached and not self.cluster.holds:
             outcome = "the cluster stays up because of --keep"
         await self._record_serving_nodes()
         deadline = Deadline(DOWN_LIMIT_S)

@@ -61,7 +61,7 @@ class Setup(NamedTuple):
 
     def has_elections(self, members: int) -> bool:
         """Return whether a failover is possible among this many nodes that hold data."""
-        return members > 1 and bool(getattr(self.target, "elections", True))
+        return members > 1 and self.target.elections
 
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
         """Return the driver of the plan's faults for these nodes. Raise UsageError for an impossible fault.
@@ -72,8 +72,8 @@ class Setup(NamedTuple):
         request = ScheduleRequest(
             self.failover_s, plan.time_limit, plan.interval, plan.seed, plan.nemesis, plan.schedule, own=plan.own_faults
         )
-        if not plan.schedule and (sample_faults := getattr(self.target, "draw_faults", None)) is not None:
-            lines, nemesis = sample_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
+        if not plan.schedule:
+            lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)
         known.setdefault("elections", self.has_elections(len(nodes)))
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
@@ -176,9 +176,9 @@ def check_points_supported(plan: Plan, cluster: type[Cluster]) -> None:
             "crash points need nodes that the run starts: a running system could never remove their seccomp filter, and would break",
             way_out='let the run start the nodes, or place the faults by time: at = "5s"',
         )
-    if not getattr(cluster, "traces_calls", False):
+    if not cluster.traces_calls:
         raise UsageError(f"the {plan.cluster} cluster cannot trace system calls, which crash points need", way_out="--cluster local")
-    if plan.keep and not getattr(cluster, "holds", False):
+    if plan.keep and not cluster.holds:
         raise UsageError("containers whose system calls are traced end with the run, so they cannot be kept", way_out="omit --keep")
 
 

@@ -22,7 +22,8 @@ from splitbrain.harness.core.protocols.capabilities import (
     missing,
     own_name,
 )
-from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
@@ -148,5 +149,6 @@ def _has_capability(client: type, capability: type) -> bool:
 
 def load_cluster_class(name: str) -> type[Cluster]:
     """Return the cluster's class, given its registered name, or that of a run by URL."""
-    cls: type[Cluster] = find("clusters", "splitbrain.harness.clusters.url.cluster:UrlCluster" if name == URL_CLUSTER else name)
+    found = find("clusters", "splitbrain.harness.clusters.url.cluster:UrlCluster" if name == URL_CLUSTER else name)
+    cls: type[Cluster] = with_defaults(found, ClusterDefaults)
     return cls

@@ -17,11 +17,11 @@ from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.conditions import FaultCondition
-from splitbrain.harness.core.protocols.fault import Fault, View
+from splitbrain.harness.core.protocols.fault import Fault, View, load_fault_class
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.registry import list_registered
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
@@ -50,7 +50,7 @@ class ScheduleDriver:
         self.seed, self.time_limit_s, self.nodes = request.seed, request.time_limit_s, cluster.nodes
         nemesis = [name for name in request.nemesis if name not in DEFAULT_MIX_NAMES]
         own = request.own if request.schedule else ()
-        instances = {name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *own, *nemesis])}
+        instances = {name: load_fault_class(name)() for name in dict.fromkeys([*list_registered("faults"), *own, *nemesis])}
         self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
         fault_names = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         path = schedule_path(request.schedule) if request.schedule else None
@@ -96,7 +96,7 @@ class ScheduleDriver:
     def effects(self) -> frozenset[str]:
         """The effects that the schedule's faults need. Some must be known before the cluster is created."""
         effects = frozenset(self.faults[kind].effect for kind in self.asked)
-        effects |= {need for line in self.lines for need in getattr(self.faults[line.fault], "needs", lambda _: ())(line.params)}
+        effects |= {need for line in self.lines for need in self.faults[line.fault].needs(line.params)}
         calls = [*self.recorded_calls, *(call for line in self.lines if line.point for call in line.point.point.calls)]
         calls += SYNC_CALLS if FAILED_CALL_EFFECT in effects and not self.recorded_calls else ()
         return effects | list_point_effects(calls, bool(self.recorded_calls)) if calls else effects
@@ -127,7 +127,7 @@ class ScheduleDriver:
             if target is not None and (len(self.nodes) > 1 or fault.effect != "links"):
                 options = get_options(fault)
                 params = {key: value for key, value in injection.params.items() if value != options[key].default}
-                injections.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
+                injections.append({"fault": line.fault, "target": target, **params, "instant": fault.instant})
         return injections
 
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
@@ -137,7 +137,7 @@ class ScheduleDriver:
     @property
     def provokes(self) -> dict[str, list[FaultCondition]]:
         """For each fault of the schedule, the conditions that it is meant to provoke."""
-        return {kind: list(getattr(self.faults[kind], "provokes", ())) for kind in self.asked}
+        return {kind: list(self.faults[kind].provokes) for kind in self.asked}
 
     def facts(self) -> set[tuple[str, Any]]:
         """Return the facts that the run must poll and pass to the generator: ("ready", node) or ("primary-changed", "")."""
@@ -158,7 +158,7 @@ class ScheduleDriver:
 
     def generator(self, start_ns: int, end_ns: int) -> Any:
         """Return the generator of the schedule's operations for the fault phase (in nanoseconds since the run's start)."""
-        instant = frozenset(name for name, fault in self.faults.items() if getattr(fault, "instant", False))
+        instant = frozenset(name for name, fault in self.faults.items() if fault.instant)
         return schedule_generator(self.lines, instant, start_ns, end_ns)
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:

@@ -64,8 +64,8 @@ def serialize_faults(lines: Sequence[Line], faults: Mapping[str, Fault], time_li
 
     Faults marked `long` are meant to overlap others, and stay as they are.
     """
-    long_lines = [line for line in lines if getattr(faults[line.fault], "long", False)]
-    short_lines = [line for line in lines if not getattr(faults[line.fault], "long", False)]
+    long_lines = [line for line in lines if faults[line.fault].long]
+    short_lines = [line for line in lines if not faults[line.fault].long]
     if len({line.fault for line in short_lines}) < 2:
         return list(lines)
     occurrences: Counter[str] = Counter()
@@ -98,12 +98,8 @@ def _lines_for_fault(
         target, params = fault.draw(rng, nodes, failover_s)
         # A fault must not overlap itself, so leave a gap before its next start.
         max_duration = min(0.75 * spacing, limit_s - start_s)
-        length = (
-            max(MIN_DURATION_S, rng.uniform(0.5, 1.0) * max_duration)
-            if getattr(fault, "long", False)
-            else _sample_duration(rng, failover_s)
-        )
-        duration = None if getattr(fault, "instant", False) else round(min(max_duration, length), 3)
+        length = max(MIN_DURATION_S, rng.uniform(0.5, 1.0) * max_duration) if fault.long else _sample_duration(rng, failover_s)
+        duration = None if fault.instant else round(min(max_duration, length), 3)
         lines.append(Line(fault.name, (round(start_s, 3),), target, parse_parameters(fault, params, "drawn", failover_s), duration))
         start_s += spacing * rng.uniform(0.8, 1.2)
     return lines

@@ -171,7 +171,7 @@ def _parse_point(
 ) -> PointCondition:
     """Parse the condition for a crash point, with the nodes, line and time that it names."""
     point, on, since, within = split_point(text, location)
-    if (failing := getattr(fault, "fails", ())) and (point.moment != "before" or not set(point.pattern.calls) <= set(failing)):
+    if (failing := fault.fails) and (point.moment != "before" or not set(point.pattern.calls) <= set(failing)):
         raise UsageError(f"{location}: {fault.name} needs a point before a write or a sync", way_out='when = "before sync"')
     condition = PointCondition(point, node_selectors.canonicalize_selector(on, context.known, line_indexes))
     node_selectors.check_selector(condition.on, context.nodes, location, line_indexes, context.known)

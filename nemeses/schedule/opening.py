@@ -32,6 +32,6 @@ def choose_opening(faults: Iterable[Fault]) -> Fault | None:
 
     Prefer the first fault during which a failover is required to happen (`Failover.own`). Otherwise take the first that provokes one.
     """
-    goals = [(goal.own, fault) for fault in faults for goal in getattr(fault, "provokes", ()) if isinstance(goal, Failover)]
-    lasting = [(own, fault) for own, fault in goals if not getattr(fault, "instant", False)]
+    goals = [(goal.own, fault) for fault in faults for goal in fault.provokes if isinstance(goal, Failover)]
+    lasting = [(own, fault) for own, fault in goals if not fault.instant]
     return max(lasting, key=lambda each: each[0])[1] if lasting else None

@@ -68,14 +68,14 @@ def canonicalize_parameter(key: str, value: Any, node_aliases: Sequence[Aliases]
 
 def works_without_selector(fault: Fault) -> bool:
     """Return True if the fault works without a selector, by affecting all nodes or those in its pairs or shape."""
-    return "pairs" in get_options(fault) or bool(getattr(fault, "everywhere", False))
+    return "pairs" in get_options(fault) or fault.everywhere
 
 
 def check_selection(fault: Fault, given: Mapping[str, Any], target: Any, location: str) -> None:
     """Raise UsageError if a line would affect no node, or if both its shape and its selector choose the nodes."""
     if target == "" and not works_without_selector(fault):
         raise UsageError(f"{location}: target is empty, so {fault.name} would affect no node", way_out='target = "one", "all", "n2", ...')
-    if target and given.get("shape") in getattr(fault, "sides", ()):
+    if target and given.get("shape") in fault.sides:
         hint = 'remove target, or use shape = "split" to isolate the target'
         raise UsageError(
             f"{location}: shape = {given['shape']!r} already selects the nodes to isolate, so it cannot be combined with target",
@@ -87,7 +87,7 @@ def combination_error(fault: Fault, params: Mapping[str, Any]) -> str:
     """Return the fault's objection to this combination of values, or "" if it has none or some values are still random."""
     if any(isinstance(value, ValueRange | OneOf) for value in params.values()):
         return ""
-    return str(getattr(fault, "nonsense", lambda _: "")(params))
+    return fault.nonsense(params)
 
 
 def _parse_value(option: Option, name: str, given: Any, location: str, failover_s: float) -> Any:
@@ -118,7 +118,7 @@ def _check_pairs(fault: Fault, value: Any, location: str, nodes: Sequence[str]) 
     pairs = value if isinstance(value, list | tuple) else [value]
     if not all(isinstance(pair, list | tuple) and len(pair) == 2 and all(isinstance(end, str) for end in pair) for pair in pairs):
         raise UsageError(f"{location}: pairs = {value!r} is not a list of pairs", way_out='pairs = [["n1", "n2"], ["n2", "n1"]]')
-    if involves_clients(pairs) and not getattr(fault, "of_clients", False):
+    if involves_clients(pairs) and not fault.of_clients:
         raise UsageError(
             f"{location}: {fault.name} affects only links between nodes, not client links",
             way_out='use the fault "clients" to partition clients from nodes',

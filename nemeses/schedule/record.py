@@ -71,7 +71,7 @@ def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) 
         "target": completion.value.get("nodes") or completion.value.get("target") or "",
     }
     # Replace a shape by the exact pairs that it blocked. A delay or reset of the clients' links, in a run by URL, follows from its target.
-    if (pairs := completion.value.get("pairs")) and (getattr(fault, "of_clients", False) or not involves_clients(pairs)):
+    if (pairs := completion.value.get("pairs")) and (fault.of_clients or not involves_clients(pairs)):
         exact = {"pairs": [list(pair) for pair in pairs]}
         params = {"shape": "custom", **exact} if "shape" in options else {**params, **exact}
     if point := completion.value.get("point"):  # the same call of the same node, instead of the same time

@@ -26,7 +26,7 @@ def generate_service_lines(
     `services` maps a name to whether the service may be stopped.
     """
     rng = Random(f"{seed} services")
-    usable = [each for each in faults if each.effect.partition(":")[0] in SERVICE_EFFECTS and not getattr(each, "instant", False)]
+    usable = [each for each in faults if each.effect.partition(":")[0] in SERVICE_EFFECTS and not each.instant]
     rng.shuffle(usable)
     suitable = {name: [each for each in usable if may_stop or each.effect != "process"] for name, may_stop in services.items()}
     if not (names := [name for name, kinds in suitable.items() if kinds]):

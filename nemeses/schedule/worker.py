@@ -100,7 +100,7 @@ class NemesisWorker:
         if outcome.result in ("skipped", "failed"):
             self.active_faults.pop(op.index, None)
         value = {**request, **_affected(targets, outcome.evidence)}
-        if getattr(fault, "instant", False) and outcome.result == "injected":
+        if fault.instant and outcome.result == "injected":
             self.active_faults.pop(op.index, None)
             value["over"] = True  # already complete, so no heal follows
         if request.get("name") and outcome.result == "injected":

@@ -40,7 +40,7 @@ def affected_pairs(targets: Sequence[str], params: Mapping[str, Any], nodes: Seq
 
 def select_links(targets: Sequence[str], params: Mapping[str, Any], view: View) -> list[partition_shapes.Pair]:
     """Return the affected pairs. In a run by URL these are the links between the selected nodes and the clients."""
-    if not getattr(view.cluster, "client_links", False) or params["pairs"]:
+    if view.cluster is None or not view.cluster.client_links or params["pairs"]:
         return affected_pairs(targets, params, view.nodes)
     chosen = list(targets) or list(view.nodes)
     requests, answers = partition_shapes.one_way([ALL_CLIENTS], chosen), partition_shapes.one_way(chosen, [ALL_CLIENTS])

@@ -15,7 +15,8 @@ from typing import Any
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, PlaneDefaults
+from splitbrain.harness.core.protocols.optional import with_defaults
 
 TOTAL_TIMEOUT_S = 50.0  # for all nodes together, because an operation times out after a minute
 MIN_STEP_TIMEOUT_S = 1.0
@@ -29,10 +30,8 @@ NodeChange = Callable[[str], Awaitable[None]]
 
 async def delete_pods(plane: FaultPlane, nodes: Sequence[str], grace_s: float) -> Evidence:
     """Delete the nodes' pods and wait for their replacements. Raise Unsupported unless the nodes are pods."""
-    delete: Callable[[Sequence[str], float], Awaitable[Evidence]] | None = getattr(plane, "delete", None)
-    if delete is None:
-        raise Unsupported("only the pods of a Kubernetes cluster can be deleted")
-    return await delete(nodes, grace_s)
+    pods: PlaneDefaults = with_defaults(plane, PlaneDefaults)
+    return await pods.delete(nodes, grace_s)
 
 
 async def restart_in_turn(

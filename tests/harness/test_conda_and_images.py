@@ -82,7 +82,7 @@ async def set_up_after(errors, tmp_path, monkeypatch, limit_s=30.0):
     monkeypatch.setattr(readiness, "RETRY_INTERVAL_S", 0.001)
     target = Slow({"ready_timeout": limit_s})
     target.errors = errors
-    await readiness.retry_hook(target, "set_up", SimpleNamespace(nodes=[]), tmp_path)
+    await readiness.retry_hook(target, "set_up", SimpleNamespace(nodes=[], apart={}), tmp_path)
 
 
 async def test_a_blocking_hook_is_repeated_until_it_succeeds(tmp_path, monkeypatch):

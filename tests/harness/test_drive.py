@@ -9,7 +9,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Register
-from splitbrain.harness.core.protocols.cluster import Status
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Status
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
@@ -69,7 +69,7 @@ class ReadWorkload(Workload):
         return client.read()
 
 
-class FakeCluster:
+class FakeCluster(ClusterDefaults):
     def __init__(self, plane):
         self.nodes, self.plane = [Node("n1", 0)], plane
 

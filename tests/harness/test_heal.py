@@ -39,7 +39,7 @@ def healed(monkeypatch, tmp_path):
 
     docker = SimpleNamespace(heal_leftovers=make("docker"), list_live_runs=lambda: ["run f5adc3"])
     monkeypatch.setattr(heal_command, "list_registered", lambda group: ["docker"])
-    monkeypatch.setattr(heal_command, "find", lambda group, name: docker)
+    monkeypatch.setattr(heal_command, "load_cluster_class", lambda name: docker)
     monkeypatch.setattr(ssh_leftovers, "heal_hosts", make("ssh"))
     monkeypatch.setattr(maintenance, "heal_namespace", make("pods"))
     monkeypatch.setattr(records, "list_state_folders", lambda: [tmp_path / "state"])

@@ -7,6 +7,8 @@ import pytest
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes, select_links, select_networks
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.cluster import HostDefaults
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Node
 
 ON_HOST = "it uses the network of its host"
@@ -98,4 +100,4 @@ def test_dependent_containers_are_found():
     assert dependent_nodes(host, ["n1", "n2"]) == {"n3": whys["n3"]} and dependent_nodes(host, ["n3"]) == {}
     with pytest.raises(Unsupported, match=r"probe would also be stopped \(it shares the network namespace of db\), but it is not a node"):
         dependent_nodes(host, ["n4"])
-    assert dependent_nodes(SimpleNamespace(), ["n1"]) == {}
+    assert dependent_nodes(with_defaults(SimpleNamespace(), HostDefaults), ["n1"]) == {}

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.cluster import Status
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Status
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run import orchestrator
@@ -24,7 +24,7 @@ class NeverReady(Target):
         return "refused"
 
 
-class Cluster:
+class Cluster(ClusterDefaults):
     """A fake cluster. `ends` is an exception for `down` to raise, or the seconds that it takes."""
 
     keeps, ends = True, None

@@ -30,7 +30,7 @@ def test_stuck_probe_does_not_hide_recovery(back_s, slowdown, timeout_s, lost, m
             if time.monotonic() < back:
                 await asyncio.Event().wait()  # this probe never returns
 
-        target = SimpleNamespace(opt={"ready_timeout": timeout_s}, ready=ready)
+        target = SimpleNamespace(options={}, opt={"ready_timeout": timeout_s}, ready=ready)
         events = SimpleNamespace(emit=lambda kind, fields: reported.append(fields["node"]))
         await readiness.await_recovery(target, SimpleNamespace(nodes=[node]), lambda name: SimpleNamespace(node=node), events)
 
@@ -52,7 +52,7 @@ def test_a_longer_timeout_is_not_suggested_if_it_cannot_help(answer, status, say
     async def get_status(name):
         return status
 
-    target, cluster = SimpleNamespace(opt={"ready_timeout": 5}, ready=ready), SimpleNamespace(nodes=[node], status=get_status)
+    target, cluster = SimpleNamespace(options={}, opt={"ready_timeout": 5}, ready=ready), SimpleNamespace(nodes=[node], status=get_status)
     with pytest.raises(SetupError, match=says) as refused:
         virtual_time.run(lambda: readiness.await_ready(target, cluster, lambda name: SimpleNamespace(node=node), tmp_path))
     assert "ready_timeout" not in str(refused.value)

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.nemeses import membership
@@ -61,7 +62,7 @@ class Db(Target):
         return copy.copy(runs)
 
 
-class FakeCluster:
+class FakeCluster(ClusterDefaults):
     """A fake that acts as both cluster and fault backend."""
 
     def __init__(self, version="1"):

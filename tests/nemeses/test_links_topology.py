@@ -154,7 +154,7 @@ async def test_fault_on_hosts_whose_addresses_could_not_be_followed_is_not_verif
 
 
 async def test_way_around_the_relays_that_appears_during_a_fault_is_reported(monkeypatch):
-    links = SimpleNamespace(mechanism="relays", find_bypasses=mock.AsyncMock(return_value={LINK: "a direct connection"}))
+    links = SimpleNamespace(mechanism="relays", lossy=False, find_bypasses=mock.AsyncMock(return_value={LINK: "a direct connection"}))
     relays = RelayPartitions(links, mock.AsyncMock())
     relays._partitions["1"] = SimpleNamespace(pairs=[LINK])
     monkeypatch.setattr(relays, "_undo", mock.AsyncMock(return_value={"exercised": True, "in_place": True}))

@@ -18,8 +18,9 @@ from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
 from splitbrain.harness.clusters.url.session import describe_dead_run
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Say, Ssh
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.store.resolve import load_cluster_class
 
 Heal = Callable[[bool, Say], tuple[int, int]]  # (also live runs, print) -> the counts (removed, failed)
 LIVE_RUN_LINE = re.compile(r"in progress|still running")  # in the line by which a place names a run that it skipped
@@ -86,8 +87,8 @@ def _choose_places(ssh: Ssh, pods: Attach) -> dict[str, Heal]:
 
 
 def _heal_cluster(name: str, everyone: bool, say: Say) -> tuple[int, int]:
-    cluster = find("clusters", name)
-    counts: tuple[int, int] = cluster.heal_leftovers(everyone, say)
-    for run in () if everyone else getattr(cluster, "list_live_runs", list)():
+    cluster = load_cluster_class(name)
+    counts = cluster.heal_leftovers(everyone, say)
+    for run in () if everyone else cluster.list_live_runs():
         say(escape_line(f"{name}: kept {run}, which is in progress; --all ends it too"))
     return counts

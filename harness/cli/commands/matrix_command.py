@@ -15,6 +15,7 @@ from splitbrain.harness.cli.commands.resumable import Series, print_cells
 from splitbrain.harness.cli.options import check_seed
 from splitbrain.harness.compiled.parallel import count_cores
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, UsageError
+from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments.batch import count_parallel_runs
 from splitbrain.harness.experiments.matrix import SIDES, SINGLE_RUN_SIDES, Row, read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, measure_side, read_measurements, replace
@@ -49,10 +50,8 @@ def matrix_command(
     Return 0 if all results are as expected, 1 if some are not, 2 if some have no verdict or are not a fair comparison, and 130 if
     interrupted.
     """
-    from splitbrain.harness.core.registry import find
-
-    target_class = find("targets", target)
-    folder = getattr(target_class, "matrix", None)
+    target_class = load_target_class(target)
+    folder = target_class.matrix
     if folder is None:
         raise UsageError(f"target {target} has no patterns to switch", way_out="splitbrain matrix quorum_store")
     requested_sides = [side.strip() for side in sides.split(",")]

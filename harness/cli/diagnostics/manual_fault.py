@@ -110,7 +110,7 @@ class ManualFault:
             try:
                 await self._await_setup_step(ATTACH_TIMEOUT_S, cluster.up(), "could not attach to the cluster")
                 self.result.nodes = self.view.names = {node.name: node.label or node.name for node in cluster.nodes}
-                self.result.left_out = {each.name: each.why for each in getattr(cluster, "left_out", ())}
+                self.result.left_out = {each.name: each.why for each in cluster.left_out}
                 await self._inject_and_heal(cluster)
             except LostError as error:
                 self.result.why = error.seen
@@ -160,9 +160,9 @@ class ManualFault:
         names = [node.name for node in cluster.nodes]
         aliases = [each._replace(name=self.result.nodes[each.key]) for each in list_node_aliases(cluster.nodes)]
         if self.requested_nodes:
-            self.line["target"] = _resolve_node_names(self.requested_nodes, aliases, getattr(cluster, "left_out", ()))
+            self.line["target"] = _resolve_node_names(self.requested_nodes, aliases, cluster.left_out)
         for pair in self.line.get("pairs") or ():  # their format has been checked before
-            _resolve_node_names(pair, aliases, getattr(cluster, "left_out", ()))
+            _resolve_node_names(pair, aliases, cluster.left_out)
         request = ScheduleRequest(ASSUMED_FAILOVER_S, time_limit_s=1e6, seed=self.seed, lines=[{**self.line, "at": 0}])
         driver = find("schedules", "driver")(request, ScheduleCluster(names, known=aliases))
         kind = self.result.fault
@@ -183,7 +183,7 @@ class ManualFault:
         # the heal refers to it.
         planned = driver.lines[0].injection(0)
         value = {"line": 0, "target": planned.target, "params": dict(planned.params)}
-        instant = bool(getattr(driver.faults[kind], "instant", False))
+        instant = driver.faults[kind].instant
         began = time.monotonic()
         injection = asyncio.ensure_future(worker.invoke(Op(0, 0, "nemesis:0", INVOKE, kind, value)))
         self._record_injection(await self._await_injection(injection))

@@ -18,7 +18,6 @@ from typing import Any
 
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SplitbrainError, is_denied
-from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
@@ -53,12 +52,12 @@ def _describe(error: Exception) -> str:
     return f"{text}; only a user with more privileges can remove it" if is_denied(error) else text
 
 
-async def remove_run_data(target: Target, cluster_or_site: Any, run_id: str) -> tuple[int, str]:
-    """Remove the run's data through a cluster or a site of the target's nodes, retrying because a node may have just restarted.
+async def remove_run_data(target: Target, site: Any, run_id: str) -> tuple[int, str]:
+    """Remove the run's data through a site of the target's nodes, retrying because a node may have just restarted.
 
     A denied removal is not retried. Return how many items were removed, and why some may be left ("" if none are).
     """
-    site, deadline = make_target_site(cluster_or_site), time.monotonic() + scale_limit(REMOVE_TIMEOUT_S)
+    deadline = time.monotonic() + scale_limit(REMOVE_TIMEOUT_S)
     while True:
         try:
             return await asyncio.wait_for(

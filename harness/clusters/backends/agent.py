@@ -375,7 +375,7 @@ class AgentBackend(AgentSession):
         """Start the nodes that are down. On shared nodes try twice, since another harness may kill one in the meantime."""
         started = await self._start_now(nodes)
         failed = [node for node, report in started["nodes"].items() if not report["in_place"]]
-        if failed and getattr(self.host, "shared", False):
+        if failed and self.host.shared:
             await asyncio.sleep(START_RETRY_DELAY_S)
             started["nodes"].update((await self._start_now(failed))["nodes"])
         return {**started, "in_place": all(report["in_place"] for report in started["nodes"].values())}
@@ -383,7 +383,7 @@ class AgentBackend(AgentSession):
     async def _start_now(self, nodes: Sequence[str]) -> Evidence:
         """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
         await self._stopping.wait_for(nodes)
-        nodes = [node for node in nodes if node not in getattr(self.host, "finished", ())]  # do not start finished jobs again
+        nodes = [node for node in nodes if node not in self.host.finished]
         held_by_others = await self._other_harnesses.sync_down_nodes(self.held_down())
         was_running = {node: (await self.host.status(node)).running for node in nodes}
         # A node stays down while its disk is dead, or while another harness keeps it down.

@@ -18,8 +18,9 @@ from splitbrain.harness.clusters.backends.points import TracedNodes, restrict_ca
 from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as relay_mechanisms
 from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
+from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, HostDefaults, LinkDefaults, Say
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.util.deadlines import measure_slowdown
 
 
@@ -27,18 +28,19 @@ class AgentSession:
     """The base of `AgentBackend`. It holds the connection to the agent, and the state that must outlive the agent's replacement."""
 
     def __init__(self, host: AgentHost, emit: Emit, say: Say, timing: Mapping[str, float] | None, max_restarts: int) -> None:
-        self.host, self.emit, self.say, self.timing = host, emit, say, dict(timing or {})
+        self.host: AgentHost = with_defaults(host, HostDefaults)
+        self.emit, self.say, self.timing = emit, say, dict(timing or {})
         self.closing = False
         self.agent_pids: tuple[int, int] | None = None  # agent and watchdog, in their own pid namespace
         self._link = AgentLink()
         self.points = TracedNodes(host, emit)
-        self._relay = RelayPartitions(host.links, host.status) if host.links is not None else None
+        self._relay = RelayPartitions(with_defaults(host.links, LinkDefaults), host.status) if host.links is not None else None
         self._mechanisms: dict[str, Mechanism] = {}
         self._in_agent: dict[str, list[str]] = {}  # fault id -> its nodes, while the agent holds its effects
         self._lost: set[str] = set()  # faults that a watchdog healed because their agent died
         self._lapsed: dict[str, str] = {}  # fault id -> why it could not be renewed
         self._down: dict[str, KilledNodes] = {}
-        self._other_harnesses = OtherHarnesses(host, self._call)
+        self._other_harnesses = OtherHarnesses(self.host, self._call)
         self._restarts, self._max_restarts = 0, max_restarts
         self._lock = asyncio.Lock()  # one restart at a time
         self._watcher: asyncio.Task[None] | None = None
@@ -54,8 +56,8 @@ class AgentSession:
 
     async def _open(self, sweep: Mapping[str, Sequence[int]] | None = None) -> None:
         """Start an agent and ask it which effects work. `sweep` (node -> pids) lists the processes to clean up after a lost agent."""
-        link: AgentLink = getattr(self.host, "agent_link", AgentLink)()
-        host_settings = {name: getattr(self.host, name, None) for name in ("volumes", "record")}
+        link: AgentLink = self.host.agent_link() or AgentLink()
+        host_settings = {"volumes": self.host.volumes, "record": self.host.record}
         settings = {"links": self._relay is None, "slowdown": measure_slowdown(), **host_settings, **({"sweep": sweep} if sweep else {})}
         try:
             await link.start(self.host.agent_argv())
@@ -67,13 +69,12 @@ class AgentSession:
         self.agent_pids = (answer["pid"], answer["watchdog"])
         self._mechanisms = {effect: Mechanism(effect, **fields) for effect, fields in answer["mechanisms"].items()}
         # What the cluster and the relays know about their own abilities overrides the agent's answer.
-        unsupported: Mapping[str, str] = getattr(self.host, "lacks", {})
-        self._mechanisms.update({effect: Mechanism(effect, works=False, why=why) for effect, why in unsupported.items()})
+        self._mechanisms.update({effect: Mechanism(effect, works=False, why=why) for effect, why in self.host.lacks.items()})
         if self._relay is not None:
             self._mechanisms["links"] = Mechanism("links", self._relay.mechanism)
-            self._mechanisms.update(relay_mechanisms(self._relay.mechanism, getattr(self.host.links, "lossy", False)))
-        self._mechanisms |= {offer.effect: offer for offer in getattr(self.host, "offers", tuple)()}
-        self._mechanisms |= restrict_call_failures(self._mechanisms, getattr(self.host, "traces_calls", False))
+            self._mechanisms.update(relay_mechanisms(self._relay.mechanism, self._relay.lossy))
+        self._mechanisms |= {offer.effect: offer for offer in self.host.offers()}
+        self._mechanisms |= restrict_call_failures(self._mechanisms, self.host.traces_calls)
         self._watcher = asyncio.create_task(self._watch(self._link))
 
     async def close(self) -> None:

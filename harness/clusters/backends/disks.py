@@ -187,9 +187,9 @@ class DiskFaults:
                 "nodes": {node: {"pids": []} for node in down},
                 "why": f"no running process on {', '.join(down)}: already down",
             }
-        if describe_folders := getattr(self._backend.host, "whose", None):  # attached containers may write to files that belong to others
-            for node, folders in (await describe_folders(list(reachable))).items():
-                reachable[node]["whose"] = folders
+        # Attached containers may write to files that belong to others.
+        for node, folders in (await self._backend.host.whose(list(reachable))).items():
+            reachable[node]["whose"] = folders
         try:
             # The agent first only opens the files. Nothing is changed until every node has passed the checks.
             opened = (await self._backend.ask("disk_open", token=token, nodes=reachable, what=request))["nodes"]
@@ -236,8 +236,8 @@ class DiskFaults:
     async def _record_damage(self, files: Mapping[str, Sequence[str]]) -> None:
         """Record damaged files here, and with the cluster for `splitbrain heal` in case this process is killed."""
         self.damaged = merge_damaged_files([self.damaged, files])
-        if files and (note := getattr(self._backend.host, "note_damage", None)):
-            await note(files)
+        if files:
+            await self._backend.host.note_damage(files)
 
     async def _check_shared_files(
         self, token: str, opened: Mapping[str, Any], settings: Mapping[str, Any], all_nodes: Sequence[str]

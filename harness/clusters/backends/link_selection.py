@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.cluster import AgentHost
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
 
 Places = dict[str, dict[str, Any]]
@@ -81,10 +82,9 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
     )
 
 
-def dependent_nodes(host: Any, nodes: Sequence[str]) -> dict[str, str]:
+def dependent_nodes(host: AgentHost, nodes: Sequence[str]) -> dict[str, str]:
     """Return the other nodes that go down with these, with the reasons. Raise Unsupported if a container that is not a node would."""
-    find = getattr(host, "fall_with", None)  # only containers share namespaces
-    dependents, non_nodes = find(nodes) if find is not None else ({}, {})
+    dependents, non_nodes = host.fall_with(nodes)
     if non_nodes:
         reasons = "; ".join(f"{name} would also be stopped ({why}), but it is not a node" for name, why in non_nodes.items())
         raise Unsupported(f"{reasons}. Select it too (--service, --containers), so that both are stopped and restarted")

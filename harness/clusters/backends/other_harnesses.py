@@ -24,10 +24,10 @@ class OtherHarnesses:
 
     async def sync_down_nodes(self, held_down: Collection[str]) -> dict[str, str]:
         """Publish which nodes this harness keeps down. Return node -> a description of another harness that keeps it down."""
-        container: Callable[[str], str] | None = getattr(self._host, "container", None)
-        if container is None:
-            return {}
+        container = self._host.container
         node_of_container = {container(node.name): node.name for node in self._host.nodes}
+        if not any(node_of_container):
+            return {}
         answer: Mapping[str, Any] = {}
         with contextlib.suppress(AgentError, LostError, OSError):  # this must not prevent a kill or a start
             answer = await self._call("down", names=sorted(container(node) for node in held_down))

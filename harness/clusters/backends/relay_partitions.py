@@ -31,7 +31,7 @@ class RelayPartitions:
     """All partitions of one run in relay mode."""
 
     def __init__(self, links: LinkController, status: Callable[[str], Awaitable[Status]]) -> None:
-        self._links, self._status, self.mechanism = links, status, links.mechanism
+        self._links, self._status, self.mechanism, self.lossy = links, status, links.mechanism, links.lossy
         self._partitions: dict[str, _Partition] = {}
         self.shapes = RelayDegradations(links)
         self._bypassed: dict[str, str] = {}  # fault id -> how traffic could avoid it
@@ -71,7 +71,7 @@ class RelayPartitions:
 
     async def _start_watching(self, token: str, evidence: Evidence) -> Evidence:
         """Return the evidence, as not verified if the nodes have a way around the fault. Keep looking for one while it lasts."""
-        if not hasattr(self._links, "find_bypasses") or not evidence["in_place"]:
+        if not evidence["in_place"]:
             return evidence
         await self._note_bypasses()
         if self._watcher is None or self._watcher.done():
@@ -86,10 +86,11 @@ class RelayPartitions:
     async def _note_bypasses(self) -> None:
         faults = {token: each.pairs for token, each in self._partitions.items()} | {t: self.shapes.pairs(t) for t in self.shapes.tokens}
         pairs = sorted({pair for fault_pairs in faults.values() for pair in fault_pairs})
-        if not pairs or (find := getattr(self._links, "find_bypasses", None)) is None:
+        if not pairs:
             return
         try:
-            found = await find(pairs, {node: (await self._status(node)).pids for node in {node for pair in pairs for node in pair}})
+            pids = {node: (await self._status(node)).pids for node in {node for pair in pairs for node in pair}}
+            found = await self._links.find_bypasses(pairs, pids)
         except OSError as error:
             found = dict.fromkeys(pairs, f"the nodes' sockets could not be inspected: {error}")
         for token, fault_pairs in faults.items():
@@ -132,7 +133,7 @@ class RelayPartitions:
         silent = [pair for pair, arrived in zip(unblocked, arrivals, strict=True) if not arrived and not down & set(pair)]
         idle = [[pair["src"], pair["dst"]] for pair in reports if not pair["dropped"]]
         evidence: Evidence = {
-            "exercised": len(idle) < len(reports) or getattr(self._links, "silent", False),
+            "exercised": len(idle) < len(reports) or self._links.silent,
             "in_place": not silent,
             "pairs": reports,
             "idle": idle,

@@ -19,6 +19,7 @@ from concurrent.futures.thread import _worker
 from contextvars import ContextVar, copy_context
 from typing import Any
 
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node, Site
 
 Address = tuple[str, int]
@@ -44,7 +45,7 @@ def redirect_address(address: Any) -> Any:
     site = _site.get()
     if site is None or not isinstance(address, tuple) or not isinstance(address[0], str) or not isinstance(address[1], int):
         return address
-    if (redirect := getattr(site, "redirect", None)) is not None:  # the servers of URLs are told apart by host and port
+    if (redirect := with_defaults(site, SiteDefaults).redirect) is not None:  # the servers of URLs are told apart by host and port
         return (*relayed, *address[2:]) if (relayed := redirect(*address[:2])) else address
     matching_nodes = [node for node in site.nodes if address[0] in node_aliases(node, site)]
     return (*site.endpoint(matching_nodes[0], address[1]), *address[2:]) if len(matching_nodes) == 1 else address

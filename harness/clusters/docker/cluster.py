@@ -38,11 +38,12 @@ from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNames
 from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     ClusterSpec,
     Completed,
-    ExcludedContainer,
+    HostDefaults,
     LinkController,
     NodeLocation,
     Status,
@@ -55,7 +56,7 @@ T = TypeVar("T")
 THREADS, PENDING_STEPS_TIMEOUT_S = 32, 20.0
 
 
-class DockerCluster(DockerSite, DockerMaintenance):
+class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
     """The `Cluster`, `Site` and `AgentHost` of one run on one Docker Engine."""
 
     name: ClassVar[str] = "docker"
@@ -71,24 +72,14 @@ class DockerCluster(DockerSite, DockerMaintenance):
         self._pending: set[Future[Any]] = set()
         self._engine: Engine | None = None
         self._started = self._ending = self._ended = False
-        self.volumes: dict[str, Any] | None = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
+        self.volumes = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self.left_out: Sequence[ExcludedContainer] = ()
         self._shared_namespaces = NodeSharedNamespaces((), SharedNamespaces())
-        self.apart: Mapping[str, str] = {}  # nodes that are not members of the target -> the reason
-        self.fragile: set[str] = set()  # services outside the target that random faults must not stop
-        self.finished: set[str] = set()  # completed jobs, which are not started again
-        self.serves: dict[str, bool] = {}  # set by the run: whether each node that the target checked was serving at the end
-        self.needs_tidying = True  # cleared by a run that ends before its first write
+        self.shared = bool(spec.attach)
         self._baseline: Baseline | None = None
-
-    @classmethod
-    def enclose(cls, main: Callable[[], int]) -> int:
-        """Call `main` directly: Docker creates its own namespaces."""
-        return main()
 
     async def up(self) -> None:
         """Create the network and the containers (not yet started), or attach to existing ones. Then start the fault agent."""
@@ -98,6 +89,7 @@ class DockerCluster(DockerSite, DockerMaintenance):
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if self.spec.attach:
             selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
+            self.together = self._shared_namespaces.groups
             self.nodes, self.apart = await self._in_thread(detect_members, engine, self.spec.target, selected_nodes)
             self.options = self.spec.target.opt
             self._baseline = await self._in_thread(Baseline, engine, self.nodes)
@@ -191,11 +183,6 @@ class DockerCluster(DockerSite, DockerMaintenance):
             snapshot.host_endpoints,
         )
 
-    @property
-    def together(self) -> list[list[str]]:
-        """The groups of nodes that share a network or pid namespace."""
-        return self._shared_namespaces.groups
-
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the other nodes and containers that stop working with these nodes, with reasons. Refuse if one would be deleted."""
         dependents, others = self._shared_namespaces.fall_with(nodes)
@@ -204,7 +191,7 @@ class DockerCluster(DockerSite, DockerMaintenance):
         return dependents, others
 
     @property
-    def linkless(self) -> list[str]:
+    def linkless(self) -> list[str]:  # type: ignore[override]
         """The nodes without network links of their own, which therefore cannot be partitioned."""
         return [name for name, snapshot in self._containers.snapshots.items() if self._containers.explain_shared_links(snapshot)]
 
@@ -231,11 +218,6 @@ class DockerCluster(DockerSite, DockerMaintenance):
                     run_labels(self.run_id, self.spec.owner_pid, "damage"),
                     by_container,
                 )
-
-    @property
-    def shared(self) -> bool:
-        """Whether other runs may be attached to the same containers."""
-        return bool(self.spec.attach)
 
     def container(self, node: str) -> str:
         """Return the name of the node's container, which is the same for every run."""
@@ -424,7 +406,7 @@ class DockerCluster(DockerSite, DockerMaintenance):
         for name, message in moved.items():  # reported even if the heal failed
             self.spec.emit("address-changed", {"node": name, "says": message})
         if self._started and self.needs_tidying and run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
-            removed, remaining = await run_data.remove_run_data(self.spec.target, self, self.run_id)
+            removed, remaining = await run_data.remove_run_data(self.spec.target, make_target_site(self), self.run_id)
             self.spec.emit("tidied", {"removed": removed, "left": remaining})
             problems += [remaining] if remaining else []
         if self._baseline is not None:

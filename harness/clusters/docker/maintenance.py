@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 from splitbrain.harness.clusters.docker import images, leftovers
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Diagnosis, Say
 from splitbrain.harness.core.protocols.target import Target
 
 
-class DockerMaintenance:
+class DockerMaintenance(ClusterDefaults):
     """The class methods of `DockerCluster` that check the Engine, build images and remove leftovers."""
 
     @classmethod

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.attached import run_data
@@ -31,12 +31,21 @@ from splitbrain.harness.clusters.kubernetes.selection import PodSelection, selec
 from splitbrain.harness.clusters.services import classify_other_services
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, ExcludedContainer, Say, Status
+from splitbrain.harness.core.node_roles import make_target_site
+from splitbrain.harness.core.protocols.cluster import (
+    EMPTY_ENV,
+    ClusterDefaults,
+    ClusterSpec,
+    Completed,
+    Diagnosis,
+    Say,
+    Status,
+)
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.target import Node, Target
 
 
-class KubernetesCluster:
+class KubernetesCluster(ClusterDefaults):
     """The `Cluster` and `Site` of one run on pods. Whatever else a fault looks for on it is looked up on its `PodHost`."""
 
     name: ClassVar[str] = "kubernetes"
@@ -45,10 +54,6 @@ class KubernetesCluster:
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id
         self.nodes: Sequence[Node] = []
-        self.left_out: Sequence[ExcludedContainer] = ()
-        self.apart: Mapping[str, str] = {}  # nodes that are not members of the target -> the reason
-        self.fragile: set[str] = set()  # workloads outside the target that random faults must not stop
-        self.needs_tidying = True  # cleared by a run that ends before its first write
         self._kubectl = Kubectl(spec.attach.context, spec.attach.namespace)
         self._inspected: Mapping[str, PodFacts] = {}
         self._admitting: asyncio.Future[RunRecord] | None = None
@@ -59,11 +64,6 @@ class KubernetesCluster:
         if name.startswith("_") or self._host is None:
             raise AttributeError(name)
         return getattr(self._host, name)
-
-    @classmethod
-    def enclose(cls, main: Callable[[], int]) -> int:
-        """Call `main` directly: nothing needs to be set up on this machine."""
-        return main()
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]:
@@ -174,6 +174,9 @@ class KubernetesCluster:
     async def status(self, node: str) -> Status:
         return await self._pods.status(node)
 
+    def retire(self, nodes: Sequence[str]) -> None:
+        self._pods.retire(nodes)
+
     def runs(self, node: str) -> Target:
         return self.spec.target
 
@@ -254,7 +257,7 @@ class KubernetesCluster:
             return ""
         with contextlib.suppress(SplitbrainError):  # a run that failed has not healed yet
             await self.plane.heal(closing=True)
-        removed, left = await run_data.remove_run_data(self.spec.target, self, self.run_id)
+        removed, left = await run_data.remove_run_data(self.spec.target, make_target_site(self), self.run_id)
         self.spec.emit("tidied", {"removed": removed, "left": left})
         return left
 

@@ -38,9 +38,11 @@ from splitbrain.harness.clusters.service_process import ServiceProcess, enter_ne
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
+    ClusterDefaults,
     ClusterSpec,
     Completed,
     Diagnosis,
+    HostDefaults,
     LinkController,
     NodeLocation,
     Say,
@@ -58,14 +60,14 @@ SUBJECT, DOCKER_HINT = "the local cluster", "use --cluster docker"  # for the me
 FIRST_RELAY_HOST = 110  # last byte of the first relay's loopback address
 
 
-class LocalCluster:
+class LocalCluster(ClusterDefaults, HostDefaults):
     """The `Cluster`, `Site` and `AgentHost` of one local run."""
 
     name: ClassVar[str] = "local"
     keeps: ClassVar[bool] = True  # supports --keep
     holds: ClassVar[bool] = True  # the sandbox ends with the harness, so --keep must keep the command running
     traces_calls: ClassVar[bool] = True  # supports crash points
-    lacks: ClassVar[Mapping[str, str]] = {"dns": "nodes of the local cluster do not use a DNS server"}
+    lacks: Mapping[str, str] = {"dns": "nodes of the local cluster do not use a DNS server"}
     _why_relay: ClassVar[str] = "not checked yet"  # why relay mode is used; "" once `enclose` has found namespaces usable
 
     def __init__(self, spec: ClusterSpec) -> None:
@@ -78,7 +80,7 @@ class LocalCluster:
         self.relays = RelayLinks(spec.run_id) if self.mode == RELAY and self.network is None else None
         self.links = self.network or self.relays
         if self.network is not None:
-            self.lacks = {**self.lacks, CLIENTS: "clients of these nodes have no connections that could be blocked"}  # type: ignore[misc]
+            self.lacks = {**self.lacks, CLIENTS: "clients of these nodes have no connections that could be blocked"}
         self.plane = AgentBackend(self, spec.emit, spec.say)
         self.programs: dict[str, Path] = {}
         self.running: dict[str, ServiceProcess] = {}
@@ -86,7 +88,6 @@ class LocalCluster:
         self.node_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # lock for starts and kills of a node
         self.root = spec.work.resolve()
         self.record = str(self.root / "record")  # this run's own record of original values
-        self.volumes: dict[str, Any] | None = None
         self._devices: dict[str, str] = {}
         self._device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
 

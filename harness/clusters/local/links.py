@@ -15,9 +15,10 @@ from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGon
 from splitbrain.harness.clusters.relay import PROBE_TIMEOUT_S
 from splitbrain.harness.clusters.relay_bypass import find_bypasses
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.cluster import LinkDefaults
 
 
-class RelayLinks:
+class RelayLinks(LinkDefaults):
     """The `Links` protocol, implemented by TCP relays."""
 
     mechanism = "relays on loopback (TCP only)"

@@ -40,9 +40,11 @@ from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
+    ClusterDefaults,
     ClusterSpec,
     Completed,
     Diagnosis,
+    HostDefaults,
     LinkController,
     NodeLocation,
     Say,
@@ -59,7 +61,7 @@ EXEC_GRACE_S = 5.0
 NODE_ENV_VAR, RUN_ENV_VAR = "SPLITBRAIN_NODE", "SPLITBRAIN_RUN"
 
 
-class SshCluster:
+class SshCluster(ClusterDefaults, HostDefaults):
     """The `Cluster`, `Site` and `AgentHost` of one run on hosts reached by ssh."""
 
     name: ClassVar[str] = "ssh"
@@ -90,11 +92,6 @@ class SshCluster:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._started = self._ended = False
         self._node_locks = {node.name: threading.Lock() for node in self.nodes}  # locks for starts and kills of a node
-
-    @classmethod
-    def enclose(cls, main: Callable[[], int]) -> int:
-        """Call `main` directly: nothing needs to be set up on this machine."""
-        return main()
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]:
@@ -135,16 +132,12 @@ class SshCluster:
                 *(self._in_thread(HostDisk, host, self.run_id, name, self.spec.needs) for name, host in self._hosts.items())
             )
             self._disks = dict(zip(self._hosts, disks, strict=True))
+            self.volumes = {name: disk.volume for name, disk in self._disks.items()}
         # Copy other versions now, so that a later start need not wait for them.
         for version in self.spec.target.versions if "version" in self.spec.needs else ():
             if self._bundles.is_prepared(other := self.spec.target.at(version)):
                 await self._copy(other)
         await self.plane.open()
-
-    @property
-    def volumes(self) -> Mapping[str, Any] | None:
-        """The result of creating each node's disk, for the agents."""
-        return {name: disk.volume for name, disk in self._disks.items()} or None
 
     async def start(self, nodes: Sequence[str]) -> None:
         """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""

@@ -5,7 +5,7 @@ It implements only the part of `Cluster` that a run uses whose faults are those 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import IO, Any, ClassVar
 
 from splitbrain.harness.clusters.attached.records import create_record, delete_record
@@ -14,17 +14,17 @@ from splitbrain.harness.clusters.clients.url_relay import BYTES_PER_MB, UrlRelay
 from splitbrain.harness.clusters.url.backend import UrlBackend
 from splitbrain.harness.clusters.url.session import format_heal_command, list_places, remove_data
 from splitbrain.harness.clusters.url.site import UrlSite
-from splitbrain.harness.core.protocols.cluster import ClusterSpec, Say, Status
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Say, Status
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.urls import URL_CLUSTER
 
 
-class UrlCluster(UrlSite):
+class UrlCluster(UrlSite, ClusterDefaults):
     """The servers that a plan's URLs name."""
 
     name: ClassVar[str] = URL_CLUSTER
     keeps: ClassVar[bool] = False
-    client_links: ClassVar[bool] = True  # faults on links affect those between clients and nodes
+    client_links: ClassVar[bool] = True
 
     def __init__(self, spec: ClusterSpec) -> None:
         super().__init__(spec.target, spec.run_id)
@@ -33,11 +33,6 @@ class UrlCluster(UrlSite):
         self.plane = UrlBackend(self, self.relay)
         self.needs_tidying = False  # also cleared by a run that ends before its first write
         self._record: IO[str] | None = None
-
-    @classmethod
-    def enclose(cls, main: Callable[[], int]) -> int:
-        """Run `main`, which needs no special environment."""
-        return main()
 
     @classmethod
     def prepare(cls, target: Target, offline: bool, say: Say, attach: bool = False) -> None:
@@ -57,16 +52,16 @@ class UrlCluster(UrlSite):
         """Return the run's target."""
         return self.spec.target
 
-    def retire(self, down: Sequence[str]) -> None:
+    def retire(self, nodes: Sequence[str]) -> None:
         """Go on without the servers that do not serve at the end, if the user's command may have replaced them and others are left.
 
         Clients no longer reach them, so that a replica of a former primary cannot seem to have lost writes.
         """
-        if down and self.plane.has_run_command and len(down) < len(self.nodes):
-            self.relay.retired = frozenset(down)
-            self.relay.reset([(clients_of(home), node) for home in self.servers for node in down])
-            says = f"{', '.join(down)} did not serve again after your command, so the final state was read only from the other servers"
-            self.spec.emit("retired", {"nodes": list(down), "says": says})
+        if nodes and self.plane.has_run_command and len(nodes) < len(self.nodes):
+            self.relay.retired = frozenset(nodes)
+            self.relay.reset([(clients_of(home), node) for home in self.servers for node in nodes])
+            says = f"{', '.join(nodes)} did not serve again after your command, so the final state was read only from the other servers"
+            self.spec.emit("retired", {"nodes": list(nodes), "says": says})
 
     def describe(self) -> Mapping[str, Any]:
         """Return the servers' addresses."""

@@ -8,7 +8,7 @@ start. In relay mode, traffic between nodes passes through a relay of the cluste
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, ClassVar, NamedTuple, Protocol
@@ -16,7 +16,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
 from splitbrain.harness.core.protocols.target import Node, Target
 
 Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
@@ -131,21 +131,29 @@ class Diagnosis(NamedTuple):
     mend: str = ""
 
 
-class Cluster(Protocol):
-    """The cluster of one run. It also serves as the target's `Site`, which documents `address` and the methods after it.
+class ClusterDefaults(Protocol):
+    """The optional members of a `Cluster`. The defaults describe one that starts its own nodes, each with a network of its own."""
 
-    `up` creates networks and folders and starts the fault agent; `start` starts services. A service that exits by itself is reported as the
-    event "unexpected-exit" with the fields node, code and says.
-    """
+    holds: ClassVar[bool] = False  # its nodes end with the command, so --keep must keep the command running
+    traces_calls: ClassVar[bool] = False  # it supports crash points
+    client_links: ClassVar[bool] = False  # faults on links affect those between clients and nodes
+    left_out: Sequence[ExcludedContainer] = ()
+    apart: Mapping[str, str] = MappingProxyType({})  # nodes that are not members of the target -> the reason
+    fragile: Collection[str] = ()  # services outside the target that random faults must not stop
+    together: Sequence[Sequence[str]] = ()  # the groups of nodes that share a network or pid namespace
+    linkless: Collection[str] = ()  # nodes without network links of their own, which therefore cannot be partitioned
+    needs_tidying: bool = True  # cleared by an attached run that ends before its first write
+    serves: Mapping[str, bool] = MappingProxyType({})  # set by an attached run: whether each node was serving at the end
 
-    name: ClassVar[str]
-    keeps: ClassVar[bool]  # whether it can stay up after a run; if the class has `holds = True`, only until the command exits
-    nodes: Sequence[Node]
-    options: Mapping[str, Any]
-    run_id: str
-    plane: FaultPlane
+    @classmethod
+    def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
+        """Like `heal_leftovers`, for one run whose process has crashed."""
+        return 0, 0
 
-    def __init__(self, spec: ClusterSpec) -> None: ...
+    @classmethod
+    def list_live_runs(cls) -> Sequence[str]:
+        """Describe the runs that only `heal --all` ends. It ends none in a cluster that names none."""
+        return ()
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
@@ -153,7 +161,36 @@ class Cluster(Protocol):
 
         This must be called before any event loop or thread is started.
         """
-        ...
+        return main()
+
+    def container(self, node: str) -> str:
+        """Return the name of the node's container, or "" if it has none."""
+        return ""
+
+    async def backends(self) -> Sequence[str]:
+        """Return the nodes in `apart` that the client-facing nodes connect to."""
+        return ()
+
+    def retire(self, nodes: Sequence[str]) -> None:
+        """Take note of the nodes that do not serve after the final heal."""
+        return
+
+
+class Cluster(ClusterDefaults, Protocol):
+    """The cluster of one run. It also serves as the target's `Site`, which documents `address` and the methods after it.
+
+    `up` creates networks and folders and starts the fault agent; `start` starts services. A service that exits by itself is reported as the
+    event "unexpected-exit" with the fields node, code and says.
+    """
+
+    name: ClassVar[str]
+    keeps: ClassVar[bool]  # whether it can stay up after a run
+    nodes: Sequence[Node]
+    options: Mapping[str, Any]
+    run_id: str
+    plane: FaultPlane
+
+    def __init__(self, spec: ClusterSpec) -> None: ...
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]: ...
@@ -165,11 +202,7 @@ class Cluster(Protocol):
 
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
-        """Remove the leftovers of dead runs (with `everyone`: of all runs). Return the counts (removed, failed).
-
-        A cluster may also have `heal_run(run_id, say)`, which does this for one run. It is called if that run's process crashes.
-        With `list_live_runs()` it names the runs that only `everyone` ends; `heal --all` ends none in a cluster that names none.
-        """
+        """Remove the leftovers of dead runs (with `everyone`: of all runs). Return the counts (removed, failed)."""
         ...
 
     async def up(self) -> None: ...
@@ -260,12 +293,19 @@ class NodeLocation(NamedTuple):
     published: Sequence[tuple[str, str, int]] = ()
 
 
-class LinkController(Protocol):
-    """A cluster's own way to block and degrade links, for when the fault agent cannot (relay mode).
+class LinkDefaults(Protocol):
+    """The optional members of a `LinkController`."""
 
-    Optional attributes: `lossy` is True if it can drop messages ("loss" in `worsen`). `silent` is True if it carries all traffic between
-    nodes and they have sent none, so that every partition is complete. `find_bypasses(pairs, pids)` says how traffic can avoid it.
-    """
+    lossy: ClassVar[bool] = False  # it can drop messages ("loss" in `worsen`)
+    silent: bool = False  # it carries all traffic between nodes and they have sent none, so that every partition is complete
+
+    async def find_bypasses(self, pairs: Sequence[Pair], pids: Mapping[str, Sequence[int]]) -> Mapping[Pair, str]:
+        """Return pair -> how its traffic can avoid the controller at present, given the pids of the nodes' services."""
+        return {}
+
+
+class LinkController(LinkDefaults, Protocol):
+    """A cluster's own way to block and degrade links, for when the fault agent cannot (relay mode)."""
 
     mechanism: str
 
@@ -297,19 +337,43 @@ class LinkController(Protocol):
         ...
 
 
-class AgentHost(Protocol):
-    """What the agent-based fault backend needs from a cluster.
+class HostDefaults(Protocol):
+    """The optional members of an `AgentHost`. The defaults describe nodes that belong to the run alone, with one agent for all."""
 
-    Optional members:
+    traces_calls: ClassVar[bool] = False  # it supports crash points
+    lacks: Mapping[str, str] = MappingProxyType({})  # effect -> why its nodes do not support it
+    volumes: Mapping[str, Any] | None = None  # the result of creating the nodes' file systems, if any were needed: "works", "why", "mend"
+    record: str | None = None  # the folder in which original values are recorded (shared_record.py), if not the machine's
+    shared: bool = False  # other runs may use the same nodes
+    finished: Set[str] = frozenset()  # completed jobs, which are not started again
 
-    offers()            the mechanisms that the cluster implements itself ("version", "membership")
-    volumes             the result of creating the nodes' file systems: "works", "why", "mend"; None if none was needed
-    lacks               effect -> why its nodes do not support it
-    whose(nodes)        if the nodes may belong to someone else: node -> its folders (ownership.py)
-    note_damage(files)  likewise: records the files that a fault damaged
-    container(node)     if other runs may use the same nodes: the name that all runs use for this one; it then also has `shared`
-    record              otherwise: the folder in which original values are recorded (shared_record.py)
-    """
+    def agent_link(self) -> Any:
+        """Return a new `AgentLink` if the cluster needs its own kind, such as one to an agent on each host."""
+        return None
+
+    def offers(self) -> Sequence[Mechanism]:
+        """Return the mechanisms that the cluster implements itself, such as "version" and "membership"."""
+        return ()
+
+    def container(self, node: str) -> str:
+        """Return the name by which all runs know this node, or "" if no other run can use it."""
+        return ""
+
+    def fall_with(self, nodes: Sequence[str]) -> tuple[Mapping[str, str], Mapping[str, str]]:
+        """Return the other nodes, and the other containers, that stop with these nodes, each with the reason."""
+        return {}, {}
+
+    async def whose(self, nodes: Sequence[str]) -> Mapping[str, Any]:
+        """Return node -> its folders (ownership.py), if they may belong to someone else."""
+        return {}
+
+    async def note_damage(self, files: Mapping[str, Sequence[str]]) -> None:
+        """Record node -> the files that a fault damaged, if they outlast the run."""
+        return
+
+
+class AgentHost(HostDefaults, Protocol):
+    """What the agent-based fault backend needs from a cluster."""
 
     run_id: str
     nodes: Sequence[Node]

@@ -12,13 +12,15 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.core.node_roles import get_non_target_nodes
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.readiness import await_node
+from splitbrain.harness.core.registry import find
 
 
 class Outcome(msgspec.Struct):
@@ -101,12 +103,34 @@ class View(NamedTuple):
 
     def of(self, cluster: Cluster) -> View:
         """Return a copy of the view with this cluster and its information about shared namespaces."""
-        groups: Sequence[Sequence[str]] = getattr(cluster, "together", ())
-        linkless = frozenset(getattr(cluster, "linkless", ()))
-        return self._replace(together=groups, linkless=linkless, apart=frozenset(get_non_target_nodes(cluster)), cluster=cluster)
+        return self._replace(
+            together=cluster.together, linkless=frozenset(cluster.linkless), apart=frozenset(cluster.apart), cluster=cluster
+        )
 
 
-class Fault(Protocol):
+class FaultDefaults(Protocol):
+    """The optional members of a `Fault`, which describes them."""
+
+    provokes: ClassVar[Sequence[FaultCondition]] = ()
+    instant: ClassVar[bool] = False
+    long: ClassVar[bool] = False
+    everywhere: ClassVar[bool] = False
+    of_clients: ClassVar[bool] = False
+    sides: ClassVar[Sequence[str]] = ()
+    fails: ClassVar[Sequence[str]] = ()
+
+    def needs(self, params: Mapping[str, Any]) -> Sequence[str]:
+        return ()
+
+    def nonsense(self, params: Mapping[str, Any]) -> str:
+        return ""
+
+    @staticmethod
+    def in_turn(params: Mapping[str, Any]) -> bool:
+        return False
+
+
+class Fault(FaultDefaults, Protocol):
     """A kind of fault.
 
     name     the registered name
@@ -116,10 +140,18 @@ class Fault(Protocol):
 
     `token` is the fault id: it identifies one injection, so that overlapping faults are healed independently.
 
-    Optional members:
+    Optional members, which are empty or False by default:
 
-    in_turn(params)  for a fault that restarts nodes within its own operation: whether they go down one after the other
-    provokes         a tuple of the conditions (conditions.py) that the fault is meant to bring about
+    provokes          a tuple of the conditions (conditions.py) that the fault is meant to bring about
+    instant           True if it is complete when `inject` returns, so that there is nothing to heal
+    long              True if random schedules should let it last long, so that other faults overlap it
+    everywhere        True if it applies to all nodes when none is selected
+    of_clients        True if its parameter `pairs` may name clients
+    sides             the values of its parameter `shape` that select the nodes themselves
+    fails             if it makes a system call fail: the calls before which it can be injected
+    needs(params)     the effects that it needs besides `effect`
+    nonsense(params)  why these values, each of them valid, cannot be combined
+    in_turn(params)   for a fault that restarts nodes within its own operation: whether they go down one after the other
     """
 
     name: ClassVar[str]
@@ -144,3 +176,9 @@ class Fault(Protocol):
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Undo the injection with this fault id. A second call does nothing."""
         ...
+
+
+def load_fault_class(name: str) -> type[Fault]:
+    """Return the fault's class, given its registered name, file or module."""
+    cls: type[Fault] = with_defaults(find("faults", name), FaultDefaults)
+    return cls

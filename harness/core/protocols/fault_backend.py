@@ -18,6 +18,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.points import Hit, PointBackend
 
 Evidence = dict[str, Any]
@@ -48,6 +49,14 @@ class ClockChange(msgspec.Struct):
     strobe_ns: int = 0
     strobe_period_ns: int = 0
     real: bool = False  # change the machine's clock instead of the processes' (effect "clock:real", only on ssh hosts)
+
+
+class PlaneDefaults(Protocol):
+    """The optional members of a `FaultPlane`."""
+
+    async def delete(self, nodes: Sequence[str], grace_s: float) -> Evidence:
+        """Delete the nodes' pods, and wait for their replacements."""
+        raise Unsupported("only the pods of a Kubernetes cluster can be deleted")
 
 
 class FaultPlane(Protocol):

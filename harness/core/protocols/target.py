@@ -19,6 +19,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.urls import Server, Url
 
@@ -172,13 +173,13 @@ class Access(NamedTuple):
 
         Connections that Python code makes to it during an operation are redirected, so that faults reach them.
         """
-        endpoint: tuple[str, int] = getattr(self.site, "named_endpoint", self.site.endpoint)(self.node, port)
-        return endpoint
+        site: SiteDefaults = with_defaults(self.site, SiteDefaults)
+        return site.named_endpoint(self.node, port)
 
     @property
     def connection_options(self) -> Mapping[str, Any]:
         """The options for connecting to this node. They differ from `options` if its URL has its own host, login or TLS settings."""
-        own = getattr(self.site, "own_options", {}).get(self.node.name)
+        own = with_defaults(self.site, SiteDefaults).own_options.get(self.node.name)
         return {**self.options, **own} if own else self.options
 
 
@@ -232,6 +233,7 @@ class Target:
     variables   set by the harness: option -> the `env:NAME` that its value came from
     url_arguments  set by the harness in a run by URL: the arguments that lead `heal` to the same data, without secrets
     reforms     True if its cluster needs an operator after faults: `form_cluster` is then called again after the final heal
+    fixed_load  True if the load is exactly what the plan says, and ends at the time limit
     network     only if its nodes have no sockets: the network that carries their messages, on the local cluster only
     """
 
@@ -256,6 +258,7 @@ class Target:
     variables: Mapping[str, str] = {}
     url_arguments: Sequence[str] = ()
     reforms: bool = False
+    fixed_load: bool = False
     network: Any = None
 
     def __init__(self, options: Mapping[str, Any]) -> None:
@@ -279,6 +282,10 @@ class Target:
         Return None for any other plan, which then runs on a cluster.
         """
         return None
+
+    def draw_faults(self, plan: Any, nodes: Sequence[str]) -> tuple[list[dict[str, Any]], list[str]]:
+        """Return schedule lines for those of the plan's faults that the target samples itself, and the names of the others."""
+        return [], plan.nemesis
 
     def service(self, node: Node, site: Site) -> Service:
         """Return the process that `node` runs."""

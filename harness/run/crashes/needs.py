@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from splitbrain.harness.core.protocols.fault import load_fault_class
 from splitbrain.harness.core.protocols.points import FILE_CALLS, list_point_effects
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
@@ -14,8 +15,8 @@ def list_crash_effects(faults: Iterable[str], record: bool) -> frozenset[str]:
     """Return the effects that these keys of FAULTS need. `record` is for learning points."""
     effects = {"process", *list_point_effects(FILE_CALLS, record)}
     for kind, params, _ in (FAULTS[name] for name in faults):
-        fault = find("faults", kind)()
-        effects |= {fault.effect, *getattr(fault, "needs", lambda _: ())({**fault.params, **params})}
+        fault = load_fault_class(kind)()
+        effects |= {fault.effect, *fault.needs({**fault.params, **params})}
     return frozenset(effects)
 
 

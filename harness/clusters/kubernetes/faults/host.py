@@ -30,7 +30,7 @@ from splitbrain.harness.clusters.kubernetes.faults.watch import ContainerLog
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.core.protocols.cluster import ClusterSpec, LinkController, NodeLocation, Status
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, HostDefaults, LinkController, NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 from splitbrain.harness.core.util.deadlines import finish_all
@@ -39,14 +39,14 @@ SERVICE_NETWORK = "service of "  # and the node's name: no two nodes share such 
 MAX_ATTACH_ATTEMPTS, ATTACH_RETRY_S = 5, 2.0
 
 
-class PodHost:
+class PodHost(HostDefaults):
     """The `AgentHost` of one run on pods. `containers` maps each node to its container; a node's label is the name of its pod.
 
     `secrets` may be extended before `up` with values that must not appear in logs.
     """
 
     links: LinkController | None = None
-    lacks = UNSUPPORTED_EFFECTS
+    lacks: Mapping[str, str] = UNSUPPORTED_EFFECTS
 
     def __init__(
         self,
