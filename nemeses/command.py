@@ -24,7 +24,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
@@ -95,7 +95,7 @@ class Command(Fault):
         return Outcome("healed", evidence=await plane.undo(token))
 
 
-async def _cancel(running: asyncio.Future[Any]) -> Evidence:
+async def _cancel(running: asyncio.Future[Any]) -> UndoEvidence:
     """Cancel the commands that are still running, and return the evidence."""
     finished = running.done()
     running.cancel()

@@ -25,7 +25,7 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
@@ -159,10 +159,14 @@ class MembershipChange:
         if refused:
             return Outcome("failed", f"{via} refused to remove {name} for {RESOLVE_S:g} s: {error_text}")
         after = await self.wait_for_view(is_in=False, seconds=RESOLVE_S)
-        evidence: Evidence = {"via": via, "before": sorted(before), "nodes": {name: {"pids": [], "in_place": after is not None}}}
-        evidence.update(
-            mechanism="the target's membership calls", in_place=after is not None, took_ms=round((time.monotonic() - start) * 1e3, 1)
-        )
+        evidence: Evidence = {
+            "via": via,
+            "before": sorted(before),
+            "nodes": {name: {"pids": [], "in_place": after is not None}},
+            "mechanism": "the target's membership calls",
+            "in_place": after is not None,
+            "took_ms": round((time.monotonic() - start) * 1e3, 1),
+        }
         if after is None:
             why = f"{name} is still in the membership list after {RESOLVE_S:g} s" + (
                 f"; {via} reported: {error_text}" if error_text else ""
@@ -186,7 +190,7 @@ class MembershipChange:
                 return via, str(error) or type(error).__name__, False
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def join(self) -> Evidence:
+    async def join(self) -> UndoEvidence:
         """Let the node join again, unless it is still a running member, and return the evidence."""
         await self.removal_done.wait()
         name, deadline = self.node.name, time.monotonic() + JOIN_S
@@ -205,7 +209,12 @@ class MembershipChange:
             await asyncio.sleep(POLL_INTERVAL_S)
         problem = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why
         report = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
-        evidence: Evidence = {"exercised": self.has_left and not problem, "in_place": not problem, "nodes": report, "member": report[name]}
+        evidence: UndoEvidence = {
+            "exercised": self.has_left and not problem,
+            "in_place": not problem,
+            "nodes": report,
+            "member": report[name],
+        }
         return {**evidence, "why": f"{name} did not rejoin: {problem}"} if problem else evidence
 
     async def _add_and_start(self, via: str) -> bool:

@@ -80,7 +80,7 @@ class Upgrade(Fault):
                 {**outcome.evidence, "in_place": False},
             )
         if refused and outcome.result == "injected":
-            outcome.evidence["left_out"] = [node for node in targets if node not in nodes]
+            outcome.evidence = {**outcome.evidence, "left_out": [node for node in targets if node not in nodes]}
         return outcome
 
     async def _reported_version(self, running: Running, node: str) -> dict[str, str]:

@@ -35,7 +35,7 @@ from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Overlap
 from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane, HealEvidence
 from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.protocols.workload import Workload
@@ -449,6 +449,6 @@ class _HealWorker:
         """Do nothing: the cluster closes the fault backend."""
 
 
-def _make_failed_heal_evidence(why: str) -> dict[str, Any]:
+def _make_failed_heal_evidence(why: str) -> HealEvidence:
     """Return the evidence for a failed heal, so that remaining damage is not blamed on the system."""
     return {"healed": False, "left": [why], "ours": [why], "tokens": {}}

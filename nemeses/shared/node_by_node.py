@@ -57,7 +57,7 @@ async def restart_in_turn(
         if remaining and params["pause"]:
             await asyncio.sleep(float(params["pause"]))
     was_up = any(each.get("was_up") for each in reports.values())
-    evidence = {
+    evidence: Evidence = {
         "mechanism": f"{MECHANISMS[params['by']]}, wait until it is serving",
         "in_place": not why and was_up,
         "exercised": not why and was_up,

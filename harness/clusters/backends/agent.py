@@ -10,7 +10,7 @@ everything that may hold an effect: undo functions, disks, relays, the agent, an
 all nodes and checks that no effect remains. For example, if faults A and B both kill n1, undoing A leaves it down, and undoing B starts it.
 `agent_session.py` starts the agent, and replaces it if it dies.
 
-Methods return evidence, a dict. Its key `in_place` says that the requested change (the fault, or its undoing) was verified, and `why` gives
+Methods return `Evidence`. Its key `in_place` says that the requested change (the fault, or its undoing) was verified, and `why` gives
 the reason if not. The evidence of an undo also says whether the fault was `exercised`, that is, really affected the system: a partition
 dropped packets between the nodes; a pause stopped running processes for its whole duration; a kill stopped a running service, which stayed
 down; or a live process still saw the wrong time when a clock fault ended. It has `unverified`, with the reason, if the fault lapsed or
@@ -36,7 +36,7 @@ from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exi
 from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, Mechanism, Pair
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, Mechanism, Pair, UndoEvidence
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, Hit
 from splitbrain.harness.core.util.deadlines import scale_limit
 
@@ -46,7 +46,7 @@ RENEW_EVERY_S = 0.05
 START_RETRY_DELAY_S = 1.0
 UNSUPPORTED_REASON = "not supported by this version"
 LOST_REASON = "the fault agent was lost; its watchdog healed this fault early"
-LOST_EVIDENCE = {"exercised": False, "in_place": True, "why": LOST_REASON, "unverified": LOST_REASON}
+LOST_EVIDENCE: UndoEvidence = {"exercised": False, "in_place": True, "why": LOST_REASON, "unverified": LOST_REASON}
 
 
 class AgentBackend(AgentSession):
@@ -147,7 +147,7 @@ class AgentBackend(AgentSession):
         """Register a function to call when the fault is undone. Until then, services on `leaving` nodes may exit on their own."""
         self._pending_undo.register(token, undo, leaving)
 
-    async def _restart_exited(self, token: str) -> list[Evidence]:
+    async def _restart_exited(self, token: str) -> list[UndoEvidence]:
         """Start the services that exited under a fault. Only later exits are findings, since Docker may report exits late."""
         held = self.held_down()
         exited = [node for node in self._pending_undo.allowed_to_exit(token) if node not in held and await has_exited(self.host, node)]
@@ -208,24 +208,25 @@ class AgentBackend(AgentSession):
     async def fail_call(self, token: str, hit: Hit, errno: int) -> Evidence:
         """Make the call before which a thread is held fail when it is released. Undoing it restarts the node."""
 
-        async def undo() -> Evidence:
+        async def undo() -> UndoEvidence:
             has_failed = await self.points.has_failed(hit.key)
             was_up = (await self.host.status(hit.node)).running
             await self.host.kill([hit.node])  # the node is among those that may exit, so `undo` starts it
             return {"exercised": has_failed, "in_place": True, "call_failed": has_failed, "was_up": was_up}
 
         async with self._injecting(FAILED_CALL_EFFECT):
-            evidence: Evidence = {"mechanism": self._mechanisms[FAILED_CALL_EFFECT].name, "nodes": {hit.node: {"pids": [hit.pid]}}}
+            name = self._mechanisms[FAILED_CALL_EFFECT].name
+            evidence: Evidence = {"mechanism": name, "nodes": {hit.node: {"pids": [hit.pid]}}, "in_place": True}
             if not await self.points.fail(hit.key, errno):
                 return {**evidence, "in_place": False, "why": f"the thread of {hit.node} is no longer held"}
             self.owe(token, undo, [hit.node])
-            return {**evidence, "in_place": True}
+            return evidence
 
     async def settle_disks(self) -> None:
         """Sync the nodes' disks, so that a power fault loses only later data."""
         await self._disks.flush()
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Undo all effects of one fault. Return evidence of whether it was exercised and is now gone."""
         # Each holder of an effect adds one part of the evidence. Disks come before kills, since a node cannot start on a
         # dead disk.
@@ -239,7 +240,7 @@ class AgentBackend(AgentSession):
                 parts.append(await self._undo_in_agent(token))
         if token in self._lost:
             self._lost.discard(token)
-            parts.append(dict(LOST_EVIDENCE))
+            parts.append(LOST_EVIDENCE.copy())
         if why := self._lapsed.pop(token, ""):
             parts.append({"exercised": False, "in_place": True, "unverified": why})
         if token in self._down:
@@ -251,7 +252,7 @@ class AgentBackend(AgentSession):
         evidence["exercised"] = evidence.get("call_failed", evidence["exercised"])  # that fault's undo restarts the node in any case
         return evidence
 
-    async def heal(self, closing: bool = False) -> Evidence:
+    async def heal(self, closing: bool = False) -> HealEvidence:
         """Undo everything, start all nodes, and check that nothing is left. With `closing`, also refuse all later injections.
 
         The evidence has the keys `healed`, `left` (all remaining problems), `ours` (those that are the harness's failure and not the
@@ -337,7 +338,7 @@ class AgentBackend(AgentSession):
         self._in_agent[request["token"]] = list(request["nodes"])
         self._pending_undo.allow_exits_for(request["token"], effect, list(request["nodes"]))
         try:
-            evidence = await self._call(do, **request)
+            evidence: Evidence = await self._call(do, **request)
         except AgentError as error:
             return {"mechanism": self._mechanisms[effect].name, "in_place": False, "why": str(error)}
         if request["token"] in self._lost:  # the agent was replaced just before the call, so the new one holds the fault
@@ -345,24 +346,24 @@ class AgentBackend(AgentSession):
             self._in_agent[request["token"]] = list(request["nodes"])
         return evidence
 
-    async def _undo_in_agent(self, token: str) -> Evidence:
+    async def _undo_in_agent(self, token: str) -> UndoEvidence:
         try:
-            results = await self._call("undo", token=token)
+            results: UndoEvidence = await self._call("undo", token=token)
         except AgentError as error:
             return {"exercised": False, "in_place": False, "why": str(error)}
         if token in self._lost:  # the agent died during this call
             self._lost.discard(token)
-            return dict(LOST_EVIDENCE)
+            return LOST_EVIDENCE.copy()
         self._in_agent.pop(token, None)
         return results
 
-    async def _undo_kill(self, token: str) -> Evidence:
+    async def _undo_kill(self, token: str) -> UndoEvidence:
         """Start the nodes that this fault keeps down, except those that another fault keeps down too."""
         kill = self._down.pop(token)
         held_by_others = {node for other in self._down.values() for node in other.nodes}
         to_start = [node for node in kill.nodes if node not in held_by_others]
         stayed = {node: not (await self.host.status(node)).running for node in to_start}
-        evidence = await self._start(to_start) if to_start else {"nodes": {}, "in_place": True}
+        evidence: Evidence = await self._start(to_start) if to_start else {"nodes": {}, "in_place": True}
         reports = {node: {"was_up": was_up, "stayed_down": stayed.get(node, True)} for node, was_up in kill.nodes.items()}
         return {
             **evidence,
@@ -373,14 +374,14 @@ class AgentBackend(AgentSession):
 
     async def _start(self, nodes: Sequence[str]) -> Evidence:
         """Start the nodes that are down. On shared nodes try twice, since another harness may kill one in the meantime."""
-        started = await self._start_now(nodes)
-        failed = [node for node, report in started["nodes"].items() if not report["in_place"]]
+        reports = await self._start_now(nodes)
+        failed = [node for node, report in reports.items() if not report["in_place"]]
         if failed and self.host.shared:
             await asyncio.sleep(START_RETRY_DELAY_S)
-            started["nodes"].update((await self._start_now(failed))["nodes"])
-        return {**started, "in_place": all(report["in_place"] for report in started["nodes"].values())}
+            reports |= await self._start_now(failed)
+        return {"nodes": reports, "in_place": all(report["in_place"] for report in reports.values())}
 
-    async def _start_now(self, nodes: Sequence[str]) -> Evidence:
+    async def _start_now(self, nodes: Sequence[str]) -> dict[str, Any]:
         """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
         await self._stopping.wait_for(nodes)
         nodes = [node for node in nodes if node not in self.host.finished]
@@ -411,7 +412,7 @@ class AgentBackend(AgentSession):
         for node in nodes:
             status = await self.host.status(node)
             reports[node] = {"pids": list(status.pids), "started": not was_running[node], "in_place": status.running, **status.notes}
-        return {"nodes": reports}
+        return reports
 
     async def _inject_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
         """Have the agent inject a fault on the links that only nodes use. Raise Unsupported if there are none."""
@@ -421,11 +422,11 @@ class AgentBackend(AgentSession):
 
     # The methods that disk faults use.
 
-    async def ask(self, do: str, **fields: Any) -> Evidence:
+    async def ask(self, do: str, **fields: Any) -> Any:
         """Send a command to the agent. Raise `AgentError` if it fails, and LostError if the agent is lost."""
         return await self._call(do, **fields)
 
-    async def read(self, do: str, **fields: Any) -> Evidence:
+    async def read(self, do: str, **fields: Any) -> Any:
         """Send a read-only command, without using up one of the limited agent restarts. Raise `AgentError` or `AgentGone`."""
         return await self._link.call(do, **fields)
 

@@ -19,7 +19,7 @@ from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as
 from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, HostDefaults, LinkDefaults, Say
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.util.deadlines import measure_slowdown
 
@@ -108,7 +108,7 @@ class AgentSession:
             for node, place in zip(ordered, places, strict=True)
         }
 
-    async def _call(self, do: str, **fields: Any) -> Evidence:
+    async def _call(self, do: str, **fields: Any) -> Any:
         """Send a command to the agent, first replacing it if it has died. Raise `AgentError` or LostError."""
         if self._link.gone.is_set():
             await self._replace_agent()

@@ -22,7 +22,7 @@ from splitbrain.harness.clusters.backends.damaged_files import damaged_by, merge
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes
 from splitbrain.harness.core.errors import LostError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 EFFECTS_NEEDING_VOLUME = frozenset(
@@ -45,7 +45,7 @@ class DiskFaultBackend(Protocol):
     host: AgentHost
     emit: Emit
 
-    async def ask(self, do: str, **fields: Any) -> Evidence:
+    async def ask(self, do: str, **fields: Any) -> Any:
         """Send a command to the agent. Raise `AgentError` if it fails, and LostError if the agent is lost."""
         ...
 
@@ -150,7 +150,7 @@ class DiskFaults:
         reasons = [str(each["why"]) for each in results.values() if each.get("why")]
         return results, reasons or (errors[-1:] if dead else [])
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Restore dead disks: kill their nodes, remount the disks and start the nodes.
 
         The fault was exercised if a node had files open on its disk when that was shut down, or exited on its own.
@@ -163,8 +163,8 @@ class DiskFaults:
         started = await self._backend.start_again([node for node in dead if node not in self.dead.get(token, {})])
         nodes = {node: {**results.get(node, {}), **started["nodes"].get(node, {}), "ended_by_itself": node in exited} for node in dead}
         exercised = bool(exited) or any(place.get("open_files") for place in dead.values())
-        evidence = {"exercised": exercised, "in_place": not reasons and started["in_place"], "nodes": nodes}
-        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
+        evidence: UndoEvidence = {"exercised": exercised, "in_place": not reasons and started["in_place"], "nodes": nodes}
+        return {**evidence, "why": "; ".join(reasons)} if reasons else evidence
 
     async def _damage(self, token: str, nodes: Sequence[str], settings: dict[str, Any]) -> Evidence:
         """Damage files, either with the services running, or with them killed until the fault is undone.
@@ -224,7 +224,7 @@ class DiskFaults:
     async def _apply_damage(self, token: str, places: Mapping[str, Any], request: Mapping[str, Any]) -> Evidence:
         """Damage the files that the agent has opened, and record which they were."""
         try:
-            evidence: Evidence = dict(await self._backend.ask("disk", token=token, what={"damage": request}, nodes=places))
+            evidence: Evidence = await self._backend.ask("disk", token=token, what={"damage": request}, nodes=places)
         except LostError:
             await self._record_damage(
                 {node: [f"some matching {request['files']} (the fault agent was lost before it reported which)"] for node in places}
@@ -288,7 +288,7 @@ class DiskFaults:
         self._allowed_exits[token] = nodes, effect
         self._backend.emit("may-exit", {"token": token, "nodes": nodes, "why": EXIT_REASONS[effect], "for_good": effect == "damage"})
 
-    async def end_allowed_exits(self, token: str) -> list[Evidence]:
+    async def end_allowed_exits(self, token: str) -> list[UndoEvidence]:
         """Start the services that exited under a fault that is now undone. Later exits are findings."""
         if token not in self._allowed_exits:
             return []
@@ -296,8 +296,8 @@ class DiskFaults:
         exited = [node for node in nodes if not (await self._backend.host.status(node)).running]
         started = await self._backend.start_again(exited)
         self._backend.emit("may-exit-no-more", {"token": token, "nodes": nodes})
-        results = {"ended_by_themselves": sorted(started["nodes"])} if started["nodes"] else {}
-        return [{"exercised": name == "damage", "in_place": started["in_place"], **results}]
+        evidence: UndoEvidence = {"exercised": name == "damage", "in_place": started["in_place"]}
+        return [{**evidence, "ended_by_themselves": sorted(started["nodes"])} if started["nodes"] else evidence]
 
     @property
     def tokens(self) -> list[str]:

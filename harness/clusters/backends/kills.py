@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
-from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 
 
 class KilledNodes:
@@ -22,9 +22,9 @@ def kill_evidence(mechanism: str, nodes: dict[str, Any], reasons: list[str], too
     return {**shown, "why": "; ".join(reasons)} if reasons else shown
 
 
-def merge_undo_evidence(parts: Sequence[Evidence]) -> Evidence:
+def merge_undo_evidence(parts: Sequence[UndoEvidence]) -> UndoEvidence:
     """Merge the evidence from undoing a fault's effects: exercised if any was and none lapsed, and undone (`in_place`) if all are."""
-    merged: Evidence = {}
+    merged = cast("UndoEvidence", {})
     for part in parts:
         merged.update(part)
     merged["exercised"] = any(part["exercised"] for part in parts) and not merged.get("unverified")

@@ -45,8 +45,9 @@ class LinkSelection(NamedTuple):
 
     def annotate(self, evidence: Evidence) -> Evidence:
         """Return the evidence with the skipped nodes and the additionally affected containers added."""
-        skipped_field: Evidence = {"left_whole": dict(self.left_whole)} if self.left_whole else {}
-        return {**evidence, **skipped_field, **({"along": {node: list(names) for node, names in self.along.items()}} if self.along else {})}
+        if self.left_whole:
+            evidence = {**evidence, "left_whole": dict(self.left_whole)}
+        return {**evidence, "along": {node: list(names) for node, names in self.along.items()}} if self.along else evidence
 
 
 async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Awaitable[Places]], blocks: bool = False) -> LinkSelection:

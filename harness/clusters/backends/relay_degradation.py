@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.protocols.cluster import LinkController
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, UndoEvidence
 
 NO_PACKETS = "relays forward TCP streams, so packets cannot be lost, duplicated, reordered or corrupted"
 MESSAGE_NETWORK_LIMITS = "messages between these nodes can only be delayed, rate-limited, dropped or blocked"
@@ -120,7 +120,7 @@ class RelayDegradations:
             return {**report, "in_place": False, "measured": measured, "why": why}
         return {**report, "proof": "probe", "measured": measured}
 
-    async def undo(self, token: str, unsure: Sequence[Pair]) -> Evidence:
+    async def undo(self, token: str, unsure: Sequence[Pair]) -> UndoEvidence:
         """Undo one fault. `unsure` lists the pairs that cannot be probed because they are blocked or a node is down."""
         degradation = self._degradations.pop(token)
         counts, wanted = await self._links.worsened(), self._combined()
@@ -129,7 +129,7 @@ class RelayDegradations:
         restored = [pair for pair in degradation.pairs if pair not in wanted and pair not in unsure]
         took = await asyncio.gather(*(self._links.measure(*pair, 0, 1.0) for pair in restored))
         late = [pair for pair, seconds in zip(restored, took, strict=True) if seconds is None or seconds * 1e3 > MAX_HEALTHY_DELAY_MS]
-        evidence: Evidence = {
+        evidence: UndoEvidence = {
             "exercised": any(pair["bytes"] for pair in report),
             "in_place": not late,
             "pairs": report,

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.backends.relay_degradation import RelayDegradations
 from splitbrain.harness.core.protocols.cluster import LinkController, Status
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, UndoEvidence
 
 WATCH_INTERVAL_S = 0.5
 
@@ -101,7 +101,7 @@ class RelayPartitions:
         """Degrade the pairs."""
         return await self._start_watching(token, await self.shapes.shape(token, pairs, quality, sorted(self._blocked_pairs())))
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Undo one fault. Its evidence has "unverified" if the nodes had a way around it."""
         await self._note_bypasses()
         if not self.holds(token):  # the final heal has undone it in the meantime
@@ -112,7 +112,7 @@ class RelayPartitions:
             self._watcher = None
         return {**evidence, "unverified": why} if (why := self._bypassed.pop(token, "")) else evidence
 
-    async def _undo(self, token: str) -> Evidence:
+    async def _undo(self, token: str) -> UndoEvidence:
         """Undo one fault and verify that its links work again. If a drop counter was reset in between, its current value is used."""
         if token in self.shapes.tokens:
             down = {node for pair in self.shapes.pairs(token) for node in pair if not (await self._status(node)).running}
@@ -132,7 +132,7 @@ class RelayPartitions:
         # A node that is down answers no probe, so its silence is not a failure.
         silent = [pair for pair, arrived in zip(unblocked, arrivals, strict=True) if not arrived and not down & set(pair)]
         idle = [[pair["src"], pair["dst"]] for pair in reports if not pair["dropped"]]
-        evidence: Evidence = {
+        evidence: UndoEvidence = {
             "exercised": len(idle) < len(reports) or self._links.silent,
             "in_place": not silent,
             "pairs": reports,

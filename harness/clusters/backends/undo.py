@@ -13,10 +13,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.core.protocols.fault_backend import UndoEvidence
 
 EXIT_REASONS: Mapping[str, str] = {"limit:memory": "its memory is limited", "limit:fds": "its file descriptors are limited"}
-Undo = Callable[[], Awaitable[Evidence]]
+Undo = Callable[[], Awaitable[UndoEvidence]]
 
 
 class PendingUndo:
@@ -42,7 +42,7 @@ class PendingUndo:
         """The ids of the faults with pending clean-up."""
         return list(dict.fromkeys([*self._undo, *self._allowed_exits]))
 
-    async def run_undo(self, token: str) -> list[Evidence]:
+    async def run_undo(self, token: str) -> list[UndoEvidence]:
         """Call the fault's undo function, if it has one, and return its evidence. A failure is returned as evidence too."""
         undo = self._undo.pop(token, None)
         if undo is None:

@@ -19,7 +19,7 @@ from splitbrain.harness.clusters.clients.redirect import redirect_connections, s
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay, client_partition_mechanism
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.protocols.cluster import Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, Mechanism, Pair
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Mechanism, Pair, UndoEvidence
 from splitbrain.harness.core.util.platforms import is_linux
 
 
@@ -102,7 +102,7 @@ class ClientFaultBackend:
         merged["mechanism"] = " | ".join(part["mechanism"] for part in parts)
         return {**merged, "why": "; ".join(reasons)} if reasons else merged
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Undo the effects of one fault: first between nodes, then for clients."""
         if self._relay is None or token not in self._relay.fault_ids:
             return await self._backend.undo(token)
@@ -112,7 +112,7 @@ class ClientFaultBackend:
             clients = await self._relay.undo(token)
         return _merge_undo_evidence([node_evidence, clients])
 
-    async def heal(self, closing: bool = False) -> Evidence:
+    async def heal(self, closing: bool = False) -> HealEvidence:
         """Undo everything."""
         self._closing = self._closing or closing
         try:
@@ -123,20 +123,21 @@ class ClientFaultBackend:
         for token, undo_evidence in clients.items():
             tokens[token] = _merge_undo_evidence([tokens[token], undo_evidence]) if token in tokens else undo_evidence
         left = [str(undo_evidence["why"]) for undo_evidence in clients.values() if not undo_evidence["in_place"]]
-        concatenated = {name: [*evidence[name], *left] for name in ("left", "ours")}
-        return {**evidence, **concatenated, "tokens": tokens, "healed": evidence["healed"] and not left}
+        problems, ours = [*evidence["left"], *left], [*evidence["ours"], *left]
+        return {**evidence, "left": problems, "ours": ours, "tokens": tokens, "healed": evidence["healed"] and not left}
 
     async def traces(self) -> list[str]:
         """Describe all effects that are still active."""
         return [*(self._relay.traces() if self._relay is not None else ()), *await self._backend.traces()]
 
 
-def _merge_undo_evidence(parts: Sequence[Evidence]) -> Evidence:
+def _merge_undo_evidence(parts: Sequence[UndoEvidence]) -> UndoEvidence:
     """Merge the evidence from undoing a fault between nodes and for clients."""
     reasons = [str(part["why"]) for part in parts if part.get("why")]
-    concatenated = {name: _concatenate_field(parts, name) for name in ("pairs", "idle")}
-    return {**merge_undo_evidence(parts), **concatenated, **({"why": "; ".join(reasons)} if reasons else {})}
+    merged = merge_undo_evidence(parts)
+    merged["pairs"], merged["idle"] = _concatenate_field(parts, "pairs"), _concatenate_field(parts, "idle")
+    return {**merged, "why": "; ".join(reasons)} if reasons else merged
 
 
-def _concatenate_field(parts: Sequence[Evidence], name: str) -> list[Any]:
+def _concatenate_field(parts: Sequence[Mapping[str, Any]], name: str) -> list[Any]:
     return [each for part in parts for each in part.get(name, ())]

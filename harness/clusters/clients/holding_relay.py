@@ -20,7 +20,7 @@ from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clien
 from splitbrain.harness.clusters.clients.relay_control import HOLDING_MECHANISM_NAME, RelayedSite
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.core.protocols.cluster import Caps
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, UndoEvidence
 
 Route = tuple[str, str, int]  # the clients' node, the node, its port
 
@@ -83,7 +83,7 @@ class HoldingRelay:
         reports = [{"src": source, "dst": destination, "in_place": True, "proof": "rule"} for source, destination in pairs]
         return {"mechanism": HOLDING_MECHANISM_NAME, "in_place": True, "pairs": reports}
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Lift a fault's partition. It counts as exercised if it held back any of the clients' traffic."""
         if token not in self._partitions:
             return {"exercised": False, "in_place": True}

@@ -26,7 +26,7 @@ from splitbrain.harness.clusters.clients.relay import BACKLOG
 from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported_reason
 from splitbrain.harness.core.errors import LostError
 from splitbrain.harness.core.protocols.cluster import Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.platforms import is_linux
@@ -187,7 +187,7 @@ class ClientRelay:
             evidence: Evidence = {"mechanism": MECHANISM_NAME, "in_place": not leaks, "pairs": pair_reports, "took_ms": took_ms}
             return {**evidence, "why": "; ".join(leaks)} if leaks else evidence
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Lift a fault's partition. It counts as exercised if requests of the run's clients, or responses to them, were dropped."""
         async with self._partitions_lock:
             if token not in self._partitions:
@@ -203,14 +203,15 @@ class ClientRelay:
             pair_reports = [
                 {"src": a, "dst": b, "dropped": max(0, counts[a, b] - partition.base.get((a, b), 0))} for a, b in partition.pairs
             ]
-            evidence: Evidence = {
+            evidence: UndoEvidence = {
                 "exercised": not ended_early_reason and any(pair["dropped"] for pair in pair_reports),
                 "in_place": not wrong,
                 "pairs": pair_reports,
                 "idle": [[pair["src"], pair["dst"]] for pair in pair_reports if not pair["dropped"]],
                 "lasted_s": round(time.monotonic() - partition.since, 3),
-                **({"unverified": ended_early_reason} if ended_early_reason else {}),
             }
+            if ended_early_reason:
+                evidence["unverified"] = ended_early_reason
             why = ended_early_reason or "; ".join(f"clients of {home} still do not reach {node}" for home, node in wrong)
             return {**evidence, "why": why} if why else evidence
 

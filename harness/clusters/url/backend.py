@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.clients.redirect import redirect_connections, s
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair
+from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, Pair, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node
 
 RELAY = "relay for the run's client connections"
@@ -36,7 +36,7 @@ class UrlBackend:
     def __init__(self, site: UrlSite, relay: UrlRelay) -> None:
         self._site, self._relay, self.cap_reached = site, relay, relay.cap_reached
         self._faults: dict[str, _LinkFault] = {}
-        self._owed: dict[str, Callable[[], Awaitable[Evidence]]] = {}
+        self._owed: dict[str, Callable[[], Awaitable[UndoEvidence]]] = {}
         self._patches = contextlib.ExitStack()
         self._closing = self.has_run_command = False
 
@@ -76,14 +76,14 @@ class UrlBackend:
         connections = self._relay.reset(self._expand(pairs))
         return {**evidence, "exercised": connections > 0, "connections": connections}
 
-    def owe(self, token: str, undo: Callable[[], Awaitable[Evidence]], leaving: Sequence[str] = ()) -> None:
+    def owe(self, token: str, undo: Callable[[], Awaitable[UndoEvidence]], leaving: Sequence[str] = ()) -> None:
         """Register how to end a command that is still running."""
         self._owed[token], self.has_run_command = undo, True
 
     async def settle_disks(self) -> None:
         """Do nothing: the servers' disks are out of reach."""
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """End a fault. It was exercised if it held back or delayed any of the clients' traffic."""
         if (undo := self._owed.pop(token, None)) is not None:
             return await undo()
@@ -95,7 +95,7 @@ class UrlBackend:
         pairs = [{"src": source, "dst": destination, "bytes": count} for (source, destination), count in affected.items()]
         return {"exercised": any(affected.values()), "in_place": True, "pairs": pairs}
 
-    async def heal(self, closing: bool = False) -> Evidence:
+    async def heal(self, closing: bool = False) -> HealEvidence:
         """End all faults."""
         self._closing = self._closing or closing
         tokens = {token: await self.undo(token) for token in [*self._faults, *self._owed]}

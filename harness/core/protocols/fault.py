@@ -33,7 +33,7 @@ class Outcome(msgspec.Struct):
 
     result: str
     why: str = ""
-    evidence: dict[str, Any] = {}
+    evidence: Mapping[str, Any] = {}
 
     @property
     def op_type(self) -> str:

@@ -14,16 +14,75 @@ evidence of `undo` says whether the fault touched the system's own activity ("ex
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, TypedDict
 
 import msgspec
 
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.points import Hit, PointBackend
 
-Evidence = dict[str, Any]
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
 LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # effect names up to any colon; these need no running node
+
+
+class _Details(TypedDict, total=False):
+    """What evidence may say besides its verdict. It is stored as JSON, and an extension may add keys of its own."""
+
+    mechanism: str
+    why: str  # the reason if it is not `in_place`
+    unverified: str  # after an undo: how the fault lapsed or was bypassed, so that it does not count
+    nodes: dict[str, Any]  # node -> its report, with an "in_place" of its own
+    pairs: list[dict[str, Any]]  # likewise for each link, named by "src" and "dst"
+    took_ms: float
+    lasted_s: float
+    # Those of single effects, for reports and replays.
+    idle: list[Any]
+    quality: dict[str, float]
+    connections: int
+    left_whole: dict[str, str]
+    along: dict[str, list[str]]
+    left_out: list[str]
+    killed: dict[str, Any]
+    killed_ms: float
+    started_again: list[str]
+    ended_by_themselves: list[str]
+    call_failed: bool
+    was_up: bool
+    replay: dict[str, Any]
+    ran: bool
+    member: dict[str, Any]
+    via: str
+    before: list[str]
+
+
+class _Verified(_Details):
+    in_place: bool  # the change was verified
+
+
+class Evidence(_Verified, total=False):
+    """The evidence of an injection or a start. Only a fault that is over at once says here whether it was `exercised`."""
+
+    exercised: bool
+
+
+class UndoEvidence(_Verified):
+    """The evidence of an undo: whether the fault is verified to be gone (`in_place`), and whether it affected the system."""
+
+    exercised: bool
+
+
+class _HealDetails(TypedDict, total=False):
+    damaged: dict[str, list[str]]  # node -> files that cannot be restored
+    others: list[str]  # faults of other runs on these nodes
+
+
+class HealEvidence(_HealDetails):
+    """The evidence of undoing everything."""
+
+    healed: bool
+    left: list[str]  # what is still wrong
+    ours: list[str]  # the part of `left` that the harness failed to undo; the rest is the system's own failure to start or rejoin
+    tokens: dict[str, UndoEvidence]  # by fault id
 
 
 class Mechanism(msgspec.Struct):
@@ -97,7 +156,7 @@ class FaultPlane(Protocol):
         """
         ...
 
-    def owe(self, token: str, undo: Callable[[], Awaitable[Evidence]], leaving: Sequence[str] = ()) -> None:
+    def owe(self, token: str, undo: Callable[[], Awaitable[UndoEvidence]], leaving: Sequence[str] = ()) -> None:
         """Register how to undo a fault that only the target can undo. `undo` and `heal` then call this function.
 
         If it fails (not "in_place"), `heal` calls it again. `leaving` names the nodes that may exit in the meantime.
@@ -155,25 +214,12 @@ class FaultPlane(Protocol):
         """Sync the nodes' disks, so that a later power cut loses only newer writes."""
         ...
 
-    async def undo(self, token: str) -> Evidence:
-        """Undo the effects of one fault id. A second call does nothing.
-
-        Evidence: {"exercised": bool, "in_place": bool (a probe verified the undo), and the fault's own counters}.
-        """
+    async def undo(self, token: str) -> UndoEvidence:
+        """Undo the effects of one fault id. A second call does nothing."""
         ...
 
-    async def heal(self, closing: bool = False) -> Evidence:
-        """Undo everything, resume and start all nodes, and verify that. Idempotent. With `closing`, no more faults follow.
-
-        Evidence:
-
-        healed   whether it succeeded
-        left     what is still wrong
-        ours     the part of `left` that the harness failed to undo; the rest is the system's own failure to start or rejoin
-        tokens   fault id -> evidence as from its `undo`
-        damaged  node -> files that cannot be restored
-        others   faults of other runs on these nodes
-        """
+    async def heal(self, closing: bool = False) -> HealEvidence:
+        """Undo everything, resume and start all nodes, and verify that. Idempotent. With `closing`, no more faults follow."""
         ...
 
     async def traces(self) -> list[str]:

@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGon
 from splitbrain.harness.clusters.kubernetes.faults.fleet import PodFleet
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
-from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 
 TIMING = {"silence_s": 6.0}  # not scaled with the load: faults end within 10 s of losing the harness or the API server
 
@@ -64,7 +64,7 @@ class PodBackend(AgentBackend):
         self._paused[token] = {node: self._pods.get_container_id(node) for node, each in evidence.get("nodes", {}).items() if each["pids"]}
         return evidence
 
-    async def undo(self, token: str) -> Evidence:
+    async def undo(self, token: str) -> UndoEvidence:
         """Undo one fault. It does not count as exercised if Kubernetes interrupted it."""
         for node, container in self._paused.pop(token, {}).items():
             if await self._pods.was_ended_by_others(node, container):
