@@ -7,7 +7,9 @@ from types import SimpleNamespace
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.case import extract_phases
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.readiness import await_recovery
@@ -70,7 +72,7 @@ def run_set_workload(folder, target, store, final_wait=30.0, **planned):
     async def drive_run():
         events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}
         plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=0.1, final_wait=final_wait, **planned)
-        instance, cluster = target(options), SimpleNamespace(nodes=NODES, plane=FakeFaultBackend([0]))
+        instance, cluster = target(options), with_defaults(SimpleNamespace(nodes=NODES, plane=FakeFaultBackend([0])), ClusterDefaults)
         view = SimpleNamespace(on_op=lambda op: None, say=printed.append)
         workload = SetWorkload(WorkloadContext([node.name for node in NODES], 6, "", {}, "", 1))
 

@@ -11,7 +11,9 @@ from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
 from splitbrain.harness.clusters.docker.non_members import find_non_members
 from splitbrain.harness.clusters.reachability import try_connect
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.readiness import await_node
 from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
@@ -70,13 +72,13 @@ class Redis(Target):
 
 async def test_target_does_not_see_non_members():
     nodes = [Node("n1", 0, "redis", "shop_redis_1"), Node("n2", 1, "web", "shop_web_1")]
-    cluster = SimpleNamespace(nodes=nodes, apart={"n2": "why"}, run_id="r")
+    cluster = with_defaults(SimpleNamespace(nodes=nodes, apart={"n2": "why"}, run_id="r"), ClusterDefaults)
     target = Redis({"ready_timeout": 1.0})
     assert list_serving_nodes(target, cluster) == ["n1"]
     assert make_target_site(cluster).nodes == nodes[:1] and make_target_site(cluster).run_id == "r"
     assert await await_node(target, cluster, Access(nodes[1], cluster, {}, 1.0), 1.0) == ""
     assert View([], {}, None, None, 1.0).of(cluster).apart == {"n2"}
-    made = SimpleNamespace(nodes=nodes)
+    made = with_defaults(SimpleNamespace(nodes=nodes), ClusterDefaults)
     assert list_serving_nodes(target, made) == ["n1", "n2"] and make_target_site(made) is made
 
 

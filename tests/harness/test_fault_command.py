@@ -17,7 +17,9 @@ from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.store.plan import Plan
 from testkit.harness.docker_clusters import docker_unavailable_reason
@@ -87,7 +89,7 @@ class Plane:
 def without_a_cluster(kind, plane):
     one = ManualFault(Plan("by-hand", cluster="docker"), {"fault": kind}, [], 60.0, FaultView(text_only=True))
     one.result.nodes = {"n1": "web-1"}
-    return one, one._inject_and_heal(SimpleNamespace(nodes=[Node("n1", 0)], plane=plane))
+    return one, one._inject_and_heal(with_defaults(SimpleNamespace(nodes=[Node("n1", 0)], plane=plane), ClusterDefaults))
 
 
 async def test_unsupported_fault_shows_the_reason(capsys):

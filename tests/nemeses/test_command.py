@@ -11,7 +11,7 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.cluster import Completed
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Completed
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.nemeses.command import Command
@@ -31,7 +31,7 @@ class Db(Target):
     options: ClassVar = {"password": Option("", "", secret=True), "user": Option("", "")}
 
 
-class Cluster:
+class Cluster(ClusterDefaults):
     """Two fake nodes, on which commands return `ends` or never finish."""
 
     def __init__(self, ends=None):
