@@ -20,14 +20,14 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
 
 import msgspec
 
 from splitbrain.harness.compiled import policy
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util import memory
-from splitbrain.harness.core.util.child_process import exit_with_parent
+from splitbrain.harness.core.util.child_process import fork_with_pipe
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.core.verdict import Verdict
 
@@ -129,44 +129,31 @@ def _run_in_process(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
 
 
 def _start_child(job: Job, timeout_s: float, memory_mb: int, selector: selectors.BaseSelector) -> None:
-    read_fd, write_fd = os.pipe()
-    parent, pid = os.getpid(), os.fork()
-    if pid == 0:
-        os.close(read_fd)
-        _run_child(job, write_fd, memory_mb, parent)
-    os.close(write_fd)
+    pid, read_fd = fork_with_pipe(partial(_run_child, job, memory_mb))
     selector.register(read_fd, selectors.EVENT_READ, _Child(job, pid, time.monotonic() + timeout_s))
 
 
-def _run_child(job: Job, write_fd: int, memory_mb: int, parent: int) -> NoReturn:
-    """In the child: run the job, send its verdict, and exit without running the parent's clean-up."""
-    code = 1
+def _run_child(job: Job, memory_mb: int, write_fd: int) -> None:
+    """In the child: run the job, and send its verdict."""
     try:
-        try:
-            _prepare_child(memory_mb, parent)
-            policy.around_compilation = partial(_suspend_limits, write_fd)
-            payload = msgspec.json.encode(job.judge(), enc_hook=str)
-        except policy.NotCompiled:
-            payload = NOT_COMPILED
-        except SplitbrainError as error:
-            payload = msgspec.json.encode(_verdict_from_error(error))
-        except MemoryError:
-            payload = _encode_unknown(OUT_OF_MEMORY.format(memory_mb))
-        except RecursionError:
-            payload = _encode_unknown("the history is nested too deeply for the checker")
-        except BaseException as error:  # whatever a checker does, the others must go on
-            payload = _encode_unknown(f"the checker failed: {type(error).__name__}: {error}{_format_location(error)}")
-        while payload:
-            payload = payload[os.write(write_fd, payload) :]
-        code = 0
-    finally:
-        os._exit(code)
+        _prepare_child(memory_mb)
+        policy.around_compilation = partial(_suspend_limits, write_fd)
+        payload = msgspec.json.encode(job.judge(), enc_hook=str)
+    except policy.NotCompiled:
+        payload = NOT_COMPILED
+    except SplitbrainError as error:
+        payload = msgspec.json.encode(_verdict_from_error(error))
+    except MemoryError:
+        payload = _encode_unknown(OUT_OF_MEMORY.format(memory_mb))
+    except RecursionError:
+        payload = _encode_unknown("the history is nested too deeply for the checker")
+    except BaseException as error:  # whatever a checker does, the others must go on
+        payload = _encode_unknown(f"the checker failed: {type(error).__name__}: {error}{_format_location(error)}")
+    while payload:
+        payload = payload[os.write(write_fd, payload) :]
 
 
-def _prepare_child(memory_mb: int, parent: int) -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent gets Ctrl-C too, and ends its children
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    exit_with_parent(parent)
+def _prepare_child(memory_mb: int) -> None:
     with contextlib.suppress(OSError):  # if memory runs out, the OOM killer should pick this process, not the parent
         Path("/proc/self/oom_score_adj").write_text("1000")
     _limit_memory(memory_mb)

@@ -23,9 +23,9 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from selectors import EVENT_READ, DefaultSelector
-from typing import NoReturn
 
 from splitbrain.harness.check import budget
 from splitbrain.harness.check.case import STATS, Case
@@ -34,7 +34,7 @@ from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
 from splitbrain.harness.compiled.policy import NotCompiled, Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.util import memory
-from splitbrain.harness.core.util.child_process import exit_with_parent
+from splitbrain.harness.core.util.child_process import fork_with_pipe
 from splitbrain.harness.store.results import Results
 
 # Sizes are those of `_estimate_size`. The plain path is not tried beyond these, since compiling is faster.
@@ -153,20 +153,9 @@ class _Compiler:
     def __init__(self, read: Callable[[], Case], check: Callable[[Case], Results | None] | None, *, in_background: bool) -> None:
         self.pid, self.pipe = 0, -1
         self.answer: tuple[int, Results | None] = (0, None)  # the length of the history that it read, and its results
-        if check is None:
-            return
-        read_fd, write_fd = os.pipe()
-        parent = os.getpid()
-        try:
-            pid = os.fork()
-        except OSError:  # a limit on processes
-            os.close(read_fd)
-        else:
-            if pid == 0:
-                policy.in_background = in_background
-                _run_compiler(read, check, write_fd, parent)
-            self.pid, self.pipe = pid, read_fd
-        os.close(write_fd)
+        if check is not None:
+            with suppress(OSError):  # a limit on processes
+                self.pid, self.pipe = fork_with_pipe(partial(_run_compiler, read, check, in_background))
 
     def is_running(self) -> bool:
         """Return whether the child has not answered yet."""
@@ -205,20 +194,15 @@ def _is_readable(fd: int, timeout_s: float | None) -> bool:
         return bool(selector.select(timeout_s))
 
 
-def _run_compiler(read: Callable[[], Case], check: Callable[[Case], Results | None], write_fd: int, parent: int) -> NoReturn:
+def _run_compiler(read: Callable[[], Case], check: Callable[[Case], Results | None], in_background: bool, write_fd: int) -> None:
     """In the child: check the history and send the results. If anything fails, send nothing: the parent meets the same error."""
-    try:
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent gets Ctrl-C too, and kills this process
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        exit_with_parent(parent)
-        import pickle
+    import pickle
 
-        # Whatever it prints, the parent prints too. Under pytest the streams are not descriptors 1 and 2.
-        with open(os.devnull, "w") as nowhere, os.fdopen(write_fd, "wb") as pipe:
-            sys.stdout = sys.stderr = nowhere
-            os.dup2(nowhere.fileno(), 1)
-            os.dup2(nowhere.fileno(), 2)
-            case = read()
-            pickle.dump((len(case.history), check(case)), pipe)
-    finally:
-        os._exit(0)
+    policy.in_background = in_background
+    # Whatever it prints, the parent prints too. Under pytest the streams are not descriptors 1 and 2.
+    with open(os.devnull, "w") as nowhere, os.fdopen(write_fd, "wb") as pipe:
+        sys.stdout = sys.stderr = nowhere
+        os.dup2(nowhere.fileno(), 1)
+        os.dup2(nowhere.fileno(), 2)
+        case = read()
+        pickle.dump((len(case.history), check(case)), pipe)

@@ -14,8 +14,9 @@ import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
-from typing import IO, NoReturn
+from typing import IO
 
 import msgspec
 
@@ -23,7 +24,7 @@ from splitbrain.harness.check import budget
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.compiled.parallel import count_cores
-from splitbrain.harness.core.util.child_process import exit_with_parent
+from splitbrain.harness.core.util.child_process import fork_with_pipe
 from splitbrain.harness.store.results import Results
 
 MIN_PATHS, MAX_FILE_BYTES = 8, 4_000_000  # a large file uses several cores by itself
@@ -53,12 +54,7 @@ class _Worker:
         self._start(expendable=True)
 
     def _start(self, *, expendable: bool) -> None:
-        read_fd, write_fd = os.pipe()
-        parent, pid = os.getpid(), os.fork()
-        if pid == 0:
-            os.close(read_fd)
-            _run_worker(list(self.paths), self.question, write_fd, expendable, parent)
-        os.close(write_fd)
+        pid, read_fd = fork_with_pipe(partial(_run_worker, list(self.paths), self.question, expendable))
         self.process, self.expendable = (pid, os.fdopen(read_fd, "rb")), expendable
 
     def answer(self) -> tuple[Results, float]:
@@ -89,15 +85,11 @@ def _check_timed(path: Path, request: CheckRequest, *, has_idle_core: bool = Tru
     return check_path(path, request, has_idle_core=has_idle_core), time.monotonic() - start
 
 
-def _run_worker(paths: Sequence[Path], request: CheckRequest, write_fd: int, expendable: bool, parent: int) -> NoReturn:
+def _run_worker(paths: Sequence[Path], request: CheckRequest, expendable: bool, write_fd: int) -> None:
     """In the child: check the paths, and write one line of results for each."""
-    try:
-        exit_with_parent(parent)
-        budget.expendable = expendable
-        with os.fdopen(write_fd, "wb") as pipe:
-            for path in paths:
-                results, seconds = _check_timed(path, request, has_idle_core=False)
-                pipe.write(b"%f %s\n" % (seconds, results.to_json()))
-                pipe.flush()
-    finally:
-        os._exit(0)
+    budget.expendable = expendable
+    with os.fdopen(write_fd, "wb") as pipe:
+        for path in paths:
+            results, seconds = _check_timed(path, request, has_idle_core=False)
+            pipe.write(b"%f %s\n" % (seconds, results.to_json()))
+            pipe.flush()
