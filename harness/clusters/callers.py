@@ -9,9 +9,10 @@ reconnect many times a second.
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
 import struct
+
+from splitbrain.harness.core.util.procfs import all_pids, list_open_files, read_environment
 
 RUN_ENV_VAR, NODE_ENV_VAR = "SPLITBRAIN_RUN", "SPLITBRAIN_NODE"  # in the environment of each node's processes
 SOCK_DIAG, BY_FAMILY, REQUEST = 4, 20, 1  # linux/netlink.h, linux/sock_diag.h
@@ -25,7 +26,7 @@ class CallerResolver:
 
     def __init__(self, run: str) -> None:
         self.run = run
-        self.known: dict[str, str] = {}  # pid -> node of earlier callers, which are tried first
+        self.known: dict[int, str] = {}  # pid -> node of earlier callers, which are tried first
         self.has_inet_diag = False  # once inet_diag has worked, its "no such socket" can be trusted
 
     def node(self, peer: SocketAddress, us: SocketAddress) -> str | None:
@@ -34,10 +35,10 @@ class CallerResolver:
         Return "" if the owner is not a node of this run, and None if the socket is already closed, so that its owner is unknown.
         """
         inode = self._inode(peer, us)
-        others = (name for name in os.listdir("/proc") if name.isdigit() and name not in self.known)
+        others = (pid for pid in all_pids() if pid not in self.known)
         for pid in [*self.known, *others] if inode else ():
             with contextlib.suppress(OSError):
-                if (environ := read_environment(pid)).get(RUN_ENV_VAR) == self.run and _owns(pid, inode):
+                if (environ := read_environment(pid)).get(RUN_ENV_VAR) == self.run and f"socket:[{inode}]" in list_open_files(pid):
                     self.known[pid] = environ.get(NODE_ENV_VAR, "")
                     return self.known[pid]
         return "" if inode and self._inode(peer, us) else None  # closed during the search
@@ -72,18 +73,3 @@ def inode_from_proc(peer: SocketAddress, local: SocketAddress) -> int:
 
 def _hex(address: SocketAddress) -> str:
     return f"{int.from_bytes(socket.inet_aton(address[0]), 'little'):08X}:{address[1]:04X}"
-
-
-def read_environment(pid: str) -> dict[str, str]:
-    """Return the environment of a process. Raise OSError if it cannot be read."""
-    with open(f"/proc/{pid}/environ", "rb") as file:
-        pairs = (item.partition("=") for item in file.read().decode(errors="replace").split("\0"))
-        return {key: value for key, _, value in pairs}
-
-
-def _owns(pid: str, inode: int) -> bool:
-    for fd in os.listdir(f"/proc/{pid}/fd"):
-        with contextlib.suppress(OSError):
-            if os.readlink(f"/proc/{pid}/fd/{fd}") == f"socket:[{inode}]":
-                return True
-    return False

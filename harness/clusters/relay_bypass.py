@@ -8,14 +8,20 @@ unseen. A connection that comes and goes between two looks is missed.
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Collection, Mapping, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.callers import RUN_ENV_VAR, read_environment
+from splitbrain.harness.clusters.callers import RUN_ENV_VAR
 from splitbrain.harness.clusters.service_process import node_processes
-from splitbrain.harness.core.util.procfs import ESTABLISHED, UNCONNECTED, SocketAddress, read_sockets
+from splitbrain.harness.core.util.procfs import (
+    ESTABLISHED,
+    UNCONNECTED,
+    SocketAddress,
+    list_open_files,
+    read_command,
+    read_environment,
+    read_sockets,
+)
 
 Pair = tuple[str, str]
 HINT = "run where user namespaces are allowed, or with --cluster docker"
@@ -38,10 +44,10 @@ def find_bypasses(run: str, pids: Mapping[str, Sequence[int]], relays: Mapping[s
         for pid in (each for service in services for each in (service, *node_processes(service, ""))):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 try:
-                    is_known = read_environment(str(pid)).get(RUN_ENV_VAR) == run
-                    owned = [table[link] for link in _list_descriptors(pid) if link in table]
+                    is_known = read_environment(pid).get(RUN_ENV_VAR) == run
+                    owned = [table[link] for link in list_open_files(pid) if link in table]
                 except PermissionError:
-                    if Path(f"/proc/{pid}/cmdline").read_bytes():  # otherwise it is only exiting
+                    if any(read_command(pid)):  # otherwise it is only exiting
                         closed.add(node)
                     continue
                 sockets[node] += owned
@@ -61,14 +67,6 @@ def find_bypasses(run: str, pids: Mapping[str, Sequence[int]], relays: Mapping[s
                 path = f"a process of {caller} hides its environment, so the relay of {callee} takes it for a client"
                 found[source, destination] = f"{path}; {HINT}"
     return found
-
-
-def _list_descriptors(pid: int) -> list[str]:
-    links = []
-    for fd in os.listdir(f"/proc/{pid}/fd"):
-        with contextlib.suppress(FileNotFoundError):  # it has just been closed
-            links.append(os.readlink(f"/proc/{pid}/fd/{fd}"))
-    return links
 
 
 def _read_sockets() -> dict[str, _Socket]:

@@ -26,7 +26,7 @@ from splitbrain.harness.core.masking import mask_bytes
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
-from splitbrain.harness.core.util.procfs import read_stat
+from splitbrain.harness.core.util.procfs import descendants, read_processes
 
 KILL_LIMIT_S = 10.0
 LAST_LINES = 3
@@ -159,18 +159,11 @@ def enter_netns(netns: str) -> None:
 
 def node_processes(pid: int, netns: str) -> list[int]:
     """Return a node's live processes: those in its network namespace, or without one, the descendants of its service."""
-    all_pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
+    processes = {each: stat for each, stat in read_processes().items() if stat.is_alive}
     if netns:
         inode = os.stat(netns).st_ino
-        return [process_id for process_id in all_pids if _namespace(process_id) == inode and _parent(process_id) is not None]
-    parents = {process_id: _parent(process_id) for process_id in all_pids}
-    descendants, pending = [], [pid]
-    while pending:
-        ancestor = pending.pop()
-        children = [process_id for process_id, parent in parents.items() if parent == ancestor]
-        descendants += children
-        pending += children
-    return descendants
+        return [each for each in processes if _namespace(each) == inode]
+    return sorted(descendants([pid], processes))
 
 
 def _namespace(pid: int) -> int:
@@ -178,14 +171,6 @@ def _namespace(pid: int) -> int:
         return os.stat(f"/proc/{pid}/ns/net").st_ino
     except OSError:
         return 0
-
-
-def _parent(pid: int) -> int | None:
-    """Return the parent of a live process, or None if the process is dead."""
-    try:
-        return stat.parent if (stat := read_stat(pid)) and stat.is_alive else None
-    except OSError:
-        return None
 
 
 class LineLog:

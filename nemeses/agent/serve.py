@@ -1,10 +1,7 @@
-"""The agent's main loop: it reads commands as JSON lines on stdin, replies on stdout, and undoes all faults if the harness goes silent.
+"""The agent's main loop: it reads commands on stdin, replies on stdout (`json_lines.py`), and undoes all faults if the harness goes silent.
 
 One thread does everything, so that no command overlaps a heal and ptrace is always called from the same thread. The agent undoes its faults
 at once when stdin closes, and after `silence_s` seconds without input. If the agent itself is killed, its watchdog undoes them.
-
-A command looks like {"id": 7, "do": "cut", ...}, and its reply like {"id": 7, "ok": {...}} or {"id": 7, "error": "..."}. The heartbeat
-{"do": "beat"} gets no reply.
 """
 
 from __future__ import annotations
@@ -21,6 +18,7 @@ from typing import Any
 from .busy import scale_timeout, set_slowdown
 from .effects import DOWN_TOPIC, Effects
 from .errors import format_error
+from .json_lines import STDIN, LineReader, run_command, write_line
 from .leftovers import undo_effects
 from .links.at_receiver import own_ssh_connection
 from .undo.claims import Claims, LeaseLost
@@ -29,7 +27,6 @@ from .undo.watchdog import fork_agent, watch
 
 MAX_SILENCE_S, LEASE_S = 6.0, 8.0
 TICK_INTERVAL_S, SWEEP_INTERVAL_S = 1.0, 0.05
-STDIN = 0
 
 
 class Agent:
@@ -72,16 +69,9 @@ class Agent:
         remaining = self.effects.describe_active()
         return {"healed": not remaining, "left": remaining, "tokens": evidence}
 
-    def answer(self, line: bytes) -> None:
-        """Execute one command and write the reply. An error becomes a reply too, because exiting would end all other faults."""
-        request = json.loads(line)
-        if request["do"] == "beat":
-            return
-        try:
-            reply = json.dumps({"id": request["id"], "ok": self.commands[request["do"]](request)})
-        except Exception as error:
-            reply = json.dumps({"id": request["id"], "error": format_error(error)})
-        os.write(1, reply.encode() + b"\n")
+    def execute(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Execute one command and return its result."""
+        return self.commands[request["do"]](request)
 
     def tick(self) -> None:
         """Send the watchdog a heartbeat, renew leases and check the active effects. Called every second."""
@@ -101,7 +91,7 @@ def serve(agent: Agent, watchdog_pipe: int) -> str:
     `watchdog_pipe` becomes readable only when the watchdog's end closes, that is, when it has died.
     """
     now = time.monotonic()
-    last_input, next_tick, next_sweep, partial_line = now, now, now, b""
+    requests, next_tick, next_sweep = LineReader(), now, now
     while True:
         # Sleep until there is input or the next periodic work is due: a tick, a sweep, or the toggle of a flapping link.
         timeout_s = min(next_tick, next_sweep if agent.effects.needs_sweep else next_tick, agent.effects.next_due) - time.monotonic()
@@ -109,18 +99,15 @@ def serve(agent: Agent, watchdog_pipe: int) -> str:
         if watchdog_pipe in ready:
             return "its watchdog exited"
         if STDIN in ready:
-            data = os.read(STDIN, 65536)
-            if not data:
-                return "its stdin was closed"
-            *lines, partial_line = (partial_line + data).split(b"\n")
-            for line in lines:
-                agent.answer(line)
+            for request in requests.read():
+                write_line(run_command(request, agent.execute, format_error))
                 if time.monotonic() >= next_tick:  # several commands in a row may take longer than a lease
                     agent.tick()
                     next_tick = time.monotonic() + TICK_INTERVAL_S
-            last_input = time.monotonic()
+            if requests.closed:
+                return "its stdin was closed"
         now = time.monotonic()
-        if now - last_input > agent.silence_s and not select.select([STDIN], [], [], 0)[0]:  # the agent itself may have been stalled
+        if requests.is_silent(agent.silence_s) and not select.select([STDIN], [], [], 0)[0]:  # the agent itself may have been stalled
             return f"no heartbeat from the harness for {agent.silence_s:g} s"
         if now >= next_tick:
             agent.tick()

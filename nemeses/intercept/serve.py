@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import os
 import resource
 import signal
-import sys
 import time
 from typing import Any
 
 from ..agent.errors import Refused
+from ..agent.json_lines import serve_commands
 from .dns import parse_answer
 from .firewall import Table
 from .member import Member
@@ -163,23 +162,12 @@ class Relay:
         return self._callers.get(address, (address, address))
 
 
-async def _answer(relay: Relay, command: dict[str, Any]) -> None:
-    reply = {"id": command.pop("id")}
-    try:
-        reply["ok"] = await getattr(relay, f"do_{command.pop('do')}")(**command)
-    except Exception as error:  # the harness must get an answer to every command
-        reply["error"] = str(error) if isinstance(error, Refused | OSError) else f"{type(error).__name__}: {error}"
-    print(json.dumps(reply), flush=True)
+def _format_error(error: Exception) -> str:
+    return str(error) if isinstance(error, Refused | OSError) else f"{type(error).__name__}: {error}"
 
 
 async def _serve(relay: Relay) -> None:
-    stdin, tasks = asyncio.StreamReader(limit=1 << 24), set()
-    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin)
-    while line := await stdin.readline():
-        signal.alarm(SILENCE_LIMIT_S)
-        if "id" in (command := json.loads(line)):
-            tasks.add(task := asyncio.create_task(_answer(relay, command)))
-            task.add_done_callback(tasks.discard)
+    await serve_commands(relay, _format_error, on_input=lambda: signal.alarm(SILENCE_LIMIT_S))
     await relay.close()
     os._exit(0)  # closing the netlink sockets deletes the tables
 

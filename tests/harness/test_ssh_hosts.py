@@ -17,7 +17,7 @@ import pytest
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.ssh import leftovers
 from splitbrain.harness.clusters.ssh import supervisor as ssh_keeper
-from splitbrain.harness.clusters.ssh.files import run_directory
+from splitbrain.harness.clusters.ssh.files import read_module_source, run_directory
 from splitbrain.harness.clusters.ssh.hosts import Host, parse_host, parse_hosts
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Diagnosis, Ssh
@@ -114,7 +114,8 @@ class LocalSupervisor:
     def __init__(self, *arguments):
         self.directory = Path(run_directory(f"test{secrets.token_hex(4)}"))
         self.directory.mkdir()
-        argv = [sys.executable, "-I", "-u", ssh_keeper.__file__, str(self.directory), "root", *arguments]
+        (script := self.directory / "keeper.py").write_bytes(read_module_source("supervisor"))
+        argv = [sys.executable, "-I", "-S", "-u", str(script), str(self.directory), "root", *arguments]
         self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
         self.said, self.number = [], 0
 
@@ -217,8 +218,8 @@ def test_supervisor_outlives_its_limit_with_heartbeats_and_cleans_up_without():
     (pid,) = keeper.running()["pids"]
     for _ in range(4):  # its own heartbeats are a second apart
         keeper.said.clear()
-        keeper.wait_for(lambda line: "beat" in line)
-        keeper.process.stdin.write('{"beat": true}\n')
+        keeper.wait_for(lambda line: line == {"do": "beat"})
+        keeper.process.stdin.write('{"do": "beat"}\n')
     assert keeper.running()["pids"] == [pid]
     assert keeper.process.wait(60) == 0 and not keeper.directory.exists() and not os.path.exists(f"/proc/{pid}")
     assert '"asked": false' not in keeper.process.communicate()[0]

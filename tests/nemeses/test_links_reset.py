@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.nemeses.agent.links import resets
+from splitbrain.nemeses.agent.processes import procfs
 from testkit.nemeses.lab import NET, Lab, needs_lab
 from tests.nemeses.host_lab import Hosts
 
@@ -114,9 +115,9 @@ async def test_reset_behind_a_partition_reports_that_new_connections_fail(lab, p
 
 
 def test_proc_endpoints_are_parsed():
-    assert resets._parse_endpoint("0100007F:1F90") == ("127.0.0.1", 8080)
-    assert resets._parse_endpoint("0000000000000000FFFF00000100007F:0016") == ("127.0.0.1", 22)
-    assert resets._parse_endpoint("B80D0120000000000000000001000000:0050") == ("2001:db8::1", 80)
+    assert procfs._parse_address("0100007F:1F90") == ("127.0.0.1", 8080)
+    assert procfs._parse_address("0000000000000000FFFF00000100007F:0016") == ("127.0.0.1", 22)
+    assert procfs._parse_address("B80D0120000000000000000001000000:0050") == ("2001:db8::1", 80)
 
 
 def test_built_segment_parses_back():

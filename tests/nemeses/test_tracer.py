@@ -16,7 +16,7 @@ from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from splitbrain.nemeses.agent.points import launcher
 from splitbrain.nemeses.agent.points.syscalls import MACHINE, SYSCALLS
-from splitbrain.nemeses.agent.processes.process import read_stat
+from splitbrain.nemeses.agent.processes.procfs import read_stat
 from testkit.nemeses.traced_lab import traced_lab, wait_until
 
 pytestmark = pytest.mark.cluster

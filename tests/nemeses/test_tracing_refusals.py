@@ -3,16 +3,17 @@
 import pytest
 
 from splitbrain.nemeses.agent.processes import tracing
-from splitbrain.nemeses.agent.processes.process import PF_EXITING, Stat
+from splitbrain.nemeses.agent.processes.process import PF_EXITING
+from splitbrain.nemeses.agent.processes.procfs import ProcessStat
 
 
 @pytest.mark.parametrize(
     ("scope", "stat", "is_blamed"),
     [
-        (1, Stat("S", 1, 1, 0), True),
-        (0, Stat("S", 1, 1, 0), False),
-        (1, Stat("R", 1, 1, PF_EXITING), False),
-        (1, Stat("Z", 1, 1, 0), False),
+        (1, ProcessStat("S", 1, 1, 0, b""), True),
+        (0, ProcessStat("S", 1, 1, 0, b""), False),
+        (1, ProcessStat("R", 1, 1, PF_EXITING, b""), False),
+        (1, ProcessStat("Z", 1, 1, 0, b""), False),
         (1, None, False),
     ],
 )

@@ -8,7 +8,7 @@ There is one listener for each combination of a node's port and the node that th
 sockets and passes them over a socket pair, so a client can connect at once.
 
 The relay runs as `python -I -m splitbrain.harness.clusters.clients.relay FD SILENCE_S` and, like the fault agent, reads JSON lines
-(`agent_link.py`):
+(`json_lines.py`):
 
     {"id", "do": "cut", "pairs": all blocked pairs, "prove": the pairs to probe}
     {"id", "do": "counts"}
@@ -35,6 +35,7 @@ from typing import Any
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
 from splitbrain.harness.clusters.clients.socket_filter import attach_drop_filter, count_dropped, detach_filter
 from splitbrain.harness.clusters.clients.stream import CHUNK, IN, OUT, Stream, is_connected
+from splitbrain.harness.core.util.json_lines import STDIN, LineReader, encode_line, write_line
 
 BACKLOG = 512
 FAILED = select.POLLERR | select.POLLHUP
@@ -68,11 +69,11 @@ class Relay:
 
     def __init__(self, listener_channel: socket.socket, silence_s: float) -> None:
         self.poll = select.epoll()
-        self.silence_s, self.last_command_at, self.lapsed = silence_s, time.monotonic(), False
+        self.silence_s, self.lapsed = silence_s, False
         self.listeners: dict[int, Listener] = {}
         self.blocked: set[tuple[str, str]] = set()
         listener_channel.setblocking(False)
-        self._listener_channel, self._commands = listener_channel, b""
+        self._listener_channel, self._commands = listener_channel, LineReader()
         self._handlers: dict[int, Callable[[int], None]] = {}
         self._filtered: dict[socket.socket, tuple[Direction, int]] = {}  # blocked socket -> (direction, drop count when it was blocked)
         self._counts: Counter[Direction] = Counter()
@@ -83,14 +84,14 @@ class Relay:
     def serve(self) -> None:
         """Run the event loop until stdin closes."""
         self._watch(self._listener_channel, IN, self._receive_listeners)
-        self.poll.register(0, IN)
-        self._handlers[0] = self._read_commands
+        self.poll.register(STDIN, IN)
+        self._handlers[STDIN] = self._read_commands
         while True:
             now = time.monotonic()
             while self._timers and self._timers[0][0] <= now:
                 heapq.heappop(self._timers)[2]()
             # A harness that hangs must not leave its clients blocked.
-            if self.blocked and now - self.last_command_at > self.silence_s:
+            if self.blocked and self._commands.is_silent(self.silence_s):
                 self.lapsed = True
                 self._set_blocked(())
             for fd, events in self.poll.poll(min(max(0.0, self._timers[0][0] - now), 1.0) if self._timers else 1.0):
@@ -279,13 +280,7 @@ class Relay:
     # commands
 
     def _read_commands(self, events: int) -> None:
-        data = os.read(0, CHUNK)
-        if not data:
-            os._exit(0)
-        self.last_command_at = time.monotonic()
-        *lines, self._commands = (self._commands + data).split(b"\n")
-        for line in lines:
-            command = json.loads(line)
+        for command in self._commands.read():
             if command["do"] == "cut":
                 self._receive_listeners()
                 self._set_blocked(command["pairs"])
@@ -295,6 +290,8 @@ class Relay:
                 for sock, (direction, drops_before) in self._filtered.items():
                     counts[direction] += count_dropped(sock) - drops_before
                 self._answer(command["id"], counts=[[*direction, count] for direction, count in counts.items()])
+        if self._commands.closed:
+            os._exit(0)
 
     def _probe(self, command_id: int, pairs: Sequence[Sequence[str]]) -> None:
         """Probe each open listener of these pairs and reply with the result. A connection must succeed exactly if its link is open."""
@@ -333,7 +330,7 @@ class Relay:
     def _answer(self, number: int, **answer: Any) -> None:
         """Reply to a command. `lapsed` in the reply means that earlier blocks were lifted because the harness was silent."""
         answer |= {"lapsed": self.lapsed, "pid": os.getpid()}
-        os.write(1, json.dumps({"id": number, "ok": answer}).encode() + b"\n")
+        write_line(encode_line({"id": number, "ok": answer}))
         self.lapsed = False
 
 

@@ -21,8 +21,10 @@ import socket
 import sys
 from functools import partial
 
+from splitbrain.harness.core.util.procfs import LISTENING, all_pids, read_sockets
+
 CLONE_NEWNET = 0x40000000
-LISTENING = "0A"
+LOOPBACKS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # by the address that stands for any
 CHUNK = 1 << 16
 CONNECT_TIMEOUT_S = 10.0  # only reached if the port's backlog is full
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -32,26 +34,19 @@ _pids: dict[str, int] = {}
 def find_pid(container: str) -> int:
     """Return the pid of a process in the container. Raise OSError if it has none."""
     cached_pid = _pids.get(container)
-    for pid in ([str(cached_pid)] if cached_pid else []) + [name for name in os.listdir("/proc") if name.isdigit()]:
+    for pid in ([cached_pid] if cached_pid else []) + all_pids():
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cgroup") as file:
             if container in file.read():
-                _pids[container] = int(pid)
-                return int(pid)
+                _pids[container] = pid
+                return pid
     raise ProcessLookupError(3, "the container is not running")
 
 
 def find_listen_address(pid: int, port: int) -> str:
     """Return the address on which the port listens in the process's network namespace."""
-    for name, family, loopback in (("tcp", socket.AF_INET, "127.0.0.1"), ("tcp6", socket.AF_INET6, "::1")):
-        with contextlib.suppress(OSError), open(f"/proc/{pid}/net/{name}") as file:
-            for line in file.readlines()[1:]:
-                fields = line.split()
-                address, _, port_hex = fields[1].partition(":")
-                if fields[3] == LISTENING and int(port_hex, 16) == port:
-                    # Linux prints the address as 32-bit words in the machine's byte order. All zeros means "any address".
-                    words = [int(address[i : i + 8], 16) for i in range(0, len(address), 8)]
-                    raw = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
-                    return socket.inet_ntop(family, raw) if any(raw) else loopback
+    for each in read_sockets(("tcp", "tcp6"), pid):
+        if each.state == LISTENING and each.own[1] == port:
+            return LOOPBACKS.get(each.own[0], each.own[0])
     raise ConnectionRefusedError(111, "nothing listens on that port")
 
 

@@ -27,6 +27,7 @@ from docker.utils import parse_repository_tag
 
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.recipes import cache_root, conda_environment, python_packages, recipe_hash, wheel_programs
+from splitbrain.harness.clusters.scripts import pack_script
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.target import Recipe, Target
@@ -61,7 +62,7 @@ def recipe_tag(target: Target, recipe: Recipe) -> str:
 
 def helper_tag() -> str:
     """Return the name of the fault agent's image."""
-    contents = [f"{name} {hashlib.sha256(path.read_bytes()).hexdigest()}" for name, path in sorted(_helper_files().items())]
+    contents = [f"{name} {hashlib.sha256(content).hexdigest()}" for name, content in sorted(_helper_files().items())]
     return f"splitbrain/helper:{_digest(_helper_dockerfile(), *contents)}"
 
 
@@ -167,10 +168,10 @@ def _apt(packages: list[str] | tuple[str, ...]) -> str:
     return f"RUN {apt_get} update && {apt_get} install -y --no-install-recommends {quoted_packages} && rm -rf /var/lib/apt/lists/*"
 
 
-def _helper_files() -> dict[str, Path]:
-    """Return path in the image -> local file for the forwarder, the agent and the relay."""
-    agent = _list_files({"agent": _locate_package("splitbrain.nemeses") / "agent"})
-    return {**agent, **list_relay_files(), "forward.py": Path(__file__).with_name("forward.py")}
+def _helper_files() -> dict[str, bytes]:
+    """Return path in the image -> content for the forwarder, the agent and the relay."""
+    files = {**_list_files({"agent": _locate_package("splitbrain.nemeses") / "agent"}), **list_relay_files()}
+    return {**{name: path.read_bytes() for name, path in files.items()}, "forward.py": pack_script(Path(__file__).with_name("forward.py"))}
 
 
 def list_relay_files() -> dict[str, Path]:
@@ -198,7 +199,7 @@ def _digest(*parts: str) -> str:
     return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:12]
 
 
-def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path], folders: Mapping[str, Path] | None = None) -> None:
+def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path | bytes], folders: Mapping[str, Path] | None = None) -> None:
     """Build an image from files and whole folders; an error shows the build's last lines."""
     with tempfile.TemporaryFile() as context:
         with tarfile.open(fileobj=context, mode="w") as tar:
@@ -212,8 +213,11 @@ def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path],
                 _add(tar, FOLDERS_ARCHIVE, _archive_data_folder(), 0o644)
             for name, path in (folders or {}).items():
                 tar.add(path, name)
-            for name, path in sorted(files.items()):
-                _add(tar, name, path.read_bytes(), 0o755 if name.startswith("bin/") or os.access(path, os.X_OK) else 0o644)
+            for name, file in sorted(files.items()):
+                if isinstance(file, bytes):
+                    _add(tar, name, file, 0o644)
+                else:
+                    _add(tar, name, file.read_bytes(), 0o755 if name.startswith("bin/") or os.access(file, os.X_OK) else 0o644)
         context.seek(0)
         output: list[str] = []
         with engine.translate_errors(f"building the image {tag}"):

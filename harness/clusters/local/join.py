@@ -12,6 +12,7 @@ import os
 from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.clusters.sandbox import CLONE_NEWNET, CLONE_NEWUSER, call_libc
 from splitbrain.harness.core.util.platforms import require_linux
+from splitbrain.harness.core.util.procfs import all_pids, read_environment, read_stat
 
 
 def join_run_network(run_id: str) -> str:
@@ -33,15 +34,10 @@ def join_run_network(run_id: str) -> str:
 
 def _find_run_process(run_id: str) -> int:
     """Return the pid of the process that started the run's nodes, or 0 if there is none."""
-    run_variable = f"{RUN_ENV_VAR}={run_id}".encode()
-    for name in filter(str.isdigit, os.listdir("/proc")):
+    for pid in all_pids():
         with contextlib.suppress(OSError):
-            with open(f"/proc/{name}/environ", "rb") as file:
-                environ = file.read().split(b"\0")
-            if run_variable in environ and any(each.startswith(NODE_ENV_VAR.encode()) for each in environ):
-                with open(f"/proc/{name}/status") as file:
-                    parent = next(int(line.split()[1]) for line in file if line.startswith("PPid:"))
-                with open(f"/proc/{parent}/environ", "rb") as file:
-                    if run_variable not in file.read().split(b"\0"):  # otherwise it is a child of a node's service
-                        return parent
+            environ = read_environment(pid)
+            stat = read_stat(pid) if environ.get(RUN_ENV_VAR) == run_id and NODE_ENV_VAR in environ else None
+            if stat is not None and read_environment(stat.parent).get(RUN_ENV_VAR) != run_id:  # otherwise it is a child of a node's service
+                return stat.parent
     return 0

@@ -15,10 +15,10 @@ from collections.abc import Iterator, Sequence
 from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.core.errors import format_error
 from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
-from splitbrain.harness.core.util.procfs import read_stat
+from splitbrain.harness.core.util.procfs import all_pids, read_command, read_environment, read_stat
 
 OWNER_ENV_VAR = "SPLITBRAIN_OWNER"
-AGENT_PATHS = (b"nemeses/agent", b"splitbrain/agent")  # in an agent's command line: when run locally, and in a helper container
+AGENT_PATHS = ("nemeses/agent", "splitbrain/agent")  # in an agent's command line: when run locally, and in a helper container
 USER_NAMESPACE_SETTINGS = (  # (sysctl, the value that forbids them, one that allows them)
     ("kernel.apparmor_restrict_unprivileged_userns", 1, 0),  # Ubuntu since 23.10
     ("kernel.unprivileged_userns_clone", 0, 1),  # Debian before 11, and hardened kernels
@@ -110,14 +110,12 @@ def _agents() -> Iterator[tuple[float, str]]:
     """Yield (start time in seconds since 1970, run id or "") for each fault agent on this machine."""
     with open("/proc/stat") as file:
         booted = next(float(line.split()[1]) for line in file if line.startswith("btime"))
-    for name in filter(str.isdigit, os.listdir("/proc")):
+    for pid in all_pids():
         with contextlib.suppress(OSError):
-            with open(f"/proc/{name}/cmdline", "rb") as file:
-                command = file.read()
-            if not any(agent in command for agent in AGENT_PATHS):
+            words = read_command(pid)
+            if not any(agent in word for agent in AGENT_PATHS for word in words):
                 continue
-            ticks = int(process_identity(int(name)).partition(":")[2] or 0)
-            words = command.decode(errors="replace").split("\0")
+            ticks = int(process_identity(pid).partition(":")[2] or 0)
             # An agent's command line names its run as `of RUN`.
             run = words[words.index("of") + 1] if "of" in words[:-1] else ""
             yield booted + ticks / os.sysconf("SC_CLK_TCK"), run
@@ -126,17 +124,12 @@ def _agents() -> Iterator[tuple[float, str]]:
 def _node_processes() -> Iterator[tuple[int, dict[str, str]]]:
     """Yield the node processes in our pid namespace. Pids from a sandbox or container would mean other processes here."""
     own_namespace = os.readlink("/proc/self/ns/pid")
-    for name in os.listdir("/proc"):
-        if not name.isdigit() or int(name) == os.getpid():
-            continue
+    for pid in all_pids():
         with contextlib.suppress(OSError):
-            if os.readlink(f"/proc/{name}/ns/pid") != own_namespace:
-                continue
-            with open(f"/proc/{name}/environ", "rb") as file:
-                pairs = (item.partition(b"=") for item in file.read().split(b"\0"))
-                environ = {key.decode(): value.decode(errors="replace") for key, _, value in pairs if key.startswith(b"SPLITBRAIN_")}
-            if RUN_ENV_VAR in environ and NODE_ENV_VAR in environ:
-                yield int(name), environ
+            if pid != os.getpid() and os.readlink(f"/proc/{pid}/ns/pid") == own_namespace:
+                environ = read_environment(pid)
+                if RUN_ENV_VAR in environ and NODE_ENV_VAR in environ:
+                    yield pid, environ
 
 
 def _suggest_namespace_fix() -> str:

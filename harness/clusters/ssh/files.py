@@ -18,6 +18,7 @@ from typing import Any
 
 import paramiko
 
+from splitbrain.harness.clusters.scripts import pack_script
 from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
 from splitbrain.harness.core.errors import SetupError
 
@@ -50,7 +51,7 @@ def make_zip(files: Mapping[str, bytes]) -> bytes:
 
 def read_module_source(module: str) -> bytes:
     """Return the source of a module of this package, to be run on a host where Splitbrain is not installed."""
-    return Path(__file__).with_name(f"{module}.py").read_bytes()
+    return pack_script(Path(__file__).with_name(f"{module}.py"))
 
 
 class SftpSession:

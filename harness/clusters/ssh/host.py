@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import itertools
-import json
 import shlex
 import sys
 import threading
@@ -30,6 +29,7 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.json_lines import HEARTBEAT, LineReader, encode_line
 
 REPLY_TIMEOUT_S = 30.0
 EXIT_TIMEOUT_S = 15.0
@@ -129,7 +129,7 @@ class NodeHost:
                 f"the supervisor on {self.host} did not start: {ssh_error_reason(error)}", "nothing was started", ""
             ) from error
         self._ready: Future[dict[str, Any]] = Future()
-        self._last_input = time.monotonic()
+        self._messages = LineReader(self._channel.recv)
         for target in (self._read, self._read_stderr, self._send_beats, self._watch_silence):
             threading.Thread(target=target, name=f"ssh {self.host.name}", daemon=True).start()
         self.supervisor_pid = int(self._await(self._ready, "start its supervisor", REPLY_TIMEOUT_S)["ready"])
@@ -146,7 +146,7 @@ class NodeHost:
         self._waiting[request_id] = answer
         try:
             with self._send_lock:
-                self._channel.sendall(json.dumps({"id": request_id, "do": do, **fields}).encode() + b"\n")
+                self._channel.sendall(encode_line({"id": request_id, "do": do, **fields}))
             reply = self._await(answer, do, within_s)
         except SSH_ERRORS as error:
             raise self.make_lost_error(ssh_error_reason(error)) from error
@@ -215,31 +215,29 @@ class NodeHost:
         )
 
     def _read(self) -> None:
-        partial_line, why = b"", "its supervisor exited"
+        why = "its supervisor exited"
         try:
-            while data := self._channel.recv(CHUNK):
-                self._last_input = time.monotonic()
-                *lines, partial_line = (partial_line + data).split(b"\n")
-                for line in lines:
-                    self._handle_line(json.loads(line))
+            while not self._messages.closed:
+                for message in self._messages.read():
+                    self._handle_line(message)
         except SSH_ERRORS as error:
             why = ssh_error_reason(error)
-        except ValueError:
-            why = f"unexpected output from its supervisor: {partial_line[-100:]!r}"
+        except ValueError as error:
+            why = f"unexpected output from its supervisor: {getattr(error, 'doc', str(error))[:100]!r}"  # the line, if it is not JSON
         self._handle_disconnect(why if self.connection.alive else self._gave_up or "the connection was closed")
 
     def _send_beats(self) -> None:
         with contextlib.suppress(*SSH_ERRORS):
             while not self._closing and not self.lost:
                 with self._send_lock:
-                    self._channel.sendall(b'{"beat": true}\n')
+                    self._channel.sendall(encode_line(HEARTBEAT))
                 time.sleep(BEAT_INTERVAL_S)
 
     def _watch_silence(self) -> None:
         """Close the connection if the supervisor goes silent. Behind a jump host, TCP would not notice that the host is gone."""
         while not self._closing and not self.lost:
             time.sleep(BEAT_INTERVAL_S)
-            if time.monotonic() - self._last_input > self._silence_s and not self._closing:
+            if self._messages.is_silent(self._silence_s) and not self._closing:
                 self._gave_up = f"nothing came from its supervisor for {self._silence_s:g} s"
                 self.connection.close()
                 return

@@ -8,12 +8,12 @@ Invariant: every process of the service is a descendant of the supervisor, even 
 (PR_SET_CHILD_SUBREAPER). If the supervisor itself is killed, Linux kills the service (PR_SET_PDEATHSIG), and the disk, which only they can
 see, is unmounted. `sweep.py` removes whatever remains then.
 
-This file is copied to the host as a script. It needs only the standard library of Python 3.9, and root, so that it can kill all processes
-and run the service as the right user. It speaks JSON lines:
+This file is copied to the host as a script (`scripts.py`). It needs only the standard library of Python 3.9, and root, so that it can kill
+all processes and run the service as the right user. It speaks JSON lines:
 
     stdin    {"id", "do": "start"|"kill"|"stop"|"status"|"exec"|"end_exec"|"put"|"get"|"empty"|"addresses"|"disk", ...}
     stdout   {"id", "ok"|"error"}, and unprompted: {"ready": pid}, {"log": [line, ...]}, {"exit": code, "asked": bool}
-    both     {"beat": true}, about every second
+    both     {"do": "beat"}, about every second
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ import fcntl
 import json
 import os
 import pwd
-import queue
 import re
 import select
 import shutil
@@ -34,6 +33,9 @@ import sys
 import threading
 import time
 from typing import IO, Any
+
+from splitbrain.harness.core.util.json_lines import STDIN, LineReader, LineWriter, encode_line, run_command
+from splitbrain.harness.core.util.procfs import descendants, read_processes, read_stat
 
 Request = dict[str, Any]
 PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG = 36, 1  # prctl
@@ -66,32 +68,23 @@ class Supervisor:
         self.disk = ""  # mount point of the node's file system
         self.device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
         self.partial_line = b""
-        self.outbox: queue.Queue[dict[str, Any]] = queue.Queue()
-        threading.Thread(target=self._write, daemon=True).start()
+        self.outbox = LineWriter(BEAT_INTERVAL_S)
 
     def serve(self, silence_s: float) -> None:
         """Execute commands until stdin closes, or has been silent for `silence_s`."""
-        partial_command, last_input = b"", time.monotonic()
-        while True:
+        requests = LineReader()
+        while not requests.closed:
             pipe = self._pipe()
-            readable: list[Any] = [0, *([pipe] if pipe is not None else [])]
-            # Wait for a command (descriptor 0) or for output. The timeout ensures that the service's exit is noticed.
+            readable: list[Any] = [STDIN, *([pipe] if pipe is not None else [])]
+            # Wait for a command or for output. The timeout ensures that the service's exit is noticed.
             ready = select.select(readable, [], [], POLL_INTERVAL_S)[0]
             if pipe is not None and pipe in ready:
                 self._read(pipe)
             self._check_exit()
-            if 0 in ready:
-                try:
-                    data = os.read(0, 1 << 16)
-                except BlockingIOError:
-                    continue
-                if not data:
-                    return
-                *lines, partial_command = (partial_command + data).split(b"\n")
-                for line in lines:
-                    self._handle(json.loads(line))
-                last_input = time.monotonic()
-            elif time.monotonic() - last_input > silence_s:
+            if STDIN in ready:
+                for request in requests.read():
+                    self._handle(request)
+            elif requests.is_silent(silence_s):
                 print(f"it heard nothing from Splitbrain for {silence_s:g} s", file=sys.stderr)
                 return
 
@@ -101,15 +94,10 @@ class Supervisor:
         return None if pipe is None or pipe.closed else pipe
 
     def _handle(self, request: Request) -> None:
-        if "beat" in request:
-            return
         if request["do"] == "exec":  # may take long, so it runs in a thread
             threading.Thread(target=self._exec, args=(request,), daemon=True).start()
-            return
-        try:
-            self.send({"id": request["id"], "ok": getattr(self, f"do_{request['do']}")(request)})
-        except (OSError, KeyError, ValueError, subprocess.SubprocessError) as error:
-            self.send({"id": request["id"], "error": str(error), "missing": isinstance(error, FileNotFoundError)})
+        else:
+            self.outbox.send(run_command(request, lambda each: getattr(self, f"do_{each['do']}")(each)))
 
     def do_start(self, request: Request) -> dict[str, Any]:
         """Start the service unless it runs.
@@ -275,7 +263,7 @@ class Supervisor:
         *lines, self.partial_line = (self.partial_line + data).split(b"\n")
         if not data and self.partial_line:
             lines, self.partial_line = [self.partial_line], b""
-        if lines and self.outbox.qsize() < MAX_QUEUED_MESSAGES:
+        if lines and self.outbox.queued.qsize() < MAX_QUEUED_MESSAGES:
             self.send({"log": [line.decode(errors="replace") for line in lines]})
 
     def _check_exit(self) -> None:
@@ -294,31 +282,13 @@ class Supervisor:
 
     def _descendants(self) -> list[int]:
         """Walk /proc for the live descendants, reaping adopted zombies on the way."""
-        # Build the process tree. In /proc/PID/stat, the state and the parent follow the program's name.
-        children: dict[int, list[int]] = {}
-        states: dict[int, bytes] = {}
-        for name in os.listdir("/proc"):
-            if name.isdigit():
-                try:
-                    with open(f"/proc/{name}/stat", "rb") as file:
-                        fields = file.read().rpartition(b")")[2].split()
-                except OSError:
-                    continue
-                children.setdefault(int(fields[1]), []).append(int(name))
-                states[int(name)] = fields[0]
-        alive: list[int] = []
-        commands = {command.pid for command in list(self.commands.values())}
-        # Walk down from the supervisor, skipping the subtrees of `exec` commands.
-        pending = [pid for pid in children.get(os.getpid(), ()) if pid not in commands]
-        while pending:
-            pid = pending.pop()
-            if states[pid] not in (b"Z", b"X"):
-                alive.append(pid)
-            elif pid in children.get(os.getpid(), ()) and (self.service is None or pid != self.service.pid):
-                # An adopted zombie (state Z or X). The service itself is left to Popen, which needs its exit code.
+        processes, commands = read_processes(), {command.pid for command in list(self.commands.values())}
+        children = {pid for pid, stat in processes.items() if stat.parent == os.getpid()} - commands
+        for pid in children:
+            # The service itself is left to Popen, which needs its exit code.
+            if not processes[pid].is_alive and (self.service is None or pid != self.service.pid):
                 _reap(pid)
-            pending += children.get(pid, ())
-        return sorted(alive)
+        return sorted(pid for pid in children | descendants(children, processes) if processes[pid].is_alive)
 
     def _kill_processes(self) -> None:
         """Send SIGKILL to the node's processes until a scan finds none, since they may fork in between. Raise OSError on a timeout."""
@@ -337,22 +307,8 @@ class Supervisor:
             self._check_exit()
 
     def send(self, line: dict[str, Any]) -> None:
-        """Queue a line for the harness. A separate thread writes it, so a harness that does not read cannot block the supervisor."""
-        self.outbox.put(line)
-
-    def _write(self) -> None:
-        while True:
-            try:
-                data = json.dumps(self.outbox.get(timeout=BEAT_INTERVAL_S)).encode() + b"\n"
-            except queue.Empty:
-                data = b'{"beat": true}\n'
-            while data:
-                try:
-                    data = data[os.write(1, data) :]
-                except BlockingIOError:
-                    select.select([], [1], [])
-                except OSError:
-                    return  # the harness is gone, which closes stdin too
+        """Queue a message for the harness."""
+        self.outbox.send(encode_line(line))
 
     def clean_up(self) -> None:
         """Kill all processes, release the disk and remove the run's directory."""
@@ -458,10 +414,10 @@ def main(root: str, user: str, silence_s: float = MAX_SILENCE_S) -> int:
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, _raise_terminated)
     _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    with open("/proc/self/stat", "rb") as file:
-        start_ticks = file.read().rpartition(b")")[2].split()[19].decode()
+    own = read_stat(os.getpid())
+    assert own is not None
     with open(os.path.join(root, "keeper"), "w") as file:
-        file.write(f"{os.getpid()} {start_ticks}\n")  # tells `heal` that the run is past its start-up
+        file.write(f"{os.getpid()} {own.started}\n")  # tells `heal` that the run is past its start-up
     supervisor = Supervisor(root, user)
     supervisor.send({"ready": os.getpid()})
     try:

@@ -5,7 +5,7 @@ Instead, everything that a run leaves carries its id: its directory (/var/tmp/sp
 environment of its processes (SPLITBRAIN_RUN=ID). For each id found, the script kills the service, has the fault agent undo the faults, and
 removes the directory. A run whose supervisor or agent is alive is skipped, except with `all`.
 
-It needs only the standard library of Python 3.9.
+It needs only the standard library of Python 3.9, once `scripts.py` has packed it.
 
     sweep.py AGENT_ARCHIVE [all]   prints {"removed": [messages], "left": [messages], "living": [run ids]}
 """
@@ -21,8 +21,10 @@ import subprocess
 import sys
 import time
 
+from splitbrain.harness.core.util.procfs import all_pids, read_command, read_environment, read_stat
+
 RUNS_FOLDER, RUN_DIRECTORY_NAME = "/var/tmp", re.compile(r"splitbrain-([a-z0-9]+)")
-RUN_ENV_PREFIX = b"SPLITBRAIN_RUN="
+RUN_ENV_VAR = "SPLITBRAIN_RUN"
 STARTUP_GRACE_S = 60.0  # a newer directory without a supervisor may belong to a run that is starting
 EXIT_TIMEOUT_S = 5.0
 
@@ -30,7 +32,7 @@ EXIT_TIMEOUT_S = 5.0
 def processes_by_run() -> dict[str, dict[str, list[int]]]:
     """Return run id -> {"services": pids with that id in their environment, "agents": pids of its agents and supervisors}."""
     by_run: dict[str, dict[str, list[int]]] = {}
-    for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+    for pid in all_pids():
         if pid == os.getpid():
             continue
         for run, kind in _runs_of_process(pid):
@@ -41,21 +43,15 @@ def processes_by_run() -> dict[str, dict[str, list[int]]]:
 def _runs_of_process(pid: int) -> list[tuple[str, str]]:
     """Return (run id, "agents" or "services") for each run that a live process belongs to."""
     try:
-        with open(f"/proc/{pid}/environ", "rb") as file:
-            run_ids = [
-                item[len(RUN_ENV_PREFIX) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(RUN_ENV_PREFIX)
-            ]
-        with open(f"/proc/{pid}/cmdline", "rb") as file:
-            words = file.read().decode(errors="replace").split("\0")
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            if file.read().rpartition(b")")[2].split()[0] in (b"Z", b"X"):
-                return []
+        run_id, words, stat = read_environment(pid).get(RUN_ENV_VAR, ""), read_command(pid), read_stat(pid)
     except OSError:
+        return []
+    if stat is None or not stat.is_alive:
         return []
     # Agents and supervisors (copied as keeper.py) have the run's directory in their command line.
     script_matches = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
     agents = [(match[1], "agents") for match in script_matches if match]
-    return agents or [(run_id, "services") for run_id in run_ids if re.fullmatch(r"[a-z0-9]+", run_id)]
+    return agents or ([(run_id, "services")] if re.fullmatch(r"[a-z0-9]+", run_id) else [])
 
 
 def runs_with_leftovers() -> set[str]:

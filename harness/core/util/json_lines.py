@@ -45,6 +45,13 @@ class LineReader:
         yield from (message for message in map(json.loads, lines) if message != HEARTBEAT)
         self._last_input = time.monotonic()  # only now: the time that the commands took is not the sender's silence
 
+    def read_reply(self) -> Any:
+        """Wait for the reply to the only command that is pending. Raise OSError if the input ends first."""
+        while not self.closed:
+            for message in self.read():
+                return message
+        raise OSError("it ended")
+
     def is_silent(self, limit_s: float) -> bool:
         """Return whether nothing, not even a heartbeat, was read for this long."""
         return time.monotonic() - self._last_input > limit_s

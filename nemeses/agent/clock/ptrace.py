@@ -19,7 +19,7 @@ import struct
 import time
 
 from ..busy import scale_timeout
-from ..processes.process import read_stat
+from ..processes.procfs import read_stat
 
 PEEK, POKE, DETACH, GETREGSET, SEIZE, INTERRUPT = 2, 5, 17, 0x4204, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL: waitpid also reports threads

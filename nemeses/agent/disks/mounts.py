@@ -10,10 +10,11 @@ from __future__ import annotations
 import os
 import stat
 import time
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from ..processes.process import all_pids, namespace
+from ..processes.process import namespace
+from ..processes.procfs import all_pids, list_open_files
 
 MAX_SYMLINKS = 40  # the same limit as Linux
 
@@ -106,22 +107,13 @@ def find_outside_user(location: tuple[str, str], ignored: Collection[str], deadl
                     f"{each.point.rstrip('/')}/{path[len(each.root) :].strip('/')}".rstrip("/") for each in mounts
                 ]
             # Compare the process's open files with those paths.
-            for opened in _open_files(pid) if paths_by_namespace[mount_namespace] else ():
+            for opened in list_open_files(pid) if paths_by_namespace[mount_namespace] else ():
                 if any(is_under(opened, each) for each in paths_by_namespace[mount_namespace]):
                     with open(f"/proc/{pid}/comm", errors="replace") as file:
                         return f"{file.read().strip()} ({pid})"
         except OSError:
             continue  # the process has exited
     return ""
-
-
-def _open_files(pid: int) -> Iterator[str]:
-    """Yield the paths that a process has open. Raise OSError if it has exited."""
-    for number in os.listdir(f"/proc/{pid}/fd"):
-        try:
-            yield os.readlink(f"/proc/{pid}/fd/{number}")
-        except OSError:
-            continue  # the descriptor was closed meanwhile
 
 
 def real_path(root: str, path: str) -> tuple[str, list[str]]:

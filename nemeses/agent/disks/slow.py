@@ -10,7 +10,6 @@ from __future__ import annotations
 import errno
 import os
 import re
-import struct
 import time
 from collections.abc import Iterable
 from typing import Any
@@ -18,6 +17,7 @@ from typing import Any
 from ..limits.cgroups import NodeGroups, find_hierarchy, read
 from ..limits.group_values import group_key
 from ..processes.process import node_processes
+from ..processes.trial_child import call_in_child
 from ..undo.claims import Claims, ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
 from . import loops
@@ -126,27 +126,15 @@ class DiskThrottler:
         # Choose the number and size of the writes so that they take about PROBE_S under the throttle.
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
         size = min(MAX_PROBE_BYTES, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
-        read_end, write_end = os.pipe()
-        child = os.fork()  # the limit applies to the group, so the writer must be a member
-        if child == 0:
-            try:
-                self._groups.join(self.node)
-                os.write(write_end, struct.pack("d", self._time_synced_writes(size, writes)))
-            finally:
-                os._exit(0)
-        os.close(write_end)
         try:
-            answer = os.read(read_end, 8)
-        finally:
-            os.close(read_end)
-            os.waitpid(child, 0)
-        if len(answer) < 8:
-            raise OSError(errno.EIO, "a test write in its cgroup failed")
-        (took,) = struct.unpack("d", answer)
+            took = call_in_child(lambda: self._time_synced_writes(size, writes))
+        except OSError:
+            raise OSError(errno.EIO, "a test write in its cgroup failed") from None
         expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
         return float(took), expected / 2  # half, as a tolerance
 
     def _time_synced_writes(self, size: int, writes: int) -> float:
+        self._groups.join(self.node)  # the limit applies to the group, so the writer, a child process, must be a member
         with opened_folder(self.place, "disk" if self.place.get("disk") else "data") as fd:
             probe = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=fd)
             start = time.monotonic()

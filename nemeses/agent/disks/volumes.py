@@ -19,6 +19,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
+from ..processes.procfs import all_pids, read_command
 from . import loops
 
 FS = "ext4"
@@ -134,13 +135,12 @@ def is_in_use(device: str) -> bool:
 
 def describe_user(device: str) -> str:
     """Describe the first process whose mount namespace has the device mounted."""
-    for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
+    for pid in sorted(all_pids()):
         with contextlib.suppress(OSError):
             with open(f"/proc/{pid}/mountinfo") as file:
                 is_mounted = any(f" {device} " in line for line in file)
             if is_mounted:
-                with open(f"/proc/{pid}/cmdline") as file:
-                    return f"process {pid} ({file.read().replace(chr(0), ' ').strip()[:80] or 'of the kernel'})"
+                return f"process {pid} ({' '.join(read_command(pid)).strip()[:80] or 'of the kernel'})"
     return "somebody"
 
 

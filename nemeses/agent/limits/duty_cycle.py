@@ -17,6 +17,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from ..json_lines import LineReader
 from ..processes.process import Process, identify_process
 from ..processes.values import ProcessValue, process_from_key, process_key
 from ..undo.changes import UNDO_FUNCTIONS
@@ -177,7 +178,7 @@ def _start_child() -> tuple[int, int, int]:
 def _run_cycles(commands: int, acknowledgements: int) -> None:
     """Stop and continue the processes in every cycle until the command pipe closes, then continue them all."""
     throttled: list[tuple[float, Process]] = []
-    partial_line = b""
+    reader = LineReader(commands)
     while True:
         start = time.monotonic()
         _signal(throttled, signal.SIGCONT)
@@ -188,16 +189,15 @@ def _run_cycles(commands: int, acknowledgements: int) -> None:
             _signal([each for each in throttled if each[0] == fraction], signal.SIGSTOP)
         else:
             continue
-        # Each line is a complete list of processes, so only the last one matters. No data means that the pipe was closed.
-        data = os.read(commands, 1 << 20)
-        *lines, partial_line = (partial_line + data).split(b"\n")
-        if data and not lines:
+        # Each line is a complete list of processes, so only the last one matters.
+        lines = list(reader.read())
+        if not lines and not reader.closed:
             continue
-        requested = [(share, Process(pid, started)) for pid, started, share in json.loads(lines[-1])] if data else []
+        requested = [(share, Process(pid, started)) for pid, started, share in lines[-1]] if lines else []
         # Continue the processes that left the list before acknowledging, so that none stays stopped.
         keep = {process for _, process in requested}
         _signal([each for each in throttled if each[1] not in keep], signal.SIGCONT)
-        if not data:
+        if reader.closed:
             return
         os.write(acknowledgements, b"." * len(lines))
         throttled = requested

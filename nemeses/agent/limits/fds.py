@@ -10,14 +10,13 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from ..processes.process import Process, count_received, read_sockets
+from ..processes.process import Process
+from ..processes.procfs import LISTENING, read_sockets
 from ..processes.values import process_key
 from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
 from .limits import Limit
 from .rlimits import mechanism, read_rlimit
-
-TCP_LISTEN = "0A"
 
 
 class DescriptorLimit(Limit):
@@ -116,4 +115,4 @@ def _is_full(pid: int) -> bool:
 
 def count_unaccepted(pid: int) -> int:
     """Count the connections in the process's network namespace that have not been accepted yet."""
-    return sum(count_received(row) for row in read_sockets(pid) if row[3] == TCP_LISTEN)
+    return sum(each.unread for each in read_sockets(("tcp", "tcp6"), pid) if each.state == LISTENING)

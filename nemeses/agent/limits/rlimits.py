@@ -12,7 +12,7 @@ import resource
 from typing import Any
 
 from ..processes.process import identify_process
-from ..processes.trial_child import sleeping_child
+from ..processes.trial_child import call_in_child, sleeping_child
 from ..processes.values import ProcessValue, process_from_key
 from ..undo.kinds import register_kind
 
@@ -55,20 +55,18 @@ def set_soft_limit(pid: int, name: str, soft: int) -> None:
         pass
     # Retry in a child that has taken on the process's user and group. The agent must not give up its own.
     status = os.stat(f"/proc/{pid}")
-    helper_pid = os.fork()
-    if helper_pid == 0:
-        code = 1
-        try:
-            os.setresgid(status.st_gid, status.st_gid, status.st_gid)
-            os.setresuid(status.st_uid, status.st_uid, status.st_uid)
-            _set(pid, name, soft, hard)
-            code = 0
-        finally:
-            os._exit(code)
-    if os.waitpid(helper_pid, 0)[1] != 0:
+
+    def set_as_owner() -> None:
+        os.setresgid(status.st_gid, status.st_gid, status.st_gid)
+        os.setresuid(status.st_uid, status.st_uid, status.st_uid)
+        _set(pid, name, soft, hard)
+
+    try:
+        call_in_child(set_as_owner)
+    except OSError:
         if identify_process(pid) is None:
-            raise ProcessLookupError(3, f"process {pid} has exited")  # there is nothing left to limit or to restore
-        raise PermissionError(1, f"no permission to change the limits of process {pid} (user {status.st_uid})")
+            raise ProcessLookupError(3, f"process {pid} has exited") from None  # there is nothing left to limit or to restore
+        raise PermissionError(1, f"no permission to change the limits of process {pid} (user {status.st_uid})") from None
 
 
 def _set(pid: int, name: str, soft: int, hard: int) -> None:

@@ -17,7 +17,7 @@ import socket
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 
-from ..network.netns import CLONE_NEWNET, in_netns
+from ..network.netns import in_netns, try_in_new_netns
 from ..network.nft import AddressPair, normalize_address
 from ..network.policy_rules import BLACKHOLE, LOCAL_TABLE, TO_TABLE, Rule, Rules, list_rules
 from ..network.ports import list_addresses
@@ -115,20 +115,8 @@ def remove_leftover_rules(netns: str, blocked_by_others: Iterable[AddressPair]) 
 
 def rules_unavailable_reason() -> str:
     """Try out a rule in a new network namespace. Return "" if it works, otherwise the reason."""
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-                os._exit(ctypes.get_errno() or 1)
-            _add_rule("", "198.18.0.1")
-            code = 0
-        except OSError as error:
-            code = error.errno or 1
-        finally:
-            os._exit(code)
-    code = os.WEXITSTATUS(os.waitpid(child, 0)[1])
-    return f"policy rules in a network namespace: {os.strerror(code)}" if code else ""
+    reason = try_in_new_netns(lambda: _add_rule("", "198.18.0.1"))
+    return reason and f"policy rules in a network namespace: {reason}"
 
 
 def host_rules_unavailable_reason() -> str:

@@ -28,10 +28,10 @@ from ..network.netns import in_netns
 from ..network.nft import AddressPair, normalize_address
 from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, pack_address, packet_socket, tcp_source_filter
 from ..network.ports import Port, ports_of
+from ..processes.procfs import ESTABLISHED, read_sockets
 from .topology import Topology
 from .watch import PUBLISHED_HINT
 
-ESTABLISHED = "01"
 RST, SYN, ACK = 0x04, 0x02, 0x10
 ROUNDS, ROUND_S = 6, 0.06  # a socket answers unexpected segments at most every 500 ms
 QUIET_S = 0.005  # once every end has been sent an RST, this much silence ends the round
@@ -57,24 +57,8 @@ class TcpConnection(NamedTuple):
 
 def established_connections(netns: str) -> set[TcpConnection]:
     """Return the established TCP connections in a network namespace. IPv4-mapped addresses are returned as IPv4."""
-    connections = set()
     with in_netns(netns):
-        for name in ("tcp", "tcp6"):
-            with contextlib.suppress(FileNotFoundError), open(f"/proc/thread-self/net/{name}") as file:
-                for line in file.readlines()[1:]:
-                    fields = line.split()
-                    if fields[3] == ESTABLISHED:
-                        connections.add(TcpConnection(*_parse_endpoint(fields[1]), *_parse_endpoint(fields[2])))
-    return connections
-
-
-def _parse_endpoint(text: str) -> tuple[str, int]:
-    """Parse an endpoint from /proc (0100007F:1F90) into (address, port). The words of the address are in native byte order."""
-    words, _, port = text.partition(":")
-    raw = b"".join(struct.pack("=I", int(words[i : i + 8], 16)) for i in range(0, len(words), 8))
-    if raw[:12] == b"\0" * 10 + b"\xff\xff":
-        raw = raw[12:]
-    return socket.inet_ntop(socket.AF_INET6 if len(raw) == 16 else socket.AF_INET, raw), int(port, 16)
+        return {TcpConnection(*each.own, *each.peer) for each in read_sockets(("tcp", "tcp6")) if each.state == ESTABLISHED}
 
 
 def build_segment(source: TcpConnection, macs: tuple[bytes, bytes], flags: int, sequence_number: int, acknowledged: int = 0) -> bytes:

@@ -9,7 +9,9 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+
+from ..processes.trial_child import call_in_child
 
 CLONE_NEWNET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -37,6 +39,20 @@ def in_netns(path: str) -> Iterator[None]:
                 os._exit(70)  # whatever we did next would affect the wrong namespace
     finally:
         os.close(own_fd)
+
+
+def try_in_new_netns(trial: Callable[[], str | None]) -> str:
+    """Call `trial` in a child with a new network namespace. Return the reason that it returns or raises as OSError, or else ""."""
+
+    def unshare_and_try() -> str:
+        if _libc.unshare(CLONE_NEWNET) != 0:
+            return os.strerror(ctypes.get_errno())
+        return trial() or ""
+
+    try:
+        return str(call_in_child(unshare_and_try))
+    except OSError as error:
+        return error.strerror or str(error)
 
 
 def _enter(fd: int) -> None:

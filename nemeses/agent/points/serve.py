@@ -1,4 +1,4 @@
-"""The tracer's main loop. It speaks the agent's protocol (`../serve.py`), but is a separate process: every watched call waits for it.
+"""The tracer's main loop. It speaks the agent's protocol (`../json_lines.py`), but is a separate process: every watched call waits for it.
 
 If the harness goes silent, all points are released. If stdin closes, the traced services are killed, so none stays stopped or filtered.
 """
@@ -6,23 +6,20 @@ If the harness goes silent, all points are released. If stdin closes, the traced
 from __future__ import annotations
 
 import base64
-import json
 import os
-import queue
 import select
 import signal
-import threading
 import time
 from typing import Any
 
 from ..busy import scale_timeout, set_slowdown
 from ..errors import Refused, format_error
+from ..json_lines import STDIN, LineReader, LineWriter, encode_line, run_command
 from .armed import ArmedPoint
 from .launcher import build_launcher, seccomp_mechanism
 from .syscalls import build_filter
 from .tracer import Tracer
 
-STDIN, STDOUT = 0, 1
 MAX_SILENCE_S, TICK_S = 6.0, 0.5
 RECORDS_PER_REPLY = 2000  # encoding them delays the services
 
@@ -34,39 +31,21 @@ class Session:
         self.poller = poller
         self.tracer = Tracer((), poller)
         self.polling: int | None = None  # the id of the command `poll`, which is answered at the next hit or tick
-        self.last_input = time.monotonic()
-        self._partial_line = b""
-        self._replies: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-        threading.Thread(target=self._write_replies, daemon=True).start()  # a harness that does not read must not block the services
-
-    def _write_replies(self) -> None:
-        with open(STDOUT, "wb", closefd=False) as stdout:
-            while True:
-                stdout.write(self._replies.get())
-                stdout.flush()
+        self.requests, self._replies = LineReader(), LineWriter()  # a harness that does not read must not block the services
 
     def read_commands(self) -> bool:
         """Execute the commands that have arrived. Return False if stdin is closed."""
-        data = os.read(STDIN, 1 << 16)
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
-        self.last_input = time.monotonic()
-        for request in map(json.loads, lines):
+        for request in self.requests.read():
             if request["do"] == "poll":
                 self.polling = request["id"]
-            elif request["do"] != "beat":
-                try:
-                    self._reply(request["id"], ok=getattr(self, f"do_{request['do']}")(request) or {})
-                except Exception as error:  # exiting would end the run
-                    self._reply(request["id"], error=format_error(error))
-        return bool(data)
-
-    def _reply(self, command_id: int, **fields: Any) -> None:
-        self._replies.put(json.dumps({"id": command_id, **fields}).encode() + b"\n")
+            else:
+                self._replies.send(run_command(request, lambda each: getattr(self, f"do_{each['do']}")(each) or {}, format_error))
+        return not self.requests.closed
 
     def answer_poll(self) -> None:
         """Send the new hits, if the harness is waiting for them."""
         if self.polling is not None:
-            self._reply(self.polling, ok={"hits": self.tracer.hits, "unseen": self.tracer.unseen})
+            self._replies.send(encode_line({"id": self.polling, "ok": {"hits": self.tracer.hits, "unseen": self.tracer.unseen}}))
             self.polling, self.tracer.hits = None, []
 
     def do_open(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -147,7 +126,7 @@ def _serve(session: Session, wakeups: int) -> None:
         if (now := time.monotonic()) >= next_tick:
             next_tick = now + TICK_S
             session.answer_poll()
-            for key in list(session.tracer.points) if now - session.last_input > scale_timeout(MAX_SILENCE_S) else ():
+            for key in list(session.tracer.points) if session.requests.is_silent(scale_timeout(MAX_SILENCE_S)) else ():
                 session.tracer.release(key)
         elif session.tracer.hits:
             session.answer_poll()

@@ -27,7 +27,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ..clock.ptrace import DETACH, GETREGSET, INTERRUPT, NT_PRSTATUS, SEIZE, WAIT_ALL, _ptrace
-from ..processes.process import read_stat
+from ..processes.procfs import read_stat
 from ..processes.tracing import explain_child_refusal
 from .armed import ArmedPoint, Call
 from .calls import decode_call, locate_write, read_status, read_text

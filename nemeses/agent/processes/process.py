@@ -6,11 +6,12 @@ start times instead. It needs the /proc of a pid namespace that contains the nod
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 from collections.abc import Iterable
 from typing import NamedTuple
+
+from .procfs import all_pids, descendants, read_sockets, read_stat
 
 PF_EXITING = 0x4  # include/linux/sched.h
 CGROUP_PREFIX = "splitbrain_"  # prefix of our control groups' names
@@ -26,7 +27,7 @@ class Process(NamedTuple):
     def is_alive(self) -> bool:
         """Return True if this process exists and is not a zombie."""
         stat = read_stat(self.pid)
-        return stat is not None and stat.started == self.started and stat.state not in "ZX"
+        return stat is not None and stat.started == self.started and stat.is_alive
 
     def is_dying(self) -> bool:
         """Return True if the process has been killed or is exiting, but still exists. Exiting needs a CPU, so it can take a while."""
@@ -42,32 +43,10 @@ class Process(NamedTuple):
         return bool(stat.flags & PF_EXITING) or any(mask >> signal.SIGKILL - 1 & 1 for mask in pending)
 
 
-class Stat(NamedTuple):
-    """The fields of /proc/PID/stat that we need. `parent` is a pid, and `started` the start time in clock ticks since boot."""
-
-    state: str
-    parent: int
-    started: int
-    flags: int
-
-
-def read_stat(pid: int, tid: int | None = None) -> Stat | None:
-    """Return the status of a process or thread, or None if it is gone."""
-    path = f"/proc/{pid}/stat" if tid is None else f"/proc/{pid}/task/{tid}/stat"
-    try:
-        with open(path, "rb") as file:
-            # The command name, in parentheses, may itself contain spaces and parentheses. So count the fields from the last
-            # ")".
-            fields = file.read().rpartition(b")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
-        return None
-    return Stat(fields[0].decode(), int(fields[1]), int(fields[19]), int(fields[6]))
-
-
 def identify_process(pid: int) -> Process | None:
     """Return the live process that currently has this pid, or None."""
     stat = read_stat(pid)
-    return None if stat is None or stat.state in "ZX" else Process(pid, stat.started)
+    return None if stat is None or not stat.is_alive else Process(pid, stat.started)
 
 
 def is_stopped(pid: int) -> bool:
@@ -103,11 +82,6 @@ def netns_of_path(path: str) -> str:
         return f"net:[{os.stat(path).st_ino}]" if path else ""
     except OSError:
         return ""
-
-
-def all_pids() -> list[int]:
-    """Return the pids of all visible processes."""
-    return [int(name) for name in os.listdir("/proc") if name.isdigit()]
 
 
 def node_processes(seeds: Iterable[int], netns: str) -> list[Process]:
@@ -156,39 +130,6 @@ def _cgroups_of(pid: int) -> frozenset[str]:
     return frozenset(path for _, kinds, path in lines if not {"cpu", "memory", "blkio"} & set(kinds.split(",")))
 
 
-def descendants(seeds: Iterable[int]) -> set[int]:
-    """Return the pids of all descendants of the seeds."""
-    roots = set(seeds)
-    if not roots:
-        return set()
-    children: dict[int, list[int]] = {}
-    for pid in all_pids():
-        stat = read_stat(pid)
-        if stat is not None:
-            children.setdefault(stat.parent, []).append(pid)
-    pending, result = list(roots), set()
-    while pending:
-        for child in children.get(pending.pop(), ()):
-            if child not in result:
-                result.add(child)
-                pending.append(child)
-    return result
-
-
 def unread_bytes(pid: int) -> int:
     """Return the unread bytes, plus unaccepted connections, in the sockets of the process's network namespace."""
-    return sum(map(count_received, read_sockets(pid, ("tcp", "tcp6", "udp", "udp6"))))
-
-
-def read_sockets(process: int | str, tables: Iterable[str] = ("tcp", "tcp6")) -> list[list[str]]:
-    """Return the sockets in a process's network namespace, each as [number, own address, peer, state, "tx_queue:rx_queue", ...]."""
-    rows = []
-    for table in tables:
-        with contextlib.suppress(OSError), open(f"/proc/{process}/net/{table}") as file:  # the process or IPv6 may be missing
-            rows += [line.split() for line in file.readlines()[1:]]
-    return rows
-
-
-def count_received(row: list[str]) -> int:
-    """Return the unread bytes of a socket from `read_sockets`, or its unaccepted connections if it listens."""
-    return int(row[4].partition(":")[2], 16)
+    return sum(each.unread for each in read_sockets(("tcp", "tcp6", "udp", "udp6"), pid))

@@ -16,8 +16,9 @@ import ctypes
 import os
 from collections.abc import Iterable
 
-from .process import PF_EXITING, read_stat
-from .trial_child import sleeping_child
+from .process import PF_EXITING
+from .procfs import read_stat
+from .trial_child import call_in_child, sleeping_child
 
 PTRACE_SCOPE_PATH = "/proc/sys/kernel/yama/ptrace_scope"
 PR_SET_PTRACER = 0x59616D61
@@ -48,12 +49,7 @@ def explain_sibling_refusal(is_named: bool) -> str:
     """
     parent = ctypes.c_ulong(os.getpid())
     with sleeping_child(lambda: is_named and ctypes.CDLL(None).prctl(PR_SET_PTRACER, parent, 0, 0, 0)) as sibling:
-        if (tracer := os.fork()) == 0:
-            try:
-                os._exit(_is_refused(sibling))
-            finally:
-                os._exit(0)
-        if os.waitpid(tracer, 0)[1] == 0:
+        if not call_in_child(lambda: _is_refused(sibling)):
             return ""
     scope = read_ptrace_scope()
     return f"kernel.yama.ptrace_scope={scope} forbids tracing the nodes" if scope else "the kernel or container forbids tracing the nodes"
@@ -65,7 +61,7 @@ def explain_child_refusal(pids: Iterable[int]) -> str:
         return ""
     for pid in pids:
         # Once a process has begun to exit, only root may open its files.
-        if _is_refused(pid) and (stat := read_stat(pid)) is not None and stat.state not in "ZX" and not stat.flags & PF_EXITING:
+        if _is_refused(pid) and (stat := read_stat(pid)) is not None and stat.is_alive and not stat.flags & PF_EXITING:
             return (
                 f"with kernel.yama.ptrace_scope=1 only a service's first process can be traced, not its child {pid}; "
                 "hint: sudo sysctl kernel.yama.ptrace_scope=0, or use --cluster docker"

@@ -1,4 +1,4 @@
-"""A throwaway child process on which a mechanism is tried before any node is touched.
+"""Throwaway child processes: to try a mechanism before any node is touched, or to do what must not change the agent itself.
 
 Capabilities, ptrace policies and kernels differ between machines. A run must know at its start which faults it can inject, and its report
 must say how. What fails on our own child would also fail on the nodes' processes.
@@ -6,11 +6,14 @@ must say how. What fails on our own child would also fail on the nodes' processe
 
 from __future__ import annotations
 
+import errno
+import json
 import os
 import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 
 @contextmanager
@@ -34,3 +37,26 @@ def sleeping_child(prepare: Callable[[], object] = lambda: None) -> Iterator[int
     finally:
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
+
+
+def call_in_child(function: Callable[[], Any]) -> Any:
+    """Return the result of a call in a child, which JSON must be able to hold. Raise its OSError, or one for any other failure."""
+    read_end, write_end = os.pipe()
+    if (pid := os.fork()) == 0:
+        try:
+            try:
+                outcome = {"ok": function()}
+            except OSError as error:
+                outcome = {"error": error.args[:2]}  # the number and the text, or only a text
+            os.write(write_end, json.dumps(outcome).encode())
+        finally:
+            os._exit(0)
+    os.close(write_end)
+    try:
+        with open(read_end, "rb") as pipe:
+            outcome = json.loads(pipe.read() or "{}")
+    finally:
+        os.waitpid(pid, 0)
+    if "ok" not in outcome:
+        raise OSError(*outcome.get("error", (errno.EIO, "a test process did not finish")))
+    return outcome["ok"]

@@ -16,7 +16,8 @@ from typing import Any
 
 from ..errors import format_error
 from ..undo.kinds import GONE_ERRORS, Entry, ValueKind
-from .process import Process, all_pids, descendants, identify_process, namespace, read_stat
+from .process import Process, identify_process, namespace
+from .procfs import all_pids, descendants, read_stat
 
 
 def process_key(process: Process) -> str:

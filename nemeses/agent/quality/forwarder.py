@@ -15,7 +15,6 @@ from __future__ import annotations
 import contextlib
 import gc
 import heapq
-import json
 import os
 import select
 import socket
@@ -23,6 +22,7 @@ import time
 from random import Random
 from typing import Any
 
+from ..json_lines import LineReader, encode_line
 from ..network.frames import VNET_HEADER_SIZE, frame_addresses, to_wire_frames
 from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, destination_filter, pack_address, packet_socket
 from ..network.patterns import LINK_UPKEEP, TO_GROUP, Frame, compile_patterns, match_mac, pack_program
@@ -186,21 +186,15 @@ def run_forwarder(pipe: socket.socket) -> None:
 
 
 def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
-    partial_line = b""
-    while True:
+    requests = LineReader(pipe.recv)
+    while not requests.closed:
         wait = forwarder.deliver()
         ready = select.select([pipe, *forwarder.readers.values()], [], [], max(0.0, wait))[0]
         for port_index, reader in list(forwarder.readers.items()):
             if reader in ready:
                 forwarder.receive(port_index)
-        if pipe not in ready:
-            continue
-        data = pipe.recv(1 << 16)
-        if not data:
-            return
-        *lines, partial_line = (partial_line + data).split(b"\n")
-        for line in lines:
-            pipe.sendall(json.dumps(_handle_command(forwarder, json.loads(line))).encode() + b"\n")
+        for request in requests.read() if pipe in ready else ():
+            pipe.sendall(encode_line(_handle_command(forwarder, request)))
 
 
 def _handle_command(forwarder: Forwarder, request: dict[str, Any]) -> Any:

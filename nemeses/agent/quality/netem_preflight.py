@@ -6,14 +6,12 @@ the same probe bursts as on the nodes' links. This needs unshare (CAP_SYS_ADMIN)
 
 from __future__ import annotations
 
-import ctypes
 import fcntl
-import os
 import socket
 import struct
 from typing import TYPE_CHECKING
 
-from ..network.netns import CLONE_NEWNET
+from ..network.netns import try_in_new_netns
 from ..network.ports import Port
 from ..network.probe import ProbePath
 from .measure import burst_for, describe_mismatch, measure
@@ -39,28 +37,11 @@ TRIAL_QUALITIES = (  # each group is tried at once on one port; duplication is s
 
 def netem_unavailable_reason(netem: Netem) -> str:
     """Try out an unused Netem instance in a child process. Return "" if all effects work, otherwise the reason."""
-    read_end, write_end = os.pipe()
-    child = os.fork()
-    if child == 0:
-        os.close(read_end)
-        reason = "the preflight check did not finish"
-        try:
-            reason = _try_effects(netem)
-        except OSError as error:
-            reason = error.strerror or str(error)
-        finally:
-            os.write(write_end, reason.encode())
-            os._exit(0)
-    os.close(write_end)
-    with os.fdopen(read_end) as pipe:
-        reason = pipe.read()
-    os.waitpid(child, 0)
+    reason = try_in_new_netns(lambda: _try_effects(netem))
     return reason and f"netem: {reason}"
 
 
 def _try_effects(netem: Netem) -> str:
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, SIFFLAGS, struct.pack("16sh14x", b"lo", UP))  # in a new namespace, the loopback interface is down
     for qualities in TRIAL_QUALITIES:

@@ -11,17 +11,15 @@ and they disappear with their port.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import hashlib
-import os
 import socket
 import struct
 from collections.abc import Collection, Mapping
 from typing import Any
 
 from ..network.netlink import CREATE, EXCLUSIVE, NESTED, attribute, netlink_dump, open_netlink, request_change
-from ..network.netns import CLONE_NEWNET
+from ..network.netns import try_in_new_netns
 from ..network.nft import AddressPair
 from ..network.packet_sockets import pack_address
 from ..network.patterns import LINK_UPKEEP, compile_patterns, match_mac, pack_program
@@ -235,19 +233,11 @@ def _get_address_size(pair: AddressPair) -> int:
 
 def tc_unavailable_reason() -> str:
     """Try out the filters on the loopback interface of a new namespace. Return "" if they work, otherwise the reason."""
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-                os._exit(ctypes.get_errno() or 1)
-            _send_request(NEW_QDISC, CREATE | EXCLUSIVE, _tc_message(1, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0"))
-            _add_u32_filter(1, FIRST_PREFERENCE, bytes((198, 18, 0, 1)), bytes((198, 18, 0, 2)), make_sink("sbh"))
-            _add_mac_filter(1, FIRST_PREFERENCE + 1, bytes(6), make_sink("sbh"))
-            code = 0
-        except OSError as error:
-            code = error.errno or 1
-        finally:
-            os._exit(code)
-    code = os.WEXITSTATUS(os.waitpid(child, 0)[1])
-    return f"tc filters (clsact, u32, bpf, mirred): {os.strerror(code)}" if code else ""
+    reason = try_in_new_netns(_try_filters)
+    return reason and f"tc filters (clsact, u32, bpf, mirred): {reason}"
+
+
+def _try_filters() -> None:
+    _send_request(NEW_QDISC, CREATE | EXCLUSIVE, _tc_message(1, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0"))
+    _add_u32_filter(1, FIRST_PREFERENCE, bytes((198, 18, 0, 1)), bytes((198, 18, 0, 2)), make_sink("sbh"))
+    _add_mac_filter(1, FIRST_PREFERENCE + 1, bytes(6), make_sink("sbh"))

@@ -8,13 +8,13 @@ that are recorded in the ledger.
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import socket
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, NamedTuple, Protocol
 
 from ..busy import scale_timeout
+from ..json_lines import LineReader, encode_line
 from ..network.nft import AddressPair
 from ..network.ports import Port
 from .forwarder import run_forwarder
@@ -74,7 +74,6 @@ class UserspaceShaper:
         self.mechanism = f"userspace netem (packet sockets; originals held by {interceptor.name})"
         self._pipe: socket.socket | None = None
         self._pid = 0
-        self._buffer = b""
         self._degraded: dict[AddressPair, DegradedLink] = {}
         self._blocked: set[AddressPair] = set()
 
@@ -150,20 +149,14 @@ class UserspaceShaper:
     def _request(self, request: dict[str, Any]) -> Any:
         assert self._pipe is not None
         try:
-            self._pipe.sendall(json.dumps(request).encode() + b"\n")
-            while b"\n" not in self._buffer:
-                data = self._pipe.recv(1 << 16)
-                if not data:
-                    raise OSError("it ended")
-                self._buffer += data
+            self._pipe.sendall(encode_line(request))
+            return LineReader(self._pipe.recv).read_reply()
         except OSError as error:
             self._pipe.close()
-            self._pipe, self._buffer = None, b""
+            self._pipe = None
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(self._pid, os.WNOHANG)
             raise OSError(f"the process that degrades links has exited: {error}") from None
-        line, _, self._buffer = self._buffer.partition(b"\n")
-        return json.loads(line)
 
     def _start(self) -> None:
         parent_end, child_end = socket.socketpair()

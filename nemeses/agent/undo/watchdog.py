@@ -17,11 +17,11 @@ node continues. If both are killed at once, `leftovers.py` has to clean up later
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import select
 import signal
 
+from ..json_lines import LineReader
 from .ledger import Ledger
 
 
@@ -49,8 +49,8 @@ def watch(pipe: int, agent: int) -> int:
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, lambda *_: os.kill(agent, signal.SIGTERM))
-    ledger, partial_line, status = Ledger(), b"", None
-    while True:
+    ledger, records, status = Ledger(), LineReader(pipe), None
+    while not records.closed:
         # `status` is set once we have killed the agent. From then on, only read what is already in the pipe.
         silent = not select.select([pipe], [], [], ledger.lease_s if status is None else 0.0)[0]
         if silent and status is not None:
@@ -59,12 +59,7 @@ def watch(pipe: int, agent: int) -> int:
             os.kill(agent, signal.SIGKILL)
             status = os.waitpid(agent, 0)[1]
             continue
-        data = os.read(pipe, 65536)
-        if not data:
-            break
-        *lines, partial_line = (partial_line + data).split(b"\n")
-        for line in lines:
-            record = json.loads(line)
+        for record in records.read():
             if "note" in record:  # otherwise a heartbeat
                 ledger.apply_record(record)
     if status is None:

@@ -11,6 +11,8 @@ import os
 import re
 from collections.abc import Sequence
 
+from .procfs import all_pids, read_stat
+
 CLONE_NEWNET = 0x40000000
 CONTAINER_ID, POD_UID = re.compile(r"[0-9a-f]{64}"), re.compile(r"[0-9a-f-]{32,36}")
 libc = ctypes.CDLL(None, use_errno=True)
@@ -23,19 +25,16 @@ def find_processes(markers: Sequence[str]) -> dict[str, list[int]]:
     """
     node_network = os.readlink("/proc/1/ns/net")
     found: dict[str, list[tuple[int, int]]] = {marker: [] for marker in markers}
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+    for pid in all_pids():
         with contextlib.suppress(OSError):
             with open(f"/proc/{pid}/cgroup") as file:
                 groups = file.read()
             matches = [marker for marker in found if marker in groups]
             if not matches or os.readlink(f"/proc/{pid}/ns/net") == node_network:
                 continue
-            with open(f"/proc/{pid}/stat", "rb") as stat:
-                name, _, rest = stat.read().rpartition(b")")
-            fields = rest.split()
-            if fields[0] not in b"ZX" and b"(runc:[" not in name:  # runc is still preparing that process
+            if (stat := read_stat(pid)) and stat.is_alive and not stat.name.startswith(b"runc:["):  # runc is still preparing that process
                 for marker in matches:
-                    found[marker].append((int(fields[19]), int(pid)))
+                    found[marker].append((stat.started, pid))
     return {marker: [pid for _, pid in sorted(processes)] for marker, processes in found.items()}
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import json
 import os
 import select
 import signal
@@ -19,6 +18,7 @@ import time
 from typing import Any
 
 from .containers import CONTAINER_ID, find_processes, libc
+from .json_lines import STDIN, LineReader, run_command, write_line
 
 PTRACE_CONT, PTRACE_SEIZE, PTRACE_LISTEN, PTRACE_EVENT_STOP = 7, 0x4206, 0x4208, 128
 WAIT_ALL = 0x40000000  # __WALL
@@ -89,21 +89,12 @@ def _attach(pid: int) -> bool:
 
 def main() -> int:
     """Answer commands until stdin closes or goes silent."""
-    keeper, last_input, partial_line = Keeper(), time.monotonic(), b""
-    while True:
-        if select.select([0], [], [], POLL_INTERVAL_S if keeper.held or keeper.released else IDLE_POLL_INTERVAL_S)[0]:
-            data = os.read(0, 65536)
-            if not data:
-                return 0
-            *lines, partial_line = (partial_line + data).split(b"\n")
-            for request in map(json.loads, lines):
-                if request["do"] != "beat":
-                    try:
-                        reply: dict[str, Any] = {"ok": keeper.execute(request)}
-                    except OSError as error:
-                        reply = {"error": str(error)}
-                    print(json.dumps({"id": request["id"], **reply}), flush=True)
-            last_input = time.monotonic()
-        elif time.monotonic() - last_input > MAX_SILENCE_S:
-            return 0
+    keeper, requests = Keeper(), LineReader()
+    while not requests.closed:
+        if select.select([STDIN], [], [], POLL_INTERVAL_S if keeper.held or keeper.released else IDLE_POLL_INTERVAL_S)[0]:
+            for request in requests.read():
+                write_line(run_command(request, keeper.execute))
+        elif requests.is_silent(MAX_SILENCE_S):
+            break
         keeper.poll()
+    return 0

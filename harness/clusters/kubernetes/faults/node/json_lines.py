@@ -1,0 +1,1 @@
+../../../../core/util/json_lines.py

@@ -1,0 +1,1 @@
+../../harness/core/util/json_lines.py
