@@ -94,8 +94,7 @@ class Partition(Fault):
             known_names = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
             return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= known_names})
         if shape in SHAPES_WITHOUT_SIDES:
-            # The first node has a special position, such as the bridge. A selected node takes it, and the others are
-            # shuffled.
+            # The first node has a special position, such as the bridge. A selected node takes it, and the others are shuffled.
             first = list(targets[:1])
             rest = view.rng.sample([node for node in nodes if node not in first], len(nodes) - len(first))
             return partition_shapes.majorities_ring(first + rest) if shape == "majorities-ring" else partition_shapes.bridge(first + rest)

@@ -123,8 +123,7 @@ def find_first_violation(acts: Sequence[Act]) -> tuple[Act, str, list[State]] | 
             skippable_numbers.add(act.asked)
         if not act.ok:
             continue
-        # Any of the crashed writes so far may have taken effect just before this op. Keep the states that then allow the
-        # op.
+        # Any of the crashed writes so far may have taken effect just before this op. Keep the states that then allow the op.
         states = _expand_crashed_writes(states, crashed_writes)
         outcomes = [apply_op(state, act, skippable_numbers) for state in states]
         next_states = [outcome for outcome in outcomes if isinstance(outcome, State)]
@@ -165,8 +164,7 @@ def apply_op(state: State, act: Act, skippable_numbers: set[int]) -> State | str
     """Return the state after the op, or the rule that the op violates."""
     ext = act.ext if isinstance(act.ext, dict) else {}
     link, position = ext.get("link", "init"), to_hashable(ext.get("position"))
-    # The link must name the previous op's position. After a crashed write that position is unknown, so any link is
-    # accepted.
+    # The link must name the previous op's position. After a crashed write that position is unknown, so any link is accepted.
     if link != "init" and UNKNOWN_POSITION != state.position != to_hashable(link):
         return LINK
     if act.f == "write":

@@ -60,8 +60,7 @@ SIZE, TRUNCATED = 0, 1  # entries of a table's `meta`: the number of rows, and w
 def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # type: ignore[no-untyped-def]
     """Add a configuration to a table and unlink those that it subsumes, unless it is subsumed itself or the beam is full."""
     survivors, previous = 0, -1
-    # Walk the list of this state once, testing subsumption in both directions. `a & ~b == 0`: mask a is a subset of mask
-    # b.
+    # Walk the list of this state once, testing subsumption in both directions. `a & ~b == 0`: mask a is a subset of mask b.
     row = heads[state]
     while row >= 0:
         following = rows[row, NEXT]
@@ -214,8 +213,7 @@ def _expand(row, turn, target, now, bit, writes, guard, beam, shift, last, reade
     for p in range(count):
         op = pending[p]
         op_bit, f = np.int64(1) << ops[op, SLOT], ops[op, F]
-        # Of equal, equally satisfied ops only the first is tried. `pending` is sorted, so that is the one that returns
-        # first.
+        # Of equal, equally satisfied ops only the first is tried. `pending` is sorted, so that is the one that returns first.
         op_class = 2 * ops[op, CLASS] + (f == WRITE and satisfied & op_bit != 0)
         if applied & op_bit or tried[op_class] == turn:
             continue
@@ -231,8 +229,7 @@ def _expand(row, turn, target, now, bit, writes, guard, beam, shift, last, reade
         if op == target or readers[next_state] & ~satisfied or cas_from[next_state] & ~applied or cas_source[next_state]:
             _enter(next_state, applied | op_bit, satisfied | writes, used, was_satisfied, now, bit, guard, beam, last, readers, writers,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
-    # Then try one crashed op of each kind, and add 1 to that kind's counter. A crashed write also hides the pending
-    # writes.
+    # Then try one crashed op of each kind, and add 1 to that kind's counter. A crashed write also hides the pending writes.
     for k in range(len(crashed)):
         next_state = _apply_crashed(state, applied, satisfied, used, k, writes, shift, crashed, available, readers, cas_from, cas_source)
         if next_state >= 0:

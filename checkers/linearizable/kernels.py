@@ -68,8 +68,7 @@ def find_slot(table, key, value, row_key, row_value):  # type: ignore[no-untyped
     `table` holds row numbers of `row_key` and `row_value`, or -1 in a free slot. Its size is a power of two.
     """
     mask = len(table) - 1
-    # The low three bits of the value are left out of the hash and added afterwards, so consecutive values get adjacent
-    # slots.
+    # The low three bits of the value are left out of the hash and added afterwards, so consecutive values get adjacent slots.
     hashed = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 3) * np.uint64(0xC2B2AE3D27D4EB4F))
     slot = (np.int64((hashed ^ (hashed >> np.uint64(29))) & np.uint64(mask)) + (value & 7)) & mask  # neighbours share a cache line
     while table[slot] >= 0 and (row_key[table[slot]] != key or row_value[table[slot]] != value):
@@ -120,8 +119,7 @@ def compute_zones(  # type: ignore[no-untyped-def]
                 continue
             min_ret[c] = min(min_ret[c], ret[i])
             max_call[c] = max(max_call[c], call[i])
-    # A zone lies between the earliest return and the latest call of its cluster. It is forward if that return comes
-    # first.
+    # A zone lies between the earliest return and the latest call of its cluster. It is forward if that return comes first.
     zone_count = 0
     for c in range(write_count + key_count):
         if min_ret[c] < NEVER:  # otherwise an unobserved write with unknown outcome, which may not have happened

@@ -222,8 +222,7 @@ class _Search:
             if reached.keep((state, applied, satisfied, used)):
                 waiting.append((state, applied, satisfied, used))
 
-        # Search breadth first from the frontier. Every step applies or uses up an op, or else is subsumed, so the search
-        # ends.
+        # Search breadth first from the frontier. Every step applies or uses up an op, or else is subsumed, so the search ends.
         for config in frontier:
             enter(*config, False)
         for config in waiting:  # `enter` appends to this list
@@ -274,8 +273,7 @@ class _Search:
             if signature in tried:
                 continue
             tried.add(signature)
-            # A cas or an append is tried wherever it is legal. A write is tried only at its own return, or if its value is
-            # needed.
+            # A cas or an append is tried wherever it is legal. A write is tried only at its own return, or if its value is needed.
             legal, after = step(state, op)
             if op.f not in OVERWRITING:
                 if legal:

@@ -77,8 +77,7 @@ def _are_omissions_safe(recorded: Sequence[Operation], quoted: Sequence[Operatio
     """Return whether the rules in the module's docstring allow every omission."""
     held = [op for op in quoted if op.f == HELD]
     begin = held[0].call if held else -1
-    # A `held` read replaces the history before it, which is sound only if every quoted observation began after it
-    # returned.
+    # A `held` read replaces the history before it, which is sound only if every quoted observation began after it returned.
     if len(held) > 1 or (held and any(op.f in (READ, CAS, FAILED_CAS) and op.call < held[0].ret for op in quoted)):
         return False
     end = max((op.ret for op in quoted if not op.crashed), default=-1)
@@ -89,8 +88,7 @@ def _are_omissions_safe(recorded: Sequence[Operation], quoted: Sequence[Operatio
     has_appends = any(op.f == APPEND and op.call <= end and op.ret >= begin for op in recorded)
     # A failed cas, or a cas on strings with appends, may depend on any change, so then no change may be omitted.
     keep_all_changes = any(op.f == FAILED_CAS or (has_appends and op.f == CAS) for op in quoted)
-    # Reject the witness if it omits a change that overlaps the window and could have produced a value that a quoted op
-    # needs.
+    # Reject the witness if it omits a change that overlaps the window and could have produced a value that a quoted op needs.
     for op in recorded:
         if op.call in calls or op.call > end or op.ret < begin or op.f in (READ, FAILED_CAS):
             continue

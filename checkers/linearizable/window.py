@@ -29,8 +29,7 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, initial: object
     window = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
     window = [op for op in window if op.f not in (READ, FAILED_CAS) or not op.crashed]
     searcher = _BudgetedSearch(initial)
-    # Two rounds, each with coarse steps first and then single ops. Each step keeps its result only if the violation
-    # remains.
+    # Two rounds, each with coarse steps first and then single ops. Each step keeps its result only if the violation remains.
     for try_anchor in (True, False):
         if len(window) > SMALL_WINDOW_OPS:
             window = _restrict_values(window, stuck, searcher)

@@ -187,8 +187,7 @@ def collect_cycle_edges(  # type: ignore[no-untyped-def]
             k = mop_key[m]
             if mop_kind[m] != READ or read_length[m] < 0 or is_bad_key[k]:
                 continue
-            # The read is a prefix of the order: `a` is the last append that it saw, and `at` the index of the first that it
-            # missed.
+            # The read is a prefix of the order: `a` is the last append that it saw, and `at` the index of the first that it missed.
             at = order_offset[k] + read_length[m]
             a = ordered_appends[at - 1] if read_length[m] > 0 else np.int32(-1)
             if a >= 0:
@@ -201,8 +200,7 @@ def collect_cycle_edges(  # type: ignore[no-untyped-def]
                 pairs += end - low
                 if nearby_count == 0 and pairs > max_pairs:
                     return -1
-                # Edges go to the ranges low..head_end and window_start..end. Without a limit, the first range covers
-                # everything.
+                # Edges go to the ranges low..head_end and window_start..end. Without a limit, the first range covers everything.
                 head_end, window_start = end, end
                 if nearby_count > 0:
                     reader_index = low

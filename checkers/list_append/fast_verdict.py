@@ -359,8 +359,7 @@ def _find_lost_updates(
     row_count = collect_read_then_append(
         lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, is_candidate, unsorted_rows
     )
-    # Sort by (key, length read, transaction), and split wherever the key or the length changes. Each part read one
-    # version.
+    # Sort by (key, length read, transaction), and split wherever the key or the length changes. Each part read one version.
     rows = unsorted_rows[:row_count][np.lexsort((unsorted_rows[:row_count, 2], unsorted_rows[:row_count, 1], unsorted_rows[:row_count, 0]))]
     group_ends = np.flatnonzero((rows[1:, :2] != rows[:-1, :2]).any(axis=1)) + 1
     return [(int(part[0, 0]), part[:, 2]) for part in np.split(rows, group_ends) if len(part) > 1]

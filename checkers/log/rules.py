@@ -147,8 +147,7 @@ def _possibly_skipped_ranks(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]
                     next((entry_rank for entry in key_entries if (entry_rank := logs.index(entry)) is not None), None),
                     logs.index(key_entries[-1]),
                 )
-                # This poll shows where the consumer is now, which closes the interval. A key that it had never polled starts at
-                # -1.
+                # This poll shows where the consumer is now, which closes the interval. A key that it had never polled starts at -1.
                 if op.process in ranks_before_blind and first_rank is not None and ranks_before_blind[op.process].get(key, -1) < first_rank:
                     skipped_ranges.setdefault(key, []).append((ranks_before_blind[op.process].get(key, -1), first_rank))
                     ranks_before_blind[op.process][key] = len(logs.rank[key])  # from here on its position is known

@@ -98,8 +98,7 @@ def find_blocking_set(
     chosen = {start: None}
     waiting = [start]
     for row in waiting:  # the loop appends to this list
-        # Each row is blocked in at least one window. Add the rows that cover the first such window; they need blockers in
-        # turn.
+        # Each row is blocked in at least one window. Add the rows that cover the first such window; they need blockers in turn.
         covers = (cover(begin, end, row) for begin, end in windows(row))
         blockers = next(blockers for blockers in covers if blockers is not None)
         waiting += [other for other in blockers if other not in chosen]

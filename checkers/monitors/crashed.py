@@ -44,8 +44,7 @@ class Undecided(Exception):
 def decide_with_crashes(acts: Sequence[Act], rule: Rule) -> Conflict | None:
     """Return a conflict, or None if the operations have an order. The values must be unique. Raises Undecided."""
     table = build_table(acts)
-    # Step 1. No crashed remove can repair a conflict within a single value, which `build_table` returns instead of a
-    # table.
+    # Step 1. No crashed remove can repair a conflict within a single value, which `build_table` returns instead of a table.
     conflict = table if isinstance(table, Conflict) else rule(table)
     if conflict is None or isinstance(table, Conflict) or not table.missing:
         return conflict

@@ -209,8 +209,7 @@ class _KeyTable(NamedTuple):
         due = np.flatnonzero(deadlines < self.end)
         order, served = match_deadlines(deadlines[due].tolist(), crashed_calls.tolist())
         rows = unremoved[due[order]]
-        # Step 4: there are enough crashed removes. If this assignment has a conflict, another may not, so the plain path
-        # decides.
+        # Step 4: there are enough crashed removes. If this assignment has a conflict, another may not, so the plain path decides.
         if served == len(rows):
             return self._assume_removed(rows, crashed_calls[:served]).find_conflict(object_, smallest) and _WHOLE_KEY
         # These values must share too few crashed removes. The conflict also needs the events that set their deadlines.

@@ -194,8 +194,7 @@ def check_elements(  # type: ignore[no-untyped-def]
     """
     never = len(kind)
     for element in range(count):
-        # It is a violation if the element was present without an add, before its add was invoked, or after its remove
-        # returned.
+        # It is a violation if the element was present without an add, before its add was invoked, or after its remove returned.
         if no_answer[element] or adds[element] > 1 or removes[element] > 1:
             bad[element] = 2
         elif adds[element] == 0:

@@ -55,8 +55,7 @@ def _check_bounds(acts: Sequence[Act]) -> Conflict | None:
     if not adds:
         return Conflict("fresh", "nobody", [*saw_present[:1], *removes[:1]][:1]) if saw_present or removes else None
     add, remove = adds[0], removes[0] if removes else None
-    # The element is certainly present from the return of this op until the call of the last one, or forever if it has no
-    # remove.
+    # The element is certainly present from the return of this op until the call of the last one, or forever if it has no remove.
     first_returned = min((act for act in (add, *saw_present, *removes)), key=lambda act: act.ret)
     # Nothing may see the element before its add was invoked, or after its remove returned.
     for act in (*saw_present, *removes):

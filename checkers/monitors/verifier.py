@@ -82,8 +82,7 @@ def _is_impossible(
     acts = [_truncate_op(by_index[index], until) for index in quoted]
     values = {act.value for act in acts if act.kind != EMPTY and act.kind != CRASHED_REMOVE}
     chosen, vanish_from = set(quoted), INFINITY
-    # An omitted crashed remove lets values vanish from its call on. An omitted add or remove of a quoted value is not
-    # allowed.
+    # An omitted crashed remove lets values vanish from its call on. An omitted add or remove of a quoted value is not allowed.
     for act in recorded:
         if act.index in chosen or act.call > until:
             continue

@@ -237,8 +237,7 @@ def _explain_semaphore(lock: Lock, op: Operation) -> Explanation | None:
     if not lock.may_acquire(op):
         return None
     outstanding = sorted(lock.list_granted(op.ret + 1), key=lambda other: other.call)  # acquires whose permits were not released
-    # Let each release that may have taken effect cancel one acquire of equally many permits, preferably of the same
-    # process.
+    # Let each release that may have taken effect cancel one acquire of equally many permits, preferably of the same process.
     for release in (other for other in lock.operations if other.f in ("release", "incr") and other.call < op.ret):
         alike = [other for other in outstanding if _count_permits(other) == _count_permits(release) and other.call < release.ret]
         if not alike:

@@ -403,8 +403,7 @@ class _Round:
                     legal_mask |= op_bit
             self.legal_reads[state] = legal_mask
         mask |= legal_mask
-        # Once the returning op has taken effect, the configuration is finished. The other pending ops can wait for later
-        # returns.
+        # Once the returning op has taken effect, the configuration is finished. The other pending ops can wait for later returns.
         if mask & self.bit:
             self.supply.keep(self.finished, (state, mask ^ self.bit), used)
         elif self.supply.keep(self.reached, (state, mask), used):
@@ -415,8 +414,7 @@ class _Round:
         remaining, helps = self.supply.find_remaining(used), self.machine.helps
         wanted = [act for op_bit, act in self.wanted if not mask & op_bit]
         for kind in self.kinds:
-            # Skip a kind that is used up, or that has an equal pending op left: that one must take effect anyway, so it goes
-            # first.
+            # Skip a kind that is used up, or that has an equal pending op left: that one must take effect anyway, so it goes first.
             if not remaining[kind] or self.equal[kind] & ~mask:
                 continue
             act = self.crashed[kind]

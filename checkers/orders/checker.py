@@ -186,11 +186,9 @@ def find_late_orders(shop: Shop, grace: float) -> Iterator[Anomaly]:
         (offer, order), offer_op = order_key, shop.offers.get(order_key[0])
         if offer_op is None or not offer_op.ok or order_key not in shop.units:
             continue
-        # A retry may only repeat the answer to an attempt that was in time, so check the first attempt that was not
-        # refused.
+        # A retry may only repeat the answer to an attempt that was in time, so check the first attempt that was not refused.
         act = next((act for act in attempts if act.outcome != FAIL), attempts[0])
-        # The offer opened no later than its acknowledgement, so it has certainly closed `lasts` after that, allowing for
-        # drift.
+        # The offer opened no later than its acknowledgement, so it has certainly closed `lasts` after that, allowing for drift.
         deadline = offer_op.ended + round((offer_op.asked["lasts"] * (1 + CLOCK_DRIFT) + grace) * 1e9)
         if act.began > deadline:
             seconds_late = (act.began - deadline) / 1e9 + grace
@@ -228,8 +226,7 @@ def find_missing(shop: Shop) -> Iterator[Anomaly]:
             for subject, anomaly in candidates:
                 if anomaly is None:
                     continue
-                # Report each missing thing once, by the first read that missed it. A loss replaces a stale read, as it is
-                # worse.
+                # Report each missing thing once, by the first read that missed it. A loss replaces a stale read, as it is worse.
                 previous = reported.get((anomaly.kind, subject))
                 if previous is None or (previous.type == STALE and anomaly.type != STALE):
                     reported[anomaly.kind, subject] = anomaly
@@ -281,8 +278,7 @@ def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
     answering_nodes = {node for by_node in final_reads.values() for node in by_node}
     began = min((read.call for by_node in final_reads.values() for read in by_node.values()), default=0)
     offers, orders, texts = AtEnd("offers"), AtEnd("orders"), AtEnd("texts")
-    # Count only the orders that were acknowledged before the first final read began, since all final reads must show
-    # those.
+    # Count only the orders that were acknowledged before the first final read began, since all final reads must show those.
     acknowledged_orders: dict[str, list[str]] = {}
     for (offer, order), tries in shop.orders.items():
         if any(act.ok and act.ret < began for act in tries):

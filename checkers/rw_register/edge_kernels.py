@@ -363,8 +363,7 @@ def collect_edges(  # type: ignore[no-untyped-def]
         )
         for at in range(begin, end):
             v = finals[at]
-            # A version follows the last acknowledged version of the same process. A write with unknown outcome precedes
-            # nothing.
+            # A version follows the last acknowledged version of the same process. A write with unknown outcome precedes nothing.
             session = process[write_txn[v]]
             if last_key[session] == k:
                 row_count = _record_claim_edges(rows, row_count, txn_arrays, write_txn, read_by, PROCESS, LATER, v, last_version[session])

@@ -62,8 +62,7 @@ def execute(
                 txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, min_high, max_low,
                 first_initial, state, current, next_reader, next_rank, pred_head, pred_txn, pred_next,
             )  # fmt: skip
-            # Nothing is missing: execute the top of the stack. Once well past the last dead end, forget the attempts spent on
-            # it.
+            # Nothing is missing: execute the top of the stack. Once well past the last dead end, forget the attempts spent on it.
             if needed == -1:
                 apply_txn(txn, executed, order, position, state, write_at, write, key, current, replaced)
                 executed += 1

@@ -71,8 +71,7 @@ def find_fractured_reads(versions: Versions, dependencies: Edges) -> list[Fractu
         reader = versions.txns[number]
         external_reads = _list_external_reads(versions, reader)
         null_fracture: FracturedRead | None = None
-        # For each writer that the reader saw, compare all its reads with what that writer wrote. A single read cannot be
-        # fractured.
+        # For each writer that the reader saw, compare all its reads with what that writer wrote. A single read cannot be fractured.
         for observed in observed_writes if len(external_reads) > 1 else ():
             writer_values = final_writes.get(observed.writer.number, {})
             for key, value in external_reads:

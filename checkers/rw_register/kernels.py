@@ -106,8 +106,7 @@ def resolve_reads(  # type: ignore[no-untyped-def]
                     if current_value[key_number] != seen_value:
                         return False
                     continue
-                # A first access reads the key's initial version, or else the final write of another transaction that did not
-                # fail.
+                # A first access reads the key's initial version, or else the final write of another transaction that did not fail.
                 version = write_count + key_number
                 if seen_value != null:
                     version = write_table[find_slot(write_table, key_number, seen_value, write_key, write_value)]

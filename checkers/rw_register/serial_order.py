@@ -78,8 +78,7 @@ def build_order_problem(txns: Sequence[Txn]) -> OrderProblem | None:
                 latest_write[mop.key] = write_numbers[mop.key, mop.value] = len(writers)
                 writers.append(txn)
                 is_final.append(True)
-    # The writes are numbered. Now find the version that each read saw; its writer has then committed, whatever its
-    # outcome.
+    # The writes are numbered. Now find the version that each read saw; its writer has then committed, whatever its outcome.
     committed = [txn.outcome == OK for txn in txns]
     reads: list[list[int]] = [[] for _ in txns]
     for txn in txns:

@@ -203,8 +203,7 @@ def _successive_claims(accesses: Sequence[_KeyAccess], source: str) -> Iterator[
             continue
         if access.first is not UNSEEN and access.first is not None and access.first != access.last:
             yield OrderClaim(access.first, access.last, source, access.txn, access.txn)
-        # `earliest_end` is the first completion among the successors so far. Anything invoked after it is not a direct
-        # successor.
+        # `earliest_end` is the first completion among the successors so far. Anything invoked after it is not a direct successor.
         earliest_end = NEVER
         for i in range(bisect_right(calls, end_position(access.txn)), len(targets)):
             target = targets[i]

@@ -131,8 +131,7 @@ def narrow_by_version_order(rank, begin, end, low, high, reader_at, reader, writ
             # Chains cannot interleave. If part of one ends before part of another begins, all of it comes first.
             if chain[earlier] == chain[later] or min_high[earlier] >= max_low[later]:
                 continue
-            # The later writer follows everyone in the earlier chain, so it cannot take effect before any of their windows
-            # opens.
+            # The later writer follows everyone in the earlier chain, so it cannot take effect before any of their windows opens.
             if max_low[earlier] > low[later_writer]:
                 low[later_writer] = max_low[earlier]
                 changed = True

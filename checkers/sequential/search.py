@@ -121,8 +121,7 @@ class _Search:
     def _list_preconditions(self, place: int, graph: Graph) -> list[tuple[int, int]]:
         """Return the node's preconditions outside its own line: each is (line, minimum position), or (-1, bit of a crashed op)."""
         preconditions = []
-        # Program order needs no precondition, because a line is applied in order. A crashed op is in no line, so it needs
-        # one.
+        # Program order needs no precondition, because a line is applied in order. A crashed op is in no line, so it needs one.
         for before, reason in graph.into[place].items():
             if before in self.bit:
                 preconditions.append((-1, self.bit[before]))

@@ -100,8 +100,7 @@ def _add_writers(program: Program, suspects: set[int]) -> set[int]:
     is_whole_program = len(suspects) == len(program.nodes)
     kept = {place for place in suspects if is_whole_program or program.nodes[place].op.f != FAILED_CAS}
     waiting = sorted(kept)
-    # An added cas observes a value too, so follow writers transitively. On a key with appends, every change counts as a
-    # writer.
+    # An added cas observes a value too, so follow writers transitively. On a key with appends, every change counts as a writer.
     while waiting:
         node = program.nodes[waiting.pop()]
         if node.op.f in (READ, CAS):

@@ -48,8 +48,7 @@ def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], cho
     for number, starts, commits in steps:
         effect = problem.bodies[number]
         if starts:
-            # A transaction reads from the snapshot at its start. Each key's current writer must be one that the read can have
-            # seen.
+            # A transaction reads from the snapshot at its start. Each key's current writer must be one that the read can have seen.
             read_errors = [
                 OrderError(number, read.key, current_writer.get(read.key, START), read.sources[0])
                 for read in problem.reads[number]

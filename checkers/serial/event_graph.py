@@ -120,8 +120,7 @@ class EventGraph:
             if not is_invocation:
                 pending_completions.append(number)
                 continue
-            # The first invocation after a run of completions creates their helper. Every invocation follows the newest
-            # helper.
+            # The first invocation after a run of completions creates their helper. Every invocation follows the newest helper.
             if pending_completions:
                 node = self.add_helper()
                 if newest_helper != HELPER:
@@ -162,8 +161,7 @@ class EventGraph:
                     for edge in self.edges_if_before(chains[0], chain):
                         self._add_edge(*edge)
         null_readers = self.chains.seen_by.get((key, START), ())
-        # No chain is known to come first, but all of them come after null. Its readers therefore precede each chain's first
-        # commit.
+        # No chain is known to come first, but all of them come after null. Its readers therefore precede each chain's first commit.
         if null_readers and not chains[0].initial:
             node = self._join_readers(key, START, null_readers)
             for chain in chains:
@@ -180,8 +178,7 @@ class EventGraph:
 
     def edges_if_before(self, first: Chain, second: Chain) -> list[tuple[int, int, EdgeReason]]:
         """Return the edges that hold if chain `first` precedes chain `second`."""
-        # The second chain overwrites the first one's last version, so it follows that version's writer (ww) and readers
-        # (rw).
+        # The second chain overwrites the first one's last version, so it follows that version's writer (ww) and readers (rw).
         edges = [(self.commit[first.last], self.start[second.head], EdgeReason(WW, first.key))]
         if first.number in self.readers:
             edges.append((self.readers[first.number], self.commit[second.head], EdgeReason(RW, first.key, first.last)))

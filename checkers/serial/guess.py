@@ -93,8 +93,7 @@ class GreedyScheduler:
         placed = [False] * len(self._in_degree)
         schedule: list[int] = []
         while ready or blocked:
-            # If every remaining node is blocked, run the most urgent one anyway. The search will repair the errors that this
-            # causes.
+            # If every remaining node is blocked, run the most urgent one anyway. The search will repair the errors that this causes.
             forced = not ready
             _, _, node = heappop(blocked if forced else ready)
             # A node that was blocked can be in both heaps, so it may have run already.

@@ -47,8 +47,7 @@ class OrderedGraph:
 
     def add(self, source: int, target: int, literal: int) -> list[int] | None:
         """Add an edge and return None, or refuse it and return the path from `target` to `source` with which it would form a cycle."""
-        # The edge points backwards. Any path from target to source stays between their positions, so only that range is
-        # searched.
+        # The edge points backwards. Any path from target to source stays between their positions, so only that range is searched.
         if self.place[source] > self.place[target]:
             descendants = self._descendants(target, self.place[source])
             if source in descendants:

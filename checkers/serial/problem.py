@@ -191,8 +191,7 @@ class Problem:
                 return Finding("G1b", (txn.number, reader), key, value)
         for txn in other_writers:
             if txn.outcome != FAIL:
-                # Its final write would explain the read, but it was dropped for a read of its own. That read is the real
-                # anomaly.
+                # Its final write would explain the read, but it was dropped for a read of its own. That read is the real anomaly.
                 return self._explain_dropped(txn.number)
         if other_writers:
             return Finding("G1a", (other_writers[0].number, reader), key, value)

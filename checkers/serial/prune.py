@@ -81,8 +81,7 @@ class PrunedGraph:
             if not result.news:
                 return
             self.order = topological_order(len(self.events.txn), self.source, self.target)
-            # Stop if the new edges close a cycle, or if many pairs are open and this round settled too few to be worth
-            # another.
+            # Stop if the new edges close a cycle, or if many pairs are open and this round settled too few to be worth another.
             if len(self.order) < len(self.events.txn) or (
                 result.left > MAX_PLAIN_PAIRS and len(result.news) * MIN_PROGRESS_RATIO < result.left
             ):

@@ -40,8 +40,7 @@ def find_contradiction(set_ops: SetOperations, sweep: Sweep) -> Contradiction | 
 
 def _find_misordered(set_ops: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `order`. Only adds invoked during the read, and elements that became known during it, can show a violation."""
-    # Sort the elements by the call of their first add, and by when they became known, so that a read finds its ranges by
-    # bisection.
+    # Sort the elements by the call of their first add, and by when they became known, so that a read finds its ranges by bisection.
     first, last = min((read.call for read in set_ops.reads), default=0), max((read.ret for read in set_ops.reads), default=0)
     adds_by_call = sorted(
         (adds[0].call, number, element) for number, (element, adds) in enumerate(set_ops.adds.items()) if first < adds[0].call < last

@@ -27,8 +27,7 @@ def prefilter_set_run(lines: Table) -> SetOperations | None:
     try:
         call, done = outline.calls()
         outcome = np.where(done < 0, KINDS[INFO], outline.kind[done])
-        # From here on, arrays have one entry per call. `call` and `done` are the lines of its invocation and its
-        # completion.
+        # From here on, arrays have one entry per call. `call` and `done` are the lines of its invocation and its completion.
         adds, reads = (
             (outline.named("add") & (lines.shape == ATOM) & is_integer(lines.value))[call],
             (outline.named("read") & (lines.shape == ATOM) & (lines.value == NULL))[call],

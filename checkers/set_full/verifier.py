@@ -43,8 +43,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return bool(quoted) and all(_count(r, element) > 1 for r in quoted)
     if anomaly.type == "resurrected":
         return bool(quoted) and all(_count(r, element) > 0 and _was_removed(r, adds, removes) for r in quoted)
-    # The other types depend on when the element became known: at its first acknowledged add, or the first read that has
-    # it.
+    # The other types depend on when the element became known: at its first acknowledged add, or the first read that has it.
     known = min([op.ret for op in adds if op.ret is not None] + [_ret(op) for op in reads_with_element], default=None)
     if known is None or known != witness["known"]:
         return False

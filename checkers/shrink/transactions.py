@@ -49,8 +49,7 @@ def _locate_micro_ops(calls: list[Call], fine: bool) -> list[list[tuple[int, int
     places = []
     for number, call in enumerate(calls):
         call_places = [(number, position) for position in range(len(_get_micro_ops(call)))]
-        # Micro-ops can be dropped singly only if each position means the same micro-op in the invocation and the
-        # completion.
+        # Micro-ops can be dropped singly only if each position means the same micro-op in the invocation and the completion.
         same_length = (
             call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(call_places)
         )

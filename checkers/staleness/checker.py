@@ -107,8 +107,7 @@ class Staleness:
             return Verdict(
                 "unknown", reason="the operations have no timestamps, so it is unknown how many seconds a read was behind", facts=facts
             )
-        # A bound is violated only if a read exceeds it in every order of the overlapping writes, so use the least
-        # staleness.
+        # A bound is violated only if a read exceeds it in every order of the overlapping writes, so use the least staleness.
         if len(too_stale := self._find_beyond_bound(reads, 0)):
             anomalies = [self._build_anomaly(reads.describe(read)) for read in too_stale[:MAX_REPORTED]]
             return Verdict(False, anomalies=anomalies, counts={"too-stale": len(too_stale)}, facts=facts)

@@ -58,8 +58,7 @@ def find_components(graph: Graph, op_count: int, call: Ints, ret: Ints, committe
     from splitbrain.checkers.transactions.graph_kernels import fill_realtime_chain
 
     txn_count = len(call)
-    # Each transaction adds at most three edges to the real-time chain: one into it, one out of it, and one between
-    # helpers.
+    # Each transaction adds at most three edges to the real-time chain: one into it, one out of it, and one between helpers.
     chain_source, chain_target = np.empty(3 * txn_count + 3, np.int32), np.empty(3 * txn_count + 3, np.int32)
     chain_edge_count, helper_count = fill_realtime_chain(op_count, call, ret, committed, NEVER, graph.vertices, chain_source, chain_target)
     labels = []

@@ -26,8 +26,7 @@ def strong_components(successors: Sequence[Sequence[int]]) -> list[int]:
     Components are numbered in reverse topological order: an edge between two components goes to the smaller number.
     """
     vertex_count = len(successors)
-    # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
-    # reach.
+    # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to reach.
     discovered, low, component = [0] * vertex_count, [0] * vertex_count, [-1] * vertex_count
     stack: list[int] = []
     clock = next_component = 0

@@ -118,8 +118,7 @@ def _plain_cycle_finder(table: TransitionTable) -> Callable[[ComponentGraph], Pa
         for start in range(len(graph)):
             if component_sizes[component[start]] > 1:
                 limit = NO_LIMIT if best is None else len(best) - 1
-                # Each cycle is found from its smallest vertex (floor). Components with a lower number cannot lead back to
-                # start.
+                # Each cycle is found from its smallest vertex (floor). Components with a lower number cannot lead back to start.
                 path = graph.find_shortest_path(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
                 best = path or best
                 # There are no self-loops, so no cycle is shorter than two edges.

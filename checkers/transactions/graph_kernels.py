@@ -111,8 +111,7 @@ def fill_components(vertex_count, offset, successors, component):  # type: ignor
 
     An edge between components goes to the smaller number. This is Tarjan's algorithm (1972), O(V + E), as in components.py.
     """
-    # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
-    # reach.
+    # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to reach.
     discovered, low = np.zeros(vertex_count, np.int32), np.zeros(vertex_count, np.int32)
     next_edge = offset[:-1].copy()  # the next edge to follow from each vertex
     stack, path = (

@@ -104,8 +104,7 @@ def _find_missing(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
     delivered = {(event.revision, event.key) for event in events}
     delivered_revisions = {event.revision for event in events}
     first_delivered = min(delivered_revisions, default=0)
-    # Walk over the known revisions from the watch's start to the furthest that it reached. Later events might still have
-    # come.
+    # Walk over the known revisions from the watch's start to the furthest that it reached. Later events might still have come.
     next_revision = bisect_right(model.revisions, stream.start)
     while next_revision < len(model.revisions) and (revision := model.revisions[next_revision]) <= max(highest_marked, last_delivered):
         next_revision += 1

@@ -222,8 +222,7 @@ def fill_topological_order(n, source, target, topo_order):  # type: ignore[no-un
 def fill_vector_clocks(topo_order, session, session_pos, session_prev, r_start, r_writer, clock):  # type: ignore[no-untyped-def]
     """Compute vector clocks: clock[t, s] is how many transactions of session s reach t. They always form a prefix of the session."""
     for t in topo_order:
-        # In topological order, all predecessors are final. Take the maximum of their clocks, counting each predecessor
-        # itself.
+        # In topological order, all predecessors are final. Take the maximum of their clocks, counting each predecessor itself.
         row = clock[t]
         if session_prev[t] >= 0:
             for s in range(len(row)):

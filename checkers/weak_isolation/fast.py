@@ -142,8 +142,7 @@ class _Analysis:
             if self._violating_edges(upto, sessions=True) is None:
                 return []
         levels_to_check = [level for level in Level if level <= upto]
-        # Report the weakest level that is violated without session order, and any still weaker one that is violated with
-        # it.
+        # Report the weakest level that is violated without session order, and any still weaker one that is violated with it.
         without_sessions = self._find_weakest_violation(levels_to_check, False)
         with_sessions = self._find_weakest_violation(
             [level for level in levels_to_check if without_sessions is None or level < without_sessions.level], True
@@ -212,8 +211,7 @@ class _Analysis:
         k_start, k_writer = np.zeros(reads.keys + 2, np.int64), np.empty(len(reads.w_key), np.int64)
         kernels.fill_key_writers(reads.w_start, reads.w_key, reads.keys, k_start, k_writer)
         read_arrays = (reads.start, reads.key, reads.writer)
-        # Vector clocks need an entry per transaction and session. If that is too much, or sessions do not count, use bit
-        # sets.
+        # Vector clocks need an entry per transaction and session. If that is too much, or sessions do not count, use bit sets.
         if sessions and self.n * len(session_order.session_end) <= MAX_CLOCK_ENTRIES:
             clock = np.zeros((self.n, len(session_order.session_end)), np.int32)
             kernels.fill_vector_clocks(
@@ -372,8 +370,7 @@ class _Analysis:
         on_cycle[list(involved)] = True
         base = kernels.build_adjacency(self.n + 1, *self._base_edges(sessions)) if level == Level.CAUSAL else None
         committed = np.r_[self.columns.ok, False]
-        # To derive a forced edge again, the plain rules need its reader and, for causal consistency, the path to that
-        # reader.
+        # To derive a forced edge again, the plain rules need its reader and, for causal consistency, the path to that reader.
         for source, target, read, _ in edges[on_cycle[edges[:, 0]]].tolist():
             if next_on_cycle.get(source) == (target if target >= 0 else self.n):
                 del next_on_cycle[source]  # one reason per edge is enough

@@ -50,8 +50,7 @@ def annotate_assumptions(case: Case, request: CheckRequest, verdicts: dict[str, 
         if not (hasattr(checker, "otherwise") or hasattr(checker, "demands")):
             continue
         pure = is_builtin_check(checker, spec, request)
-        # The second job is a fallback. It runs only if the first one fails or exceeds its budget, and so returns no
-        # `rests_on`.
+        # The second job is a fallback. It runs only if the first one fails or exceeds its budget, and so returns no `rests_on`.
         for job in (
             partial(_try_alternatives, case, spec, request, make_checker, verdict),
             partial(_list_untried_alternatives, case, checker, request, verdict),

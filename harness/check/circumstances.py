@@ -182,15 +182,13 @@ def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
 def _locate_loss(loss: Loss, history: History) -> tuple[int, int]:
     """Return the positions between which the largest part of a loss disappeared, as far as that is known."""
     first, _, last_present, missing = loss.ops
-    # Samples of the replicas show when the data disappeared. Span all shrinks if there are few, else take only the
-    # largest.
+    # Samples of the replicas show when the data disappeared. Span all shrinks if there are few, else take only the largest.
     if loss.shrank:
         times = [shrink.between_s for shrink in loss.shrank[: 1 if len(loss.shrank) > MAX_MERGED_SHRINKS else MAX_MERGED_SHRINKS]]
         span = min(begin for begin, _ in times), max(end for _, end in times)
         begin, end = (bisect_left(history.ops, second * 1e9, key=lambda op: op.time) for second in span)
         return min(max(begin - 1, 0), missing), min(end, missing)  # the ops around it: there may be none in between
-    # Without samples, rely on reads. Unless one showed the items after their last acknowledgement, start at the first
-    # one.
+    # Without samples, rely on reads. Unless one showed the items after their last acknowledgement, start at the first one.
     return last_present if loss.seen else first, missing
 
 
@@ -321,8 +319,7 @@ def _find_invocation(completion: Op, ops: Sequence[Op]) -> int:
 def _find_proving_op(anomaly: Anomaly, history: History) -> int:
     """Return the position at which an anomaly is established. Its witness may include later ops, which were still pending then."""
     stuck = anomaly.witness.get("stuck")
-    # `stuck` is the operation that a linearizability search could not place. The next op of its process is its
-    # completion.
+    # `stuck` is the operation that a linearizability search could not place. The next op of its process is its completion.
     if isinstance(stuck, int) and stuck in anomaly.ops:
         process = history.ops[stuck].process
         return min((index for index in anomaly.ops if index > stuck and history.ops[index].process == process), default=max(anomaly.ops))

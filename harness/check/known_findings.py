@@ -42,8 +42,7 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
         if not _has_settings(plan, finding) or not set(finding.finds) <= set(results.counts):
             continue
         kinds = risky.list_fault_kinds()
-        # If the finding's faults did not cause this run's anomalies, it applies only if it has a description
-        # `without_faults`.
+        # If the finding's faults did not cause this run's anomalies, it applies only if it has a description `without_faults`.
         caused_by_faults = not kinds or (kinds <= exercised and _coincides_with_faults(results, finding.finds, kinds))
         about = finding.about if caused_by_faults else finding.without_faults
         # The advice is the target options in which the control differs, with the control's values.

@@ -52,8 +52,7 @@ def find_gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[ReadResu
         last_present, last_present_end = call, acknowledged
         if item in last_read_of and last_read_of[item].ret > last_present_end:
             last_present, last_present_end = last_read_of[item].call, last_read_of[item].ret
-        # The first read that begins after that operation completed cannot have the item. The gap ends at that read's
-        # completion.
+        # The first read that begins after that operation completed cannot have the item. The gap ends at that read's completion.
         if (next_read := bisect_right(calls, last_present_end)) < len(reads_by_call):
             gaps.append(Gap(acknowledged, last_present, reads_by_call[next_read].ret))
     return gaps

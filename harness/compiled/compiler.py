@@ -42,8 +42,7 @@ def compile_kernel(kernel: KernelSource, signature: str) -> MachineCode:
     """Compile a kernel for one signature (see kernels.py). Raise numba's errors for code that it cannot compile."""
     dispatcher = _get_dispatcher(kernel)
     tokens, slot_numbers = iter(signature.split()), count()
-    # Each call takes the tokens of one whole argument from the shared iterator, and the next slot numbers from the
-    # counter.
+    # Each call takes the tokens of one whole argument from the shared iterator, and the next slot numbers from the counter.
     arguments = [_parse_argument(token, tokens, slot_numbers) for token in tokens]
     # Compile the kernel itself first: its inferred return type determines how the result is stored.
     dispatcher.compile(tuple(type_ for type_, _ in arguments))

@@ -55,8 +55,7 @@ def replay(spec: Spec, position: Position, overrides: Mapping[str, str], java: s
         without_pattern.valid is False and any(without_pattern.anomalies.get(kind) for kind in table.expect) and not without_pattern.undone
     )
     lines += _format_run("real nodes", without_pattern)
-    # Repeat the same steps with the first position in which the invariant holds. The user's overrides must not touch the
-    # switches.
+    # Repeat the same steps with the first position in which the invariant holds. The user's overrides must not touch the switches.
     safe_position = next(each for each in spec.positions if not each.broken)
     with_pattern = run_replay_steps(
         table, resolve_constants(spec, safe_position, {k: v for k, v in overrides.items() if k not in position.constants}), steps, store

@@ -60,8 +60,7 @@ def _format_with_kernel(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
         out, line_ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
         rewrite_json_as_edn(lines, tuples, out, line_ends)
         written, copied_to = out.tobytes(), 0
-        # A line that the kernel skipped has no output, so it ends where the previous one did. Insert Python's version
-        # there.
+        # A line that the kernel skipped has no output, so it ends where the previous one did. Insert Python's version there.
         for number in np.flatnonzero(np.diff(line_ends, prepend=0) == 0).tolist():
             yield written[copied_to : line_ends[number]]
             yield _format_line(block[number], tuples)

@@ -52,8 +52,7 @@ class MessageLinks:
         quality, degradation = self.quality, self.bad.get(pair)
         if not quality.latency_ms and not quality.loss and degradation is None:
             return now, False
-        # The pair's hash fills the high bits and the message's number the low 32, so each message has its own random
-        # stream.
+        # The pair's hash fills the high bits and the message's number the low 32, so each message has its own random stream.
         rng = Dice(quality.seed, hash_pair(pair) + self._sent[pair])
         arrival = now + sample_latency(quality.distribution, quality.latency_ms, rng.random()) / 1e3
         lost = quality.loss > 0 and rng.random() < quality.loss

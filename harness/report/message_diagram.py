@@ -135,8 +135,7 @@ def _select_messages(path: Path, network_start_ns: int, calls: Sequence[Call]) -
             if not overall_span[0] <= entry.sent <= overall_span[1]:
                 continue
             body = line.partition(b'"body":')[2]
-            # Keep the operations' requests, the replies to those, and messages between nodes that mention the same keys or
-            # values.
+            # Keep the operations' requests, the replies to those, and messages between nodes that mention the same keys or values.
             if is_client(entry.src):
                 if any(_is_request_of(entry, call, span) and (keys is None or keys.search(body)) for call, span, keys in call_filters):
                     client_messages.append(entry)

@@ -235,8 +235,7 @@ class LoadDriver:
         load = pace_load(self.workload, plan.rate, plan.seed, self.fixed_load) if plan.rate else None
         if load is not None and self.fixed_load:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
-        # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the
-        # settling.
+        # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the settling.
         wait_for_faults = gen.sleep(plan.healthy + plan.time_limit)
         settle_under_load_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
         settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last

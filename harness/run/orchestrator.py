@@ -186,8 +186,7 @@ class _Orchestrator:
         # Start the services, and wait until every node is ready. An attached system is already running.
         self.events.phase("target-up")
         await self._bring_target_up(names)
-        # Versions and settings can only be read from running nodes. The settings may change which model the target
-        # promises.
+        # Versions and settings can only be read from running nodes. The settings may change which model the target promises.
         await self._record_versions(serving)
         await self._run_with_deadline(
             UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read"

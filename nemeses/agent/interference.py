@@ -31,8 +31,7 @@ def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> 
     for node, place in places.items():
         pid_by_key = {f"{process.pid}:{process.started}": process.pid for process in node_processes(place["pids"], place["netns"])}
         for kind, key, runs in claims.foreign_claims():
-            # A key names a process or a control group. A limited group holds all of the node's processes, so checking one is
-            # enough.
+            # A key names a process or a control group. A limited group holds all of the node's processes, so checking one is enough.
             if key in pid_by_key or any(_is_in_group(pid, key) for pid in list(pid_by_key.values())[:1]):
                 sentences.update(
                     dict.fromkeys(f"another harness (run {run}) {VERB_BY_KIND.get(kind, DEFAULT_VERB)} {node}" for run in runs)

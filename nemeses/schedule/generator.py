@@ -147,8 +147,7 @@ class ScheduleGenerator(Generator):
     def _on_completion(self, line_index: int, state: _LineState, event: Op) -> ScheduleGenerator:
         """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
         line = self.lines[line_index]
-        # The fault is in effect, or may be (info), so it needs a heal. That is due at once if `until` has already come
-        # true.
+        # The fault is in effect, or may be (info), so it needs a heal. That is due at once if `until` has already come true.
         if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
             return self._with_state(line_index, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
         # This repetition is over. Wait for the condition again or for the next start time, if any repetition is left.

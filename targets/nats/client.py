@@ -58,8 +58,7 @@ class NatsClient(Sets, Queues, Logs):
             value, sequence = await self.read_last_message("values", to_subject_token(key))
             if value != old:
                 return False
-            # A refusal means a newer message, which may still have the old value (a confirmed read writes one): compare
-            # again.
+            # A refusal means a newer message, which may still have the old value (a confirmed read writes one): compare again.
             if await self._write_if_unchanged(key, new, sequence):
                 return True
 

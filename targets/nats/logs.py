@@ -68,8 +68,7 @@ class Logs(RunStreams):
         if self._group:
             records = {topic: await self._poll_group(topic) for topic in self._positions}
             return {topic: pairs for topic, pairs in records.items() if pairs}
-        # First take what has arrived, without waiting. If that is nothing, wait for each topic's last message on the
-        # leader.
+        # First take what has arrived, without waiting. If that is nothing, wait for each topic's last message on the leader.
         records = {topic: await self._read_topic(topic, 0) for topic in self._positions}
         if not any(records.values()):
             records = {

@@ -56,8 +56,7 @@ class Queues(RunStreams):
                 continue
             if (value := await self._acknowledge(message, requested_at)) != MARKER:
                 return value
-            # It was a marker, ours or another client's. Messages are handed out one at a time, so all before it are
-            # acknowledged.
+            # It was a marker, ours or another client's. Messages are handed out one at a time, so all before it are acknowledged.
             if (
                 marker_sequence
                 and (ack_floor := message.metadata.sequence.stream) >= marker_sequence

@@ -85,8 +85,7 @@ class Cells:
     async def join(self, kind: str, key: str, state: Any) -> Any:
         """Durably merge a state into a cell, and return the cell's new state."""
         current = self.get(kind, key)
-        # A state that adds nothing is on disk already. Otherwise the log syncs it and then calls `apply`, which changes the
-        # cell.
+        # A state that adds nothing is on disk already. Otherwise the log syncs it and then calls `apply`, which changes the cell.
         if self.kinds[kind].join(current, state) != current:
             await self.log.append([kind, key, state])
         return self.get(kind, key)

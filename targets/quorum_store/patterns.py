@@ -415,8 +415,7 @@ def pattern_config(opt: Options) -> dict[str, Any]:
     for pattern in PATTERNS:
         settings = pattern.settings(opt)
         if settings is not None and pattern.file not in MODE_FILES and opt["mode"] not in pattern.modes:
-            # Name the pattern's first option. A variant such as counters_naive has none, and is chosen by the option
-            # `counters`.
+            # Name the pattern's first option. A variant such as counters_naive has none, and is chosen by the option `counters`.
             option_name, mode = next(iter(pattern.options), pattern.file.partition("_")[0]), pattern.modes[0]
             raise UsageError(
                 f"{option_name}={opt[option_name]} requires mode {mode}, not {opt['mode']}",

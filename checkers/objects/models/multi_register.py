@@ -150,8 +150,7 @@ def _replay(micro_ops: Sequence[tuple[str, Any, Any]], has_results: bool) -> Eff
     writes: dict[Any, Any] = {}
     possible = True
     for kind, key, value in micro_ops:
-        # A read after the act's own write must return that write. Any other read is a requirement on the state before the
-        # act.
+        # A read after the act's own write must return that write. Any other read is a requirement on the state before the act.
         if kind == "w":
             writes[key] = value
         elif has_results and key in writes:

@@ -275,8 +275,7 @@ class AgentBackend(AgentSession):
             *(self._relay.tokens if self._relay is not None else ()),
         ]
         ordered = sorted(dict.fromkeys(fault_ids), key=self._pending_undo.has_undo)  # undo functions need a working target: last
-        # Note these before a successful undo unregisters them. If an undo function fails, the target is to blame, not the
-        # harness.
+        # Note these before a successful undo unregisters them. If an undo function fails, the target is to blame, not the harness.
         with_undo_function = {token for token in ordered if self._pending_undo.has_undo(token)}
         results, harness_problems = {}, []
         for token in ordered:

@@ -45,8 +45,7 @@ class FleetLinks:
 
     async def verify(self, token: str, answer: Answer, blocked_pairs: Collection[Pair]) -> Answer:
         """Measure the degraded pairs, except blocked ones, and add the results to the evidence."""
-        # The senders list the paths to probe. Each entry holds the four fields of a ProbePath and then the link's expected
-        # quality.
+        # The senders list the paths to probe. Each entry holds the four fields of a ProbePath and then the link's expected quality.
         paths = {ProbePath(*found[:4]): found[4] for found in answer.pop("prove", [])}
         self._degraded[token] = dict.fromkeys(paths, False)
         measurements = await self._send_bursts(
@@ -59,8 +58,7 @@ class FleetLinks:
             self._degraded[token][path] = found["reached"]
             if not found["why"] and (path.source, path.own, path.peer) not in passed:
                 found["why"] = f"{path.own} to {path.peer}: probes did not pass through the degraded link"
-        # A pair is verified if none of its paths has a problem. Without a measurement, the only proof is the installed
-        # rule.
+        # A pair is verified if none of its paths has a problem. Without a measurement, the only proof is the installed rule.
         for pair in answer["pairs"]:
             of_pair = [found for path, found in measurements.items() if path[:2] == (pair["src"], pair["dst"])]
             why = pair.get("why") or next((found["why"] for found in of_pair if found["why"]), "")

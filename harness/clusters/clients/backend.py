@@ -82,8 +82,7 @@ class ClientFaultBackend:
             )
         if self._closing:
             raise Unsupported("the final heal has started, so no more faults are injected")
-        # Wait only until the client links are blocked (or that fails). Their probes then overlap with the partition between
-        # nodes.
+        # Wait only until the client links are blocked (or that fails). Their probes then overlap with the partition between nodes.
         begun = asyncio.Event()
         cutting = asyncio.ensure_future(self._relay.cut(token, client_pairs, begun))
         begun_waiter = asyncio.ensure_future(begun.wait())

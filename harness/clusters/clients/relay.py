@@ -307,8 +307,7 @@ class Relay:
         deadline = time.monotonic() + (BLOCKED_PROBE_TIMEOUT_S if any_blocked else OPEN_PROBE_TIMEOUT_S)
 
         def poll_probes() -> None:
-            # Only the full timeout shows that a link is blocked. If all links should be open, stop once all probes have
-            # connected.
+            # Only the full timeout shows that a link is blocked. If all links should be open, stop once all probes have connected.
             if probes and time.monotonic() < deadline and (any_blocked or not all(is_connected(sock) for _, _, sock in probes)):
                 self._call_later(PROBE_POLL_S, poll_probes)
                 return

@@ -108,8 +108,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         )
         self._offers = await self._in_thread(self._find_offers)
         self._nodes.watch()
-        # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds
-        # everything.
+        # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
             steps += [self._in_thread(self._make_node, node) for node in self.nodes]

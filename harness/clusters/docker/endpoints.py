@@ -198,8 +198,7 @@ class Endpoints:
         # The container's address remains the route if no forwarder helps.
         self.routes |= dict.fromkeys(unreached, Route(ADDRESS))
         ports_to_forward = [(node, snapshots[node].container, port) for node, port in unreached]
-        # Try a forwarder on the Engine host's loopback first. If that cannot be reached from here, try one with published
-        # ports.
+        # Try a forwarder on the Engine host's loopback first. If that cannot be reached from here, try one with published ports.
         for published in (True,) if self._is_hidden else (False, True):
             forwarder = Forwarder(self._engine, self._run_id, self._owner_pid)
             with self._lock:

@@ -268,8 +268,7 @@ class NodeHost:
 
     def _handle_disconnect(self, why: str) -> None:
         message = "; ".join([why, *self._stderr_lines])
-        # A disconnect during `close` is expected, and is not a loss. In both cases, fail the requests that are still
-        # waiting.
+        # A disconnect during `close` is expected, and is not a loss. In both cases, fail the requests that are still waiting.
         was_closing, self.lost = self._closing, self.lost if self._closing else message
         for answer in [self._ready, *self._waiting.values()]:
             if not answer.done():

@@ -50,16 +50,14 @@ def simulate_visibility_times(times: ReplicaTimes, quorum: Quorum, nodes: int, s
     )  # which replica is the coordinator
     write_round_trip = rng.choice(np.asarray(times.peer), shape)
     local_write = rng.choice(np.asarray(times.own), shape)
-    # Times since the write began. A remote replica stores it after half a round trip, and the W-th answer acknowledges
-    # it.
+    # Times since the write began. A remote replica stores it after half a round trip, and the W-th answer acknowledges it.
     stored_at = np.where(is_write_coordinator, local_write, write_round_trip / 2)
     acknowledged = np.sort(np.where(is_write_coordinator, local_write, write_round_trip), axis=1)[:, w - 1 : w]
     # Times since the read began. Only the R earliest responses count.
     read_arrives = np.where(is_read_coordinator, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
     response_arrives = read_arrives + np.where(is_read_coordinator, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
     first_responders = np.argsort(response_arrives, axis=1, kind="stable")[:, :r]
-    # A replica returns the write if the read reaches it after the write did. One such replica among the first R is
-    # enough.
+    # A replica returns the write if the read reaches it after the write did. One such replica among the first R is enough.
     visible_after = np.take_along_axis(stored_at - read_arrives - acknowledged, first_responders, axis=1).min(axis=1)
     return np.asarray(np.sort(visible_after), dtype=np.float64)
 

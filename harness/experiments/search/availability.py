@@ -56,8 +56,7 @@ def _find_states(history: History, begin: int, end: int) -> list[tuple[tuple[str
         tuple(SERVES if {step, step + 1} & steps else FAILS for steps in served.values())  # a gap of one step is noise
         for step in range((end - begin) // STEP_NS - 1)
     ]
-    # Find the stretches of equal states and drop the short ones. That can leave equal neighbours, of which the first is
-    # kept.
+    # Find the stretches of equal states and drop the short ones. That can leave equal neighbours, of which the first is kept.
     stretches = ((state, list(steps)) for state, steps in groupby(range(len(state_by_step)), state_by_step.__getitem__))
     lasting = [(state, begin + (steps[0] + 1) * STEP_NS) for state, steps in stretches if len(steps) >= MIN_STATE_STEPS]
     return [next(same) for _, same in groupby(lasting, lambda timed_state: timed_state[0])]

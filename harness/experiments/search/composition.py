@@ -100,8 +100,7 @@ def _place_step(move: Move, earlier_steps: Sequence[_PlacedStep], moves: Moves, 
         # Choose how this step follows the last one. Two faults of the same kind are not nested.
         timing = rng.choice(TIMINGS if last.step.fault != fault else (AFTER, AT_END)) if may_overlap else AFTER
         at_s = _choose_start(timing, earlier_steps, moves.failover_s, rng)
-        # If both steps hit a single node, choose whether it is the same one. A selector can refer to an earlier line by its
-        # name.
+        # If both steps hit a single node, choose whether it is the same one. A selector can refer to an earlier line by its name.
         node_relation = (
             rng.choice(("the same node", "another node")) if selector == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
         )

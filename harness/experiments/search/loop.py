@@ -138,8 +138,7 @@ class SearchLoop:
     def _choose_schedule(self, number: int) -> NextSchedule:
         """Choose the schedule for a run: first each move once, then mostly composed or mutated ones, by their recent yield."""
         plan, moves, rng = self.search.plan, self.moves, Random(f"{self.search.plan.seed} {number}")
-        # 1. A share of the schedules is purely random, but only once every move (kind of fault and selector) has been
-        # tried.
+        # 1. A share of the schedules is purely random, but only once every move (kind of fault and selector) has been tried.
         has_untried_moves = moves is not None and any(move.name not in self.tried for move in moves.moves)
         if self.search.random or (not has_untried_moves and rng.random() < RANDOM_SHARE):
             return NextSchedule()

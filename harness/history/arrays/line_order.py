@@ -41,8 +41,7 @@ def detect_clock(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64]
     # `& 3` tests both FLOAT_TIME and the next bit, FRACTION.
     if has_integer_time and fields >> FLOAT_TIME & 3:
         return None  # integer and decimal times are mixed
-    # Without indexes, only the times can show that the lines are out of real-time order, so check that they agree with
-    # it.
+    # Without indexes, only the times can show that the lines are out of real-time order, so check that they agree with it.
     if has_time and not fields >> INDEX & 1:
         if len(time) < len(kind):
             return None  # the times were not kept: "index" in the first line was part of a value

@@ -80,8 +80,7 @@ class SessionColumns(NamedTuple):
         import numpy as np
 
         non_null_pairs = [pair for pair in pairs if None not in pair]
-        # Convert to the int64 bit patterns of the columns. Keys and values are matched separately, which can give extra
-        # transactions.
+        # Convert to the int64 bit patterns of the columns. Keys and values are matched separately, which can give extra transactions.
         keys, values = (np.array([pair[field] % (1 << 64) for pair in non_null_pairs], np.uint64).view(np.int64) for field in (0, 1))
         mop_indexes = np.flatnonzero(np.isin(self.key, keys))
         mop_indexes = mop_indexes[self.write[mop_indexes] & np.isin(self.value[mop_indexes], values)]
@@ -273,8 +272,7 @@ def _is_initial_txn(columns: SessionColumns) -> bool:
     keys = np.sort(columns.key[mop_range])
     if not columns.write[mop_range].all() or (keys[1:] == keys[:-1]).any():
         return False
-    # It must write every key of the file. Test that in the cheapest way: by range, by bitmap, or by counting distinct
-    # keys.
+    # It must write every key of the file. Test that in the cheapest way: by range, by bitmap, or by counting distinct keys.
     if keys[-1] - keys[0] + 1 == len(keys):
         return bool(keys[0] == columns.key.min() and keys[-1] == columns.key.max())
     if keys[-1] - keys[0] < 4 * len(columns.key):  # most keys are small numbers

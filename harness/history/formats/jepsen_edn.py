@@ -158,8 +158,7 @@ def _parse_before_truncation(data: bytes, truncated_at: int) -> tuple[list[Any],
     """
     if truncated_at < 0:
         return [], 0
-    # If all operations are in one vector, the unfinished form is that vector: cut it before its last operation and close
-    # it.
+    # If all operations are in one vector, the unfinished form is that vector: cut it before its last operation and close it.
     in_vector = data[truncated_at : truncated_at + 1] == b"["
     last_op_start = max((match.end() - 1 for match in OP_START.finditer(data, truncated_at)), default=truncated_at)
     if (last_op_start != truncated_at and not in_vector) or data.find(NEWLINE, last_op_start) == len(

@@ -59,8 +59,7 @@ class DeliveryPolicy:
         self.order, self.calm = order, frozenset(order.calm)
         self.is_reliable = False  # once set, all further messages arrive with the mean latency
         self._occurrences: dict[str, int] = {}
-        # The second argument selects an independent stream: 1 for the partition, 2 and up for messages, negative ones for
-        # gaps.
+        # The second argument selects an independent stream: 1 for the partition, 2 and up for messages, negative ones for gaps.
         rng = Dice(order.seed, 1)
         duration = order.operations * GAP_MS * MS
         partition_start = rng.random() * duration

@@ -181,6 +181,5 @@ def _has_timed_wait(pid: int, thread: str) -> bool:
         return False
     timeout_index, no_timeout = timeout_argument
     value = int(fields[1 + timeout_index], 16)
-    # A timeout is either a C int, where -1 means none and only the low 32 bits count, or a pointer, where NULL means
-    # none.
+    # A timeout is either a C int, where -1 means none and only the low 32 bits count, or a pointer, where NULL means none.
     return (value & 0xFFFFFFFF) != (no_timeout & 0xFFFFFFFF) if no_timeout else value != 0

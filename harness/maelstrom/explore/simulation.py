@@ -207,8 +207,7 @@ class Simulation:
                 next(steps)
                 requests.append((name, caller, steps, body))
             deadline = time.monotonic() + float(self.setup.target.opt["ready_timeout"])
-            # Deliver messages until all have answered. If none is in transit, a node may still be starting, so wait in real
-            # time.
+            # Deliver messages until all have answered. If none is in transit, a node may still be starting, so wait in real time.
             while any(not caller.answered for _, caller, _, _ in requests):
                 if self._events:
                     self._deliver(heapq.heappop(self._events))

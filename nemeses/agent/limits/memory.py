@@ -80,8 +80,7 @@ class MemoryHeadroom(Limit):
 
     def _limit_address_space(self, node: str, members: list[Process], headroom: int) -> dict[str, Any]:
         bounded, new_limits = self._bounded.setdefault(node, {}), {}
-        # A process keeps the limit that it got first. For a new one, add the headroom to its size, the first field of
-        # statm.
+        # A process keeps the limit that it got first. For a new one, add the headroom to its size, the first field of statm.
         for process in members:
             if process not in bounded or not _is_bounded(process, bounded):
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{process.pid}/statm") as file:

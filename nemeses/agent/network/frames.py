@@ -30,8 +30,7 @@ def checksum(data: bytes) -> int:
 
 def to_wire_frames(data: bytes) -> list[bytes]:
     """Split a packet socket's (header, frame) into network frames with checksums. Unknown segmentation types are returned unchanged."""
-    # The fields are flags, gso_type, hdr_len, gso_size, csum_start and csum_offset. The top bit of the type is an ECN
-    # flag.
+    # The fields are flags, gso_type, hdr_len, gso_size, csum_start and csum_offset. The top bit of the type is an ECN flag.
     flags, segmentation, _, segment_size, transport_start, checksum_offset = struct.unpack_from("=BBHHHH", data)
     frame, segmentation = data[VNET_HEADER_SIZE:], segmentation & 0x7F
     if segmentation in (TCP4, TCP6, UDP) and flags & NEEDS_CHECKSUM and segment_size:
@@ -68,8 +67,7 @@ def _segments(frame: bytes, segmentation: int, segment_size: int, transport_star
             header[4:6] = (8 + len(piece)).to_bytes(2, "big")
             header[6:8] = b"\0\0"
         else:
-            # Advance the sequence number. FIN and PSH belong on the last segment only, and CWR on the first. Zero the
-            # checksum.
+            # Advance the sequence number. FIN and PSH belong on the last segment only, and CWR on the first. Zero the checksum.
             header[4:8] = ((int.from_bytes(header[4:8], "big") + payload_offset) & 0xFFFFFFFF).to_bytes(4, "big")
             if payload_offset + segment_size < len(payload):
                 header[13] &= ~FIN_PSH & 0xFF

@@ -145,8 +145,7 @@ def pair_filter(source: bytes, destination: bytes, protected: Iterable[tuple[str
     """Return a classic BPF program that matches packets from `source` to `destination`, except those of the protected connections."""
     is_ipv6 = len(source) == 16
     ends = [((pack_address(a), m), (pack_address(b), n)) for a, m, b, n in protected]
-    # For each protected connection in this direction, the first word of its TCP header: source port, then destination
-    # port.
+    # For each protected connection in this direction, the first word of its TCP header: source port, then destination port.
     port_words = [m << 16 | n for one, other in ends for (a, m), (b, n) in ((one, other), (other, one)) if (a, b) == (source, destination)]
     # A step is (opcode, label to jump to if true, label if false, operand); "" means the next step. First exclude marked packets.
     steps: list[tuple[int, str, str, int]] = [(BPF_LD_WORD, "", "", SKB_MARK), (BPF_JEQ, "no", "", BYPASS_MARK)]

@@ -280,8 +280,7 @@ class Claims:
                 ended[value_key] = old_entry  # the process is gone, but its children may have inherited the value
             else:
                 planned_values[value_key] = _plan_value(value_kind, entry, True)
-        # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish
-        # restoring.
+        # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish restoring.
         self.record.save(content)
         # Then write the values. `why` is "" on success, the reason on failure, and None if the value has ceased to exist.
         results = {}

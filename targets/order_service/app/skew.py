@@ -23,8 +23,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     def skew() -> float | None:
         """Return the certain part of the clock's error, negative if it is behind, or None if true time is unknown."""
         true_time, reading = node.shared["time"](), unchecked()
-        # This is the reading's distance from the interval of true time: at most one term is not 0, and both are 0 inside
-        # it.
+        # This is the reading's distance from the interval of true time: at most one term is not 0, and both are 0 inside it.
         return None if true_time is None else min(reading - true_time.low, 0.0) + max(reading - true_time.high, 0.0)
 
     def checked_wall() -> float:

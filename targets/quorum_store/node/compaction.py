@@ -187,8 +187,7 @@ class Compaction(Log):
         self.disk.append(name, encode(table))
         self.disk.sync(name)
         self.segments = {**{other: size for other, size in self.segments.items() if other not in old}, name: len(table)}
-        # Write the new manifest. Its content and the segment's name must be durable before the rename, which is the commit
-        # point.
+        # Write the new manifest. Its content and the segment's name must be durable before the rename, which is the commit point.
         self.disk.append(f"{MANIFEST}.new", encode_line([[*self.segments], [log]]))
         self.disk.sync(f"{MANIFEST}.new")
         self.disk.sync_names()

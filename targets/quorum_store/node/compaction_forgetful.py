@@ -29,6 +29,5 @@ class Forgetful(Compaction):
     def kept(self, table: Table) -> Table:
         if self.forgets == "hints":
             return {cell: state for cell, state in table.items() if cell[0] != "hint"}
-        # Drop both sorts of tombstone: a segment's marker for a dropped cell (None), and a register whose `deleted` flag is
-        # set.
+        # Drop both sorts of tombstone: a segment's marker for a dropped cell (None), and a register whose `deleted` flag is set.
         return {cell: state for cell, state in table.items() if not (state is None or (cell[0] == "lww" and state[2]))}

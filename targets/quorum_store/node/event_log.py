@@ -57,8 +57,7 @@ class EventLog:
         self.checked(account.name_problem(message.get("name")) or problem)
         name, event, expected = message["name"], message["event"], message["expected"]
         earlier_events = await self.upto(name, expected, deadline)
-        # Version `expected` must exist, so that the log has no gap. `put` then decides between appends that compete for the
-        # next.
+        # Version `expected` must exist, so that the log has no gap. `put` then decides between appends that compete for the next.
         if len(earlier_events) == expected and await self.put(name, expected + 1, event, deadline):
             return {"appended": True, "version": expected + 1}
         self.node.count("appends that came too late")

@@ -28,8 +28,7 @@ def join(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
 def write(state: dict[str, Any], node: str, value: Any, context: dict[str, int]) -> dict[str, Any]:
     """Return the state after a write through `node`, which replaces the versions that `context` covers and keeps the others."""
     seen = merge_clocks(state["seen"], context)
-    # The new dot is beyond all of this node's that the cell or the writer has seen, so no replica takes it for a replaced
-    # one.
+    # The new dot is beyond all of this node's that the cell or the writer has seen, so no replica takes it for a replaced one.
     number = seen.get(node, 0) + 1
     others = {dot: held for dot, held in state["versions"].items() if not covers(context, dot)}
     return {"seen": {**seen, node: number}, "versions": {**others, f"{node} {number}": value}}

@@ -173,8 +173,7 @@ class Proposer:
         names = self.node.levels.plan(key, {}).names
         asking = self.node.replicas.ask(names, {"op": "accept", "key": key, "ballot": ballot, "value": value}, deadline)
         need = majority(len(names))
-        # A refusal is an answer too, so wait for one more answer at a time until a majority has accepted or all have
-        # answered.
+        # A refusal is an answer too, so wait for one more answer at a time until a majority has accepted or all have answered.
         for answer_count in range(need, len(names) + 1):
             try:
                 answers = await asking.enough(answer_count)

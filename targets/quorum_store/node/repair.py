@@ -38,8 +38,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             for key, state in node.cells.states[kind].items():
                 name = f"{kind} {key}"
                 known = seen.get(name)
-                # States are never changed in place, so the same object has the same hash. A cell's position and replicas never
-                # change.
+                # States are never changed in place, so the same object has the same hash. A cell's position and replicas never change.
                 if known is None or known[0] is not state:
                     place, names = (known[1][0], known[2]) if known else (_hash(name), nodes_for_key(node.ring, key, node.levels.n))
                     known = seen[name] = (state, (place, _hash(json.dumps(state, sort_keys=True))), names)

@@ -105,8 +105,7 @@ class Monitor:
         alarm = f"{name} from {reference}"
         if error is None:
             return
-        # Raise the alarm when the clock is certainly wrong, and clear it when it is certainly right. In between nothing
-        # changes.
+        # Raise the alarm when the clock is certainly wrong, and clear it when it is certainly right. In between nothing changes.
         if error.least() > self.bound and alarm not in self.alarms:
             self.alarms.add(alarm)
             self.node.count("clock alarms")
