@@ -35,7 +35,7 @@ from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class
-from splitbrain.harness.store.runs import create_run_folder, report_write_errors
+from splitbrain.harness.store.runs import create_run_folder, mark_latest, report_write_errors
 from splitbrain.harness.store.trials import INTERRUPTED, UNFINISHED, TrialLog, read_trials, write_trials
 
 STORE_INTERVAL_S = 1.0
@@ -62,7 +62,7 @@ class ScenarioRun:
         self._secrets, self._begun = get_registered_secrets(), time.monotonic()
 
     def prepare(self, run_id: str) -> Path:
-        folder = create_run_folder(Path(self._plan.store), self._plan, run_id)
+        folder = create_run_folder(Path(self._plan.store), self._plan, run_id, is_latest=False)  # until it has attached
         with report_write_errors(folder.parent, "nothing was started"):
             write_trials(folder, msgspec.structs.replace(self._log, cut_short=UNFINISHED))
         return folder
@@ -113,6 +113,8 @@ class ScenarioRun:
         events.phase("attach")
         async with open_application(plan.attach, run_id, self._suite.allow, plan.offline, self._say) as application:
             log.services, log.notes, log.left_behind = application.count_services(), application.notes, application.left_behind
+            with report_write_errors(folder.parent, "the application is as it was"):
+                mark_latest(folder)
             self._say(f"intercepting the connections between {', '.join(log.services)}")
             view = LiveView(plan, text_only=self.quiet or not is_terminal(), silent=True)
             events.listeners.append(view.on_event)

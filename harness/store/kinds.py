@@ -36,7 +36,7 @@ def identify_run(path: Path) -> RunKind:
     if os.path.isfile(path / TRIALS_FILE):
         return SCENARIO_RUN
     is_sweep = os.path.isfile(path / SWEEP_FILE) or (os.path.isdir(path) and SWEEP_NAME.fullmatch(path.resolve().name))
-    return CRASH_SWEEP if is_sweep else HISTORY_RUN
+    return CRASH_SWEEP if is_sweep and not os.path.isfile(path / "plan.toml") else HISTORY_RUN
 
 
 def is_stored_run(path: Path) -> bool:

@@ -35,8 +35,8 @@ def choose_run_label(plan: Plan, target: object = None) -> str:
     return re.sub(r"[^\w.-]+", "_", name)[:MAX_LABEL_CHARS] or file.stem
 
 
-def create_run_folder(store: Path, plan: Plan, run_id: str, target: object = None) -> Path:
-    """Create the folder `<time>-<target>-<run id>` with the plan in it, point `latest` to it, and return it."""
+def create_run_folder(store: Path, plan: Plan, run_id: str, target: object = None, is_latest: bool = True) -> Path:
+    """Create the folder `<time>-<target>-<run id>` with the plan in it, point `latest` to it if `is_latest`, and return it."""
     from splitbrain.harness.store.stored_checkers import store_checkers
 
     name = f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{choose_run_label(plan, target)}-{run_id}"
@@ -45,7 +45,8 @@ def create_run_folder(store: Path, plan: Plan, run_id: str, target: object = Non
         (folder / "logs").mkdir(parents=True)
         store_plan(plan, folder / "plan.toml")
         store_checkers(folder, plan)
-        mark_latest(folder)
+        if is_latest:
+            mark_latest(folder)
     return folder
 
 

@@ -14,8 +14,9 @@ import pytest
 from splitbrain.harness.clusters.clients.relay_control import RelayedSite
 from splitbrain.harness.clusters.local.cluster import LocalCluster
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, HostDefaults
-from splitbrain.harness.core.protocols.fault import FaultDefaults, load_fault_class
+from splitbrain.harness.core.protocols.fault import Fault, FaultDefaults, load_fault_class
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.store.resolve import load_cluster_class
@@ -141,3 +142,23 @@ def test_a_run_with_a_cluster_and_a_fault_that_have_only_the_required_members(tm
     faults = json.loads((tmp_path / "store" / "latest" / "results.json").read_text())["coverage"]["faults"]
     assert faults["nap"]["exercised"] and faults["kill"]["exercised"]
     assert '"own":"key"' in (tmp_path / "store" / "latest" / "history.jsonl").read_text().replace(" ", "")
+
+
+def test_a_default_does_not_hide_the_member_of_a_mixin():
+    class Mixin:
+        instant = True
+
+        def needs(self, params):
+            return ["disk"]
+
+    class Mine(Fault, Mixin):
+        name = "mine"
+
+    assert (Mine().instant, Mine().needs({}), Mine().long) == (True, ["disk"], False)
+
+
+def test_a_subclass_can_extend_the_former_tables_of_a_builtin_fault():
+    delay = load_fault_class("delay")
+    mine = type("Mine", (delay,), {"params": {**delay.params, "share": 0.5}, "ranges": {**delay.ranges, "share": (0, 1)}})
+    options = get_options(mine)
+    assert options.pop("share").bounds == (0, 1) and options == get_options(delay) == delay.options

@@ -1,9 +1,13 @@
 """Tests relays between real processes: callers are identified from the first packet, each direction is blocked alone, nothing is lost."""
 
 import asyncio
+import contextlib
 import os
+import select
+import signal
 import socket
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -136,3 +140,18 @@ def test_inet_diag_and_proc_find_the_same_socket():
     if not told:
         pytest.skip("this kernel does not answer such questions: the list alone was tried")
     assert told == inode
+
+
+async def test_a_stuck_relay_process_ends_with_the_run():
+    links = RelayLinks("stuck")
+    await links.open({})
+    heartbeat = links._link._process.pid
+    relay = os.pidfd_open(int(Path(f"/proc/{heartbeat}/task/{heartbeat}/children").read_text()))
+    try:
+        signal.pidfd_send_signal(relay, signal.SIGSTOP)
+        await asyncio.wait_for(links.close(), 30)
+        assert select.select([relay], [], [], 10)[0]
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            signal.pidfd_send_signal(relay, signal.SIGKILL)
+        os.close(relay)

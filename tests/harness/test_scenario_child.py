@@ -16,6 +16,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.scenarios import runs
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import load_suite
+from splitbrain.harness.store.kinds import HISTORY_RUN, identify_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.trials import TrialRecord
 from testkit.harness.trial_logs import make_buggy_log, make_valid_log
@@ -118,3 +119,16 @@ def test_run_can_be_sent_to_a_child_that_is_no_fork(script):
     script(make_valid_log(), None)
     assert pickle.loads(pickle.dumps(run.execute))(folder := run.prepare("abc123"), "abc123") == 0
     assert json.loads((folder / "trials.json").read_text())["cut_short"] == ""
+
+
+def test_run_that_cannot_attach_leaves_latest_alone(script, capsys, monkeypatch):
+    script(make_buggy_log(), None)
+    run_file(capsys)
+    monkeypatch.setattr(runs, "open_application", lambda *_: fail(SetupError("no such project")))
+    assert run_file(capsys)[0] == 254 and run_cli(capsys, "show", "latest")[0] == 1
+
+
+def test_a_file_named_like_the_result_of_a_sweep_does_not_make_a_run_one(tmp_path):
+    for name in ("plan.toml", "sweep.json"):
+        (tmp_path / name).touch()
+    assert identify_run(tmp_path) is HISTORY_RUN

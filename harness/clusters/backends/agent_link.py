@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import signal
 import sys
 import time
 from collections import deque
@@ -86,6 +88,12 @@ class AgentLink:
         """Close the agent's stdin, which makes it heal everything and exit."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
+
+    def kill(self) -> None:
+        """Kill the heartbeat process and its child, without letting it heal."""
+        if self._process is not None and self._process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self._process.pid, signal.SIGKILL)
 
     async def close(self) -> None:
         """Close the agent's stdin and wait until it has healed and exited."""

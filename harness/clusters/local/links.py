@@ -85,4 +85,5 @@ class RelayLinks(LinkDefaults):
 
     async def close(self) -> None:
         """Stop the relay process."""
+        self._link.kill()  # it has nothing to heal, and a stuck one would keep its ports
         await self._link.close()

@@ -163,7 +163,19 @@ class Fault(FaultDefaults, Protocol):
     def __init_subclass__(cls, **arguments: Any) -> None:
         super().__init_subclass__(**arguments)
         if "options" in vars(cls) and "params" not in vars(cls):
-            cls.params = {name: option.default for name, option in cls.options.items()}
+            options = cls.options.items()
+            former: dict[str, Any] = {  # the declarations of earlier releases, which a subclass may extend
+                "params": {name: option.default for name, option in options},
+                "choices": {name: option.choices for name, option in options if option.choices},
+                "ranges": {name: option.bounds for name, option in options if option.bounds},
+                "times": frozenset(name for name, option in options if option.is_time),
+            }
+            for name in former.keys() - vars(cls).keys():
+                setattr(cls, name, former[name])
+        for name in vars(FaultDefaults):  # in `class Mine(Fault, Mixin)`, a default must not hide the mixin's member
+            owners = [base for base in cls.__mro__ if name in vars(base)]
+            if not name.startswith("_") and owners[0] is FaultDefaults and owners[1:]:
+                setattr(cls, name, vars(owners[1])[name])
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Return a random (node selector, params), for schedules generated from `--nemesis`."""
