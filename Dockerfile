@@ -23,6 +23,9 @@ COPY . /source
 RUN if [ -f /source/build-ca.crt ]; then export PIP_CERT=/source/build-ca.crt; fi \
     && python3 -m venv /opt/splitbrain \
     && /opt/splitbrain/bin/pip install --quiet --no-cache-dir --disable-pip-version-check "/source[${EXTRAS}]"
+# A release's source has its kernels already. From any other this takes a few minutes; `--build-arg KERNELS=` skips it.
+ARG KERNELS=yes
+RUN if [ -n "${KERNELS}" ]; then /opt/splitbrain/bin/python -m splitbrain.harness.check.prepare_kernels; fi
 
 FROM runtime AS splitbrain
 COPY --from=build /opt/splitbrain /opt/splitbrain

@@ -20,12 +20,13 @@ from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.check.protocol import Otherwise
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
-from splitbrain.harness.history.arrays import shapes
 from splitbrain.harness.history.arrays.codes import number_codes
 from splitbrain.harness.history.arrays.columns import NULL, TYPES
 from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
+from splitbrain.harness.history.arrays.shapes import NAMED, TUPLES, UNKEYED
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair
+from splitbrain.harness.history.values import encode_canonically, to_json_value
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.table import Table
@@ -33,9 +34,6 @@ if TYPE_CHECKING:
 
 BLOCK_OPS = 4096  # ops processed at a time
 READS = frozenset({"read", "get"})
-# The shapes of a read, a write and a cas: without keys, with Jepsen's tuples, and with {"key": k, "value": v}.
-UNKEYED, TUPLES = (shapes.ATOM, shapes.ATOM, shapes.PAIR), (shapes.PAIR, shapes.PAIR, shapes.NESTED)
-NAMED = (shapes.KEYED, shapes.KEYED, shapes.KEYED_PAIR)
 _NIL_UNKNOWN_HINT = Otherwise(
     {"nil": "unknown"}, "assumes that a null read really returned null; if its result was not recorded: -o nil=unknown"
 )
@@ -153,12 +151,15 @@ def _count_initial_reads(sessions: SessionColumns, initial: Any, last: int) -> i
 def _find_candidates_in_table(
     table: Table, first_reads: Mapping[tuple[str, str], int], keyed: bool, initial: Any, nil: str
 ) -> list[tuple[str, str]] | None:
-    """Do what `_find_initial_candidates` does, for a table. Return None unless all ops are reads, writes and cas of scalars.
+    """Do what `_find_initial_candidates` does, for a table. Return None unless all ops are reads, writes and cas.
 
     `first_reads` maps each (key, value) to the position of the first quoted completion that read it.
     """
     import numpy as np
 
+    from splitbrain.harness.history.arrays.tokens import view_as_registers
+
+    table = view_as_registers(table, "auto")
     form = NAMED if table.shapes <= set(NAMED) else TUPLES if keyed else UNKEYED
     lines = slice(0, max(first_reads.values(), default=0))
     kind, is_read, is_cas = table.kind[lines], table.named(*READS)[lines], table.named("cas")[lines]
@@ -176,13 +177,13 @@ def _find_candidates_in_table(
     key = np.full(len(kind), NULL) if form == UNKEYED else table.key[lines]
     candidates = []
     for pair, position in first_reads.items():
-        key_code, value_code = (table.strings.encode(msgspec.json.decode(text)) for text in pair)
+        key_code, value_code = (table.encode(msgspec.json.decode(text)) for text in pair)
         if not (match(value_code, written=True) & (key == key_code))[:position].any():
             candidates.append(pair)
     if not candidates or (nil == "unknown" and initial is None):
         return candidates
     # Count the reads that saw the assumed initial value before the first write of their key began.
-    saw_initial, write_positions = np.flatnonzero(match(table.strings.encode(initial), written=False)), np.flatnonzero(writes)[::-1]
+    saw_initial, write_positions = np.flatnonzero(match(table.encode(initial), written=False)), np.flatnonzero(writes)[::-1]
     numbers, keys = number_codes(np.concatenate((key[saw_initial], key[write_positions])))
     first_write = np.full(len(keys), len(kind))
     first_write[numbers[len(saw_initial) :]] = write_positions  # reversed, since the last assignment to an entry wins
@@ -221,7 +222,10 @@ def _find_candidates_in_txn_columns(columns: TxnColumns, anomalies: Sequence[Ano
     initial_read_ends = columns.done[mop_txn[reads[value[reads] == (NULL if initial is None else initial)]]]
     initial_read_keys = key[reads[value[reads] == (NULL if initial is None else initial)]]
     confirming_reads = int(((initial_read_ends < first_write[initial_read_keys]) & (initial_read_ends < last)).sum())
-    candidates = [(_to_json(columns.key_name(key_code)), _to_json(columns.element(value_code))) for key_code, value_code in first_reads]
+    pairs = [
+        (to_json_value(columns.key_name(key_code)), to_json_value(columns.element(value_code))) for key_code, value_code in first_reads
+    ]
+    candidates = [(_to_json(key_name), _to_json(element)) for key_name, element in pairs]
     return candidates if confirming_reads <= len(candidates) else []
 
 
@@ -250,7 +254,7 @@ def _iter_micro_ops(op: Op, key: Any) -> Iterator[tuple[str, str, str]]:
 
 
 def _to_json(value: Any) -> str:
-    return msgspec.json.encode(value).decode()
+    return encode_canonically(value).decode()
 
 
 def _strip_key(value: Any, key: Any) -> Any:

@@ -33,7 +33,9 @@ _STORED_INTEGER = Shape(INTEGER.text, INTEGER.fits, VALUE.convert)
 _COUNT = Operation(result=INTEGER | NULL)
 
 # Registers
-REGISTER = Signature({"read get": _TAKE, "write put append": _PUT, "cas": Operation(_OLD_NEW, late=True, compares=row(VALUE, ANY))})
+REGISTER = Signature(
+    {"read get": _TAKE, "write put append": _PUT, "cas": Operation(_OLD_NEW, late=True, compares=row(VALUE, ANY))}, whole_values=True
+)
 _VERSION = named("version", INTEGER | NULL)
 _VERSIONED_REGISTER = Signature(
     {

@@ -2,8 +2,8 @@
 
 It checks a million operations in a fraction of a second, where plain Python takes a minute. A key with unique writes and no cas is decided
 by its zones (zones.py), and any other by the depth-first search (depth_first.py). This is only a prefilter: strict.py gets the operations
-of the keys that are not linearizable or not decided, and explains or searches them. It checks every unusual history whole (values that
-are not scalars, invocations and completions that do not pair up).
+of the keys that are not linearizable or not decided, and explains or searches them. It checks every unusual history whole (values of
+the wrong shape, invocations and completions that do not pair up).
 
 The prefilter does not change the result. Each conflict that zones.py finds involves two values or one read, and it reports the first one in
 an order that does not depend on other values. So it finds the same conflict when it sees only the values that are in some conflict.
@@ -17,16 +17,16 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.conventions import NAMED, TUPLES, UNKEYED
 from splitbrain.checkers.linearizable import kernels
 from splitbrain.checkers.linearizable.compiled import OpArrays, search_in_threads
 from splitbrain.checkers.linearizable.depth_first import FOR_ZONES, INVALID, UNDECIDED, VALID
 from splitbrain.harness.compiled.parallel import run_in_parts
 from splitbrain.harness.core.op import FAIL, Op
-from splitbrain.harness.history.arrays import shapes
 from splitbrain.harness.history.arrays.codes import NULL, number_codes
 from splitbrain.harness.history.arrays.outline import KINDS
+from splitbrain.harness.history.arrays.shapes import TUPLES, UNKEYED
 from splitbrain.harness.history.arrays.table import Table
+from splitbrain.harness.history.arrays.tokens import detect_form, view_as_registers
 
 GROUP_OPS = 1 << 15  # zones are computed for groups of keys with about this many ops, whose tables fit a core's cache
 BATCH_KEYS = 16  # keys that are searched in full together
@@ -92,6 +92,7 @@ def prefilter_registers(
     """
     if not set(table.fs) <= ROLES.keys() or table.partner is None:
         return None
+    table = view_as_registers(table, keyed)
     form, roles = detect_form(table, keyed), np.array([ROLES.get(name, 0) for name in table.names], np.int8)
     if skip_null and form == TUPLES and (table.value[table.named("read", "get") & (table.kind == 0)] != NULL).any():
         return None  # `fail_nil_reads` recognizes [key, null] only as the answer to the same request
@@ -105,19 +106,7 @@ def prefilter_registers(
     ops = OpArrays.allocate(np.concatenate(([0], np.cumsum(np.bincount(key_numbers)))))
     kernels.gather(lines, roles, form != UNKEYED, invocations[:count], key_numbers, ops.starts.copy(), ops[:5])
     del invocations, key_numbers
-    return Prefiltered(table, form, keys, ops, table.strings.encode(initial), work)
-
-
-def detect_form(table: Table, keyed: str) -> tuple[int, ...]:
-    """Return the shapes that a register history's values should have, by the rules of `is_keyed_by_tuples`."""
-    if table.shapes & {shapes.KEYED, shapes.KEYED_PAIR}:
-        return NAMED
-    if keyed == "tuple" or table.shapes <= {shapes.ATOM}:
-        return TUPLES if keyed == "tuple" else UNKEYED
-    reads = table.named("read", "get") & (table.kind == 0)
-    if not reads.any():
-        return TUPLES if shapes.NESTED in table.shapes else UNKEYED
-    return UNKEYED if (reads & ((table.shape != shapes.PAIR) | (table.value != NULL))).any() else TUPLES
+    return Prefiltered(table, form, keys, ops, table.encode(initial), work)
 
 
 def _find_zone_conflicts(ops: OpArrays, is_chosen: NDArray[np.bool_], initial: int) -> NDArray[np.bool_]:

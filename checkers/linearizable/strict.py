@@ -101,7 +101,7 @@ class LinearizabilityCheck:
             (operations,) = operations_by_key(History(prefiltered.decode(number)), prefiltered.keyed, self.failed_cas, self.model).values()
             return operations
 
-        name = freeze(prefiltered.table.strings.decode(prefiltered.keys[number]))
+        name = freeze(prefiltered.table.decode(prefiltered.keys[number]))
         return _Key(name, bool(prefiltered.is_unique[number]), decode, partial(prefiltered.decide, number))
 
     def _check_keys(self, keys: Iterable[_Key], key_count: int, keys_by_zones: int, has_observed: Callable[[], bool]) -> Verdict:

@@ -37,13 +37,12 @@ from splitbrain.checkers.transactions.verdicts import (
 )
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.compiled.policy import use_kernels
-from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:
     from splitbrain.checkers.list_append.arrays import ListArrays
-    from splitbrain.harness.history.arrays.columns import Columns
 
 # The models that can be decided without real-time or process order.
 UNTIMED_MODELS = frozenset(model for model in DECIDED_MODELS if not model.startswith("strict-") and not model.startswith("strong-"))
@@ -68,15 +67,6 @@ class ListAppend:
         """Prepare data in the parent process before the check is forked."""
         if _is_large(history) and not history.by_sessions:
             history.shared[ListAppend.name] = _build_arrays(history)
-
-    @staticmethod
-    def compile_kernels(columns: Columns | None) -> None:
-        """Compile the kernels for large histories by checking a small one with a lost update. `columns` is unused."""
-        values: list[Any] = [[["r", 1, []], ["append", 1, 1], ["append", 2, 1]], [["r", 1, []], ["append", 1, 2], ["r", 2, [1]]]]
-        ops = [Op(0, 0, i % 2, type_, "txn", values[i % 2]) for i, type_ in enumerate((INVOKE, INVOKE, OK, OK))]
-        lists = _build_arrays(History(ops))
-        assert lists is not None, "the small history is regular"
-        _check_arrays(lists, STRICT_SERIALIZABLE)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "txns", "ok", "fail", "info" and "keys".

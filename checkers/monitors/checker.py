@@ -92,15 +92,6 @@ class Monitor:
                 return self._verdict(results._replace(keys=prefiltered.keys, seen=prefiltered.seen), context)
         return self._verdict(self._check_keys(acts_by_key(history, self.object_, self.keyed)), context)
 
-    @staticmethod
-    def compile_kernels(columns: Columns) -> None:
-        """Compile the kernels of all objects by checking small histories."""
-        from splitbrain.checkers.monitors import keyed
-        from splitbrain.checkers.monitors.warmup import compile_all
-
-        compile_all()
-        keyed.compile_kernels()
-
     def find_suspects(self, history: History) -> Suspects | None:
         """Return the parts of a large history with keys that the arrays do not prove linearizable, or None if they do not apply."""
         from splitbrain.checkers.monitors.keyed import find_suspect_containers

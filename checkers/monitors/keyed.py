@@ -69,8 +69,3 @@ def _find_orders(object_: int, starts: Ints, *columns: Any) -> Mask:
     inside, steps = np.zeros(MAX_CALLS_PER_KEY + 1, np.int64), np.zeros((MAX_CALLS_PER_KEY + 1, 3), np.int64)
     kernels.find_orders(object_, starts, *columns, applied, inside, steps, found)
     return found
-
-
-def compile_kernels() -> None:
-    """Compile the kernel by searching no container."""
-    _find_orders(kernels.QUEUE, *np.zeros((9, 1), np.int64))

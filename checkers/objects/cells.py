@@ -68,11 +68,6 @@ def find_orders(starts: Ints, *columns: Ints) -> Mask:
     return has_order
 
 
-def compile_kernels() -> None:
-    """Compile the kernel by searching no cell."""
-    find_orders(np.zeros(1, np.int64), *(np.zeros(0, dtype) for dtype in ("i8", "i8", "i1", "i4", "i4", "i8")))
-
-
 def find_suspect_locks(history: History, model: Model) -> Suspects | None:
     """Return the suspects, or None unless the model is a lease, a mutex or a fenced mutex, and all operations have a key."""
     if type(model) not in (Lease, Mutex, FencedMutex) or (keyed := read_keyed_acts(history, model.fs)) is None:

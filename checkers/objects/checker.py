@@ -121,13 +121,6 @@ class Linearizable:
 
         return find_suspect_locks(history, self.model)
 
-    @staticmethod
-    def compile_kernels(*_: Any) -> None:
-        """Compile the kernel for locks and sets."""
-        from splitbrain.checkers.objects.cells import compile_kernels
-
-        compile_kernels()
-
     def _explain_as_lock(self, anomaly: Anomaly, objects: Mapping[tuple[Any, Any], Sequence[Operation]], history: History) -> Anomaly:
         """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""
         # The search got stuck at the quoted op that returned last. One key may have several objects, so find the one with

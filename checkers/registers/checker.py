@@ -12,8 +12,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers import signatures
 from splitbrain.checkers.conventions import suggest_register_assumptions
 from splitbrain.checkers.linearizable.eventual import EventualRegister
-from splitbrain.checkers.linearizable.operations import READ, WRITE, Operation, thaw
-from splitbrain.checkers.linearizable.prepared import prepare
+from splitbrain.checkers.linearizable.operations import thaw
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, check_weaker_model, resolve_object_model
 from splitbrain.checkers.options import (
@@ -29,7 +28,6 @@ from splitbrain.checkers.options import (
 from splitbrain.harness.check.protocol import CheckContext, Checker, Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Verdict
-from splitbrain.harness.history.arrays.columns import Columns
 from splitbrain.harness.history.history import History
 
 
@@ -92,17 +90,6 @@ class LinearizableRegister(LinearizabilityCheck):
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
-
-    @staticmethod
-    def compile_kernels(columns: Columns) -> None:
-        """Compile the kernels by checking a small history."""
-        from splitbrain.checkers.linearizable.compiled import compiled_search
-        from splitbrain.checkers.linearizable.fast import prefilter_registers
-
-        assert columns.table is not None
-        prefilter_registers(columns.table)
-        write, read = (Operation(f, 1, None, call, call + 1, call, call + 1, 0) for f, call in ((WRITE, 0), (READ, 2)))
-        compiled_search([write, read], prepare([write, read]), None, 10)
 
 
 def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:

@@ -21,7 +21,7 @@ from splitbrain.checkers.rw_register.dependencies import Dependencies, infer_dep
 from splitbrain.checkers.rw_register.explanation import explain_cycle, explain_cyclic_versions, explain_finding, explain_fractured_read
 from splitbrain.checkers.rw_register.fast import has_serial_order
 from splitbrain.checkers.rw_register.fractured import find_fractured_reads
-from splitbrain.checkers.rw_register.large import compile_all, find_array_anomalies, try_serial_order
+from splitbrain.checkers.rw_register.large import find_array_anomalies, try_serial_order
 from splitbrain.checkers.rw_register.phenomena import find_phenomena
 from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.versions import Versions
@@ -81,11 +81,6 @@ class RwRegister(InitialValueOption):
         chosen = dict(zip(ASSUMABLE, (wfr_keys, sequential_keys, linearizable_keys), strict=True))
         validate_options(RwRegister.options, wfr_keys=wfr_keys, sequential_keys=sequential_keys, linearizable_keys=linearizable_keys)
         self.assumed = tuple(name for name, value in chosen.items() if value)
-
-    @staticmethod
-    def compile_kernels(_: object) -> None:
-        """Compile the kernels for large histories by checking a small one."""
-        compile_all()
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "txns", "ok", "fail", "info" and "keys".

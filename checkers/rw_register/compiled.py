@@ -20,18 +20,14 @@ from splitbrain.harness.compiled.kernels import njit
 @cache
 def load_compiled_loops() -> Loops:
     """Return the compiled loops."""
-    windows, executing = (
-        _load_compiled_module("splitbrain.checkers.rw_register.windows"),
-        _load_compiled_module("splitbrain.checkers.rw_register.executing"),
-    )
     return Loops(
-        windows.tighten,
-        windows.crossed,
-        windows.infer,
-        windows.by_first,
-        executing.places,
-        executing.execute,
-        executing.replay,
+        tighten,
+        crossed,
+        infer,
+        by_first,
+        places,
+        execute,
+        replay,
         lambda count, value: np.full(count, value, np.int64) if value else np.zeros(count, np.int64),  # unused zeros take no memory
         lambda due, high: due[np.argsort(high[due], kind="stable")],
     )
@@ -52,3 +48,8 @@ def _load_compiled_module(name: str) -> Any:
         if isinstance(value, FunctionType):
             setattr(module, attribute, njit(cache=True, nogil=True)(value))
     return module
+
+
+_windows, _executing = (_load_compiled_module(f"splitbrain.checkers.rw_register.{name}") for name in ("windows", "executing"))
+tighten, crossed, infer, by_first = _windows.tighten, _windows.crossed, _windows.infer, _windows.by_first
+places, execute, replay = _executing.places, _executing.execute, _executing.replay

@@ -60,18 +60,3 @@ def find_array_anomalies(history: History, expected: str, attempt: OrderAttempt)
     if history.txns is None:
         return None
     return check_register_columns(history.txns, expected, attempt.steps, attempt.ended)
-
-
-def compile_all() -> None:
-    """Compile the kernels by checking two small histories, one valid and one with a lost update."""
-    from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
-
-    line = '{"index":%d,"time":0,"process":%d,"type":"%s","f":"txn","value":[["r",1,%s],["w",1,%d]]}\n'
-    for second_read in ("1", "null"):
-        ops = [(0, 0, "invoke", "null", 1), (1, 1, "invoke", "null", 2), (2, 0, "ok", "null", 1), (3, 1, "ok", second_read, 2)]
-        columns = read_txn_columns("".join(line % op for op in ops).encode(), 0, edn=False, ours=False)
-        assert columns is not None, "the small history is of the usual kind"
-        history = History([])
-        history.txns = columns
-        assert (facts_if_serial(history) is None) == (second_read == "null"), "only the first is valid"
-    assert columns is not None and check_register_columns(columns, "serializable", few=0) is not None, "the second is refuted"

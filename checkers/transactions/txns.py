@@ -11,11 +11,12 @@ from collections.abc import Callable, Hashable, Iterable
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
-import msgspec
-
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.values import JsonValue as JsonValue
+from splitbrain.harness.history.values import to_hashable as to_hashable
+from splitbrain.harness.history.values import to_json_value as to_json_value
 
 NEVER = 1 << 62  # the completion position of an op that has no known end
 APPEND, READ, WRITE = "append", "r", "w"
@@ -30,13 +31,6 @@ class Unseen(Enum):
 
 UNSEEN: Final = Unseen.UNSEEN  # in place of a register's value: the result of the read is unknown
 MopParser = Callable[[int, list[Any], str], Iterable["Mop"]]
-
-
-class JsonValue(NamedTuple):
-    """A key or element that is neither a string nor a plain integer, represented by its type name and its JSON text."""
-
-    type: str
-    json: str
 
 
 class Mop(NamedTuple):
@@ -70,18 +64,6 @@ class Txn(NamedTuple):
     def ops(self) -> list[int]:
         """The op indices of the invocation and, if there is one, the completion."""
         return [self.call] if self.done is None else [self.call, self.done]
-
-
-def to_hashable(value: Any) -> Hashable:
-    """Return a hashable form of a key or element that equals only values of the same type and value."""
-    if type(value) is int or type(value) is str:
-        return value
-    return JsonValue(type(value).__name__, msgspec.json.encode(value, enc_hook=str, order="deterministic").decode())
-
-
-def to_json_value(value: Hashable) -> Any:
-    """Convert a result of `to_hashable` back to its JSON value."""
-    return msgspec.json.decode(value.json) if isinstance(value, JsonValue) else value
 
 
 def format_value(value: Hashable) -> str:

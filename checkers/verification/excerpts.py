@@ -86,16 +86,16 @@ class Excerpts:
 
         For a conflict of zones on a long key, it has only those with a quoted value. Values are unique there, so no others matter.
         """
-        from splitbrain.checkers.conventions import UNKEYED
-        from splitbrain.checkers.linearizable.fast import detect_form
+        from splitbrain.harness.history.arrays.shapes import UNKEYED
+        from splitbrain.harness.history.arrays.tokens import detect_form, view_as_registers
 
-        table = self.history.table
-        assert table is not None
-        is_keyed = detect_form(table, anomaly.witness.get("keyed", "auto")) != UNKEYED
+        assert self.history.table is not None
+        table = view_as_registers(self.history.table, keyed := anomaly.witness.get("keyed", "auto"))
+        is_keyed = detect_form(table, keyed) != UNKEYED
         chosen = (table.process >= 0) & (table.key == table.key[anomaly.ops[0]] if is_keyed else True)
         if anomaly.witness.get("rule", "search") != "search" and chosen.sum() > MAX_WHOLE_KEY_LINES:
             positions = chosen.nonzero()[0]
-            quoted = {table.strings.encode(op[field]) for op in anomaly.witness["operations"] for field in "ab"}
+            quoted = {table.encode(op[field]) for op in anomaly.witness["operations"] for field in "ab"}
             # Without keys, a cas has its old value in the column of keys. Other ops have 0 as their second value, which only adds some.
             columns = (table.value[positions], (table.second if is_keyed else table.key)[positions])
             chosen[positions] = reduce(or_, (column == code for column in columns for code in quoted), False)

@@ -52,13 +52,6 @@ class WeakIsolation(InitialValueOption):
         """Return whether the promised model is one of the three levels, or weaker."""
         return is_decidable(model_named(expected))
 
-    @staticmethod
-    def compile_kernels(_: object) -> None:
-        """Compile the kernels for large histories by checking a small one that violates causal consistency."""
-        from splitbrain.checkers.weak_isolation.fast import compile_all
-
-        compile_all()
-
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "txns", "ok", "fail", "info" and "sessions".
 

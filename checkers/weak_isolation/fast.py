@@ -21,8 +21,7 @@ from splitbrain.checkers.weak_isolation.graph import Level, required_edges
 from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, MAX_SHOWN, Cycles, LevelResult
 from splitbrain.checkers.weak_isolation.reads_from import INITIAL, ReadsFrom
 from splitbrain.harness.compiled.parallel import run_both, run_in_parts
-from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns, read_awdit, read_cobra, read_plume
-from splitbrain.harness.history.history import History
+from splitbrain.harness.history.arrays.session_columns import SessionColumns
 
 if TYPE_CHECKING:
     import numpy as np
@@ -74,18 +73,6 @@ def check_session_columns(columns: SessionColumns, first: bool, wanted: Level = 
 
 class _TooExpensiveError(Exception):
     """Raised when finding the causes with session order would take too much work."""
-
-
-def compile_all() -> None:
-    """Compile every kernel by checking a small history whose causal violation needs no session order."""
-    text = b"w(1,1,0,0)\nr(1,1,1,1)\nw(1,2,1,1)\nw(2,1,1,1)\nr(2,1,2,2)\nw(3,1,2,2)\nr(3,1,3,3)\nr(1,1,3,3)\nw(4,1,0,4)\n"
-    history = read_plume(text, lambda: History([]))
-    log = b"S" + bytes(8) + b"W" + bytes(24) + b"C" + bytes(8)
-    others = (read_awdit(b"w 1 1\n", lambda: History([])), read_cobra([(0, log)], lambda: History([])))
-    assert history is not None and None not in others, "the compiled readers know their formats"
-    columns = get_session_columns(history)
-    result = None if columns is None else check_session_columns(columns, first=False)
-    assert result is not None and result.violated_level == Level.CAUSAL, "it reads a value that one of its causes overwrote"
 
 
 class _Analysis:

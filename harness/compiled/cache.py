@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 FOLDER_VARIABLE = "SPLITBRAIN_KERNEL_CACHE"
+SHIPPED_FOLDER = Path(__file__).with_name("shipped")  # only a release has it; its kernels run on any CPU of their architecture
 PLAIN_TIME_FILE = "plain-milliseconds"
 
 
@@ -39,8 +40,8 @@ def _ensure_writable(folder: Path) -> bool:
 
 
 def is_empty() -> bool:
-    """Return whether no kernel at all is cached."""
-    for folder in list_cache_folders():
+    """Return whether no kernel at all is cached or shipped."""
+    for folder in (SHIPPED_FOLDER, *list_cache_folders()):
         with suppress(OSError):
             if any(name.endswith(".kernel") for name in os.listdir(folder)):
                 return False
@@ -50,7 +51,7 @@ def is_empty() -> bool:
 def read_kernel_files(prefix: str, digest: str) -> list[bytes]:
     """Return the content of `prefix.digest.kernel` in each folder that has it."""
     contents = []
-    for folder in list_cache_folders():
+    for folder in (*list_cache_folders(), SHIPPED_FOLDER):
         with suppress(OSError):
             contents.append((folder / f"{prefix}.{digest}.kernel").read_bytes())
     return contents
@@ -74,6 +75,14 @@ def write_kernel_file(prefix: str, digest: str, content: bytes) -> None:
         for stale in folder.glob(f"{prefix}.*.kernel*"):
             if stale != path:
                 stale.unlink(missing_ok=True)
+
+
+def write_shipped_file(prefix: str, digest: str, content: bytes) -> None:
+    """Store `prefix.digest.kernel` in the package instead of the files of older source. Raise OSError if that fails."""
+    SHIPPED_FOLDER.mkdir(exist_ok=True)
+    for stale in SHIPPED_FOLDER.glob(f"{prefix}.*.kernel"):
+        stale.unlink()
+    (SHIPPED_FOLDER / f"{prefix}.{digest}.kernel").write_bytes(content)
 
 
 def add_plain_time(seconds: float) -> None:

@@ -18,25 +18,30 @@ overwrites the slots with its result. A returned array takes one more slot in fr
 
 Invariant: the name of a cache file contains a hash of the function's bytecode and of every function and constant that it uses, so changed
 source never runs old code.
+
+A release ships its kernels, compiled for any CPU of one architecture. An object file needs neither the Python nor the numba that made it,
+so the hash of a shipped file covers the source files instead of the bytecode. Where none fits or links, the kernel is compiled as usual.
 """
 
 from __future__ import annotations
 
 import ctypes
+import os
 import sys
 import threading
 from array import array
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 from hashlib import blake2b
+from pathlib import Path
 from types import CodeType, FunctionType
 from typing import Any
 
 import msgspec
 
 from splitbrain.harness.compiled import policy
-from splitbrain.harness.compiled.cache import read_kernel_files, write_kernel_file
+from splitbrain.harness.compiled.cache import SHIPPED_FOLDER, read_kernel_files, write_kernel_file, write_shipped_file
 from splitbrain.harness.compiled.machine_code import MachineCode, ResultType, link_code, wrap_array
 from splitbrain.harness.compiled.parallel import run_at_low_priority
 from splitbrain.harness.compiled.source import KernelSource, iter_used_globals
@@ -74,9 +79,7 @@ class Kernel(KernelSource):
         slots, copies = list[int](), list[tuple[Any, Any]]()
         signature = " ".join([_pack_argument(argument, slots, copies) for argument in arguments])
         if signature not in self._loaded:
-            with _compile_lock:  # two threads may need it at once
-                if signature not in self._loaded:
-                    self._load_or_compile(signature)
+            self.load([signature])
         entry, result_type = self._loaded[signature]
         # The result is written over the arguments and may need more slots.
         slots += [0] * (_count_slots(result_type) - len(slots))
@@ -92,15 +95,28 @@ class Kernel(KernelSource):
                 original[...] = copy
         return _unpack_result(result_type, iter(block), arguments)
 
+    def load(self, signatures: Sequence[str]) -> None:
+        """Make the kernel ready to be called with these signatures."""
+        with _compile_lock:  # two threads may need it at once
+            for signature in signatures:
+                if signature not in self._loaded:
+                    self._load_or_compile(signature)
+
+    def ship(self, signatures: Sequence[str]) -> None:
+        """Compile these signatures, and store them in the package."""
+        codes = {signature: self._compile(signature) for signature in signatures}
+        write_shipped_file(self._shipped_prefix(), _hash_source(self), msgspec.msgpack.encode(codes))
+
     def _load_or_compile(self, signature: str) -> None:
-        """Link the code for a signature, from the cache if possible and otherwise by compiling it."""
-        cached, name = self.read_cache(), f"{self.__module__}.{self.__name__}.{signature}"
-        if signature in cached:
-            try:
-                self._loaded[signature] = link_code(name, cached[signature]), cached[signature].gives
-                return
-            except RuntimeError:  # a damaged cache file
-                name += " again"
+        """Link the code for a signature: from the cache, or else the shipped code, or else by compiling it."""
+        name = f"{self.__module__}.{self.__name__}.{signature}"
+        for read in (self.read_cache, self.read_shipped):
+            if (stored := read().get(signature)) is not None:
+                try:
+                    self._loaded[signature] = link_code(name, stored), stored.gives
+                    return
+                except RuntimeError:  # a damaged file, or one that this system cannot link
+                    name += " again"
         with policy.permit_compilation():
             code = run_at_low_priority(lambda: self._compile(signature)) if policy.in_background else self._compile(signature)
         # Read the cache again: another process may have added a signature meanwhile.
@@ -114,15 +130,53 @@ class Kernel(KernelSource):
 
     def read_cache(self) -> dict[str, MachineCode]:
         """Return the cached code of this kernel by signature."""
-        cached: dict[str, MachineCode] = {}
-        # Merge in reverse order, so that the first folder wins where both have a signature.
-        for content in read_kernel_files(self._file_prefix(), _hash_kernel(self))[::-1]:
-            with suppress(msgspec.MsgspecError, UnicodeDecodeError):  # a damaged file is compiled again
-                cached |= msgspec.msgpack.decode(content, type=dict[str, MachineCode])
-        return cached
+        return _read_codes(self._file_prefix(), _hash_kernel(self))
+
+    def read_shipped(self) -> dict[str, MachineCode]:
+        """Return the code of this kernel that came with the package, by signature."""
+        with suppress(OSError):  # installed without its source
+            if SHIPPED_FOLDER.is_dir():
+                return _read_codes(self._shipped_prefix(), _hash_source(self))
+        return {}
 
     def _file_prefix(self) -> str:
         return f"{self.__module__}.{self.__name__}.{sys.implementation.cache_tag}"
+
+    def _shipped_prefix(self) -> str:
+        return f"{self.__module__}.{self.__name__}.{sys.platform}-{os.uname().machine}"
+
+
+def _read_codes(prefix: str, digest: str) -> dict[str, MachineCode]:
+    codes: dict[str, MachineCode] = {}
+    # Merge in reverse order, so that the first folder wins where both have a signature.
+    for content in read_kernel_files(prefix, digest)[::-1]:
+        with suppress(msgspec.MsgspecError, UnicodeDecodeError):  # a damaged file is compiled again
+            codes |= msgspec.msgpack.decode(content, type=dict[str, MachineCode])
+    return codes
+
+
+@cache
+def _hash_source(kernel: Kernel) -> str:
+    """Hash what shipped code depends on: its constants, and the files of its functions and of the compiler. Raise OSError."""
+    functions, constants = [kernel.function], set[str]()
+    for function in functions:  # which grows meanwhile
+        for name, value in iter_used_globals(function.__code__, function.__globals__):
+            if not isinstance(value, Kernel | FunctionType):
+                constants.add(f"{function.__module__}.{_format_constant(name, value)}")
+            elif (callee := value.function if isinstance(value, Kernel) else value) not in functions:
+                functions.append(callee)
+    files = {function.__globals__["__file__"] for function in functions} | {str(Path(__file__).with_name("compiler.py"))}
+    return blake2b(repr((sorted(constants), sorted(map(_hash_file, files)))).encode(), digest_size=12).hexdigest()
+
+
+@cache
+def _hash_file(path: str) -> str:
+    return blake2b(Path(path).read_bytes()).hexdigest()
+
+
+def _format_constant(name: str, value: Any) -> str:
+    """numba freezes global constants into the code. Arrays are given by content, since their repr is abbreviated."""
+    return f"{name}={value.tobytes() if hasattr(value, 'tobytes') else value!r}"
 
 
 @cache
@@ -160,8 +214,7 @@ def _hash_kernel(kernel: Kernel) -> str:
                 hasher.update(name.encode())
                 stack.append(value)
             else:
-                # numba freezes global constants into the code. Arrays are hashed by content, since their repr is abbreviated.
-                hasher.update(f"{name}={value.tobytes() if hasattr(value, 'tobytes') else value!r}".encode())
+                hasher.update(_format_constant(name, value).encode())
     return hasher.hexdigest()
 
 
@@ -221,5 +274,5 @@ def _unpack_result(result_type: ResultType, slots: Iterator[int], arguments: tup
 
 
 def is_cold(kernel: Any) -> bool:
-    """Return whether the kernel has no compiled code yet, neither in this process nor in the cache."""
-    return isinstance(kernel, Kernel) and not kernel.signatures and not kernel.read_cache()
+    """Return whether the kernel has no compiled code yet, neither in this process nor in the cache nor in the package."""
+    return isinstance(kernel, Kernel) and not kernel.signatures and not kernel.read_cache() and not kernel.read_shipped()

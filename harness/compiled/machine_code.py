@@ -32,7 +32,7 @@ from functools import cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.harness.compiled.cache import read_kernel_files, write_kernel_file
+from splitbrain.harness.compiled.cache import read_kernel_files, write_kernel_file, write_shipped_file
 
 if TYPE_CHECKING:
     import numpy as np
@@ -253,7 +253,12 @@ def _link_runtime() -> dict[str, int]:
     return {name: tracker[name] for name in _RUNTIME_SYMBOLS}
 
 
-def _load_runtime() -> bytes:
+def ship_runtime() -> None:
+    """Store the object file of `_RUNTIME` in the package."""
+    _load_runtime(ship=True)
+
+
+def _load_runtime(ship: bool = False) -> bytes:
     """Return the object file of `_RUNTIME`. It is cached like a kernel, since compiling it takes longer than linking all kernels."""
     import llvmlite
     from llvmlite import binding
@@ -263,7 +268,7 @@ def _load_runtime() -> bytes:
     triple = binding.get_process_triple()
     source = _RUNTIME if sys.platform == "linux" else _RUNTIME.replace("br i1 %large, label %huge, label %made", "br label %made")
     digest = blake2b(f"{llvmlite.__version__} {triple} {source}".encode(), digest_size=12).hexdigest()
-    for content in read_kernel_files("runtime", digest):
+    for content in () if ship else read_kernel_files("runtime", digest):
         checksum, image = content[: blake2b.MAX_DIGEST_SIZE], content[blake2b.MAX_DIGEST_SIZE :]
         if checksum == blake2b(image).digest():
             return image
@@ -272,7 +277,7 @@ def _load_runtime() -> bytes:
     machine = binding.Target.from_triple(triple).create_target_machine(jit=True)
     module.triple, module.data_layout = triple, str(machine.target_data)
     image = bytes(machine.emit_object(module))
-    write_kernel_file("runtime", digest, blake2b(image).digest() + image)
+    (write_shipped_file if ship else write_kernel_file)("runtime", digest, blake2b(image).digest() + image)
     return image
 
 

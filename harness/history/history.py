@@ -52,6 +52,7 @@ class History:
             self.columns = columns
         self.txns: TxnColumns | None = None
         self.table: Table | None = None if columns is None else columns.table
+        self.route = ""  # how it was read, or else why not into arrays (route.py)
         self.shared: dict[str, Any] = {}  # checker -> what its method `warm` computed before the checkers were forked
 
     def __len__(self) -> int:

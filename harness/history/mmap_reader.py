@@ -39,7 +39,7 @@ def read_mapped(path: Path, size: int, format: str) -> History | None:
             return None
         data = mmap.mmap(file.fileno(), size, access=mmap.ACCESS_READ)
     _install_sigbus_handler(path)
-    history: History | None = read(path, data)
+    history: History | None = read(path, data) if data[-1] else None  # zeros that a crash left must be removed first
     return history
 
 

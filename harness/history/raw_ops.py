@@ -60,6 +60,12 @@ LOOSE_DECODER = msgspec.json.Decoder(RawOp, strict=False)  # numbers may be stri
 FIELD_NAMES = frozenset(field.encode_name for field in msgspec.structs.fields(RawOp))
 _EPOCH, _NAIVE_EPOCH, _MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), datetime(1970, 1, 1), timedelta(microseconds=1)
 _WHOLE = re.compile(r"\d+(?:\.0*)?", re.ASCII)
+_OTHER_SPELLING = re.compile(rb'"(?=[a-z-]*+[A-Z :])[ :]*+(?i:%b) *+"\s*+:' % "|".join(map(re.escape, sorted(FIELD_NAMES))).encode())
+
+
+def has_other_spellings(data: bytes) -> bool:
+    """Return whether JSON may have a known field in another spelling, such as Value, which the typed decoders would skip."""
+    return _OTHER_SPELLING.search(data) is not None
 
 
 def has_extra_fields(data: bytes) -> bool:
@@ -71,12 +77,23 @@ def to_raw_op(item: Any) -> RawOp:
     """Convert a mapping, whose keys may be spelled Type, TYPE or :type. Raise msgspec.ValidationError if it is not an operation."""
     if not isinstance(item, dict):
         raise msgspec.ValidationError(f"Expected an object, got {str(item)[:40]!r}")
-    if not has_standard_names(item):
-        item = {
-            (normalized if (normalized := _normalize_name(name)) in FIELD_NAMES and normalized not in item else name): value
-            for name, value in item.items()
-        }
-    return msgspec.convert(item, RawOp, strict=False)
+    return msgspec.convert(normalize_names(item), RawOp, strict=False)
+
+
+def normalize_names(item: dict[str, Any]) -> dict[str, Any]:
+    """Return an operation's fields with the known names in their standard spelling."""
+    if has_standard_names(item):
+        return item
+    return {
+        (normalized if (normalized := _normalize_name(name)) in FIELD_NAMES and normalized not in item else name): value
+        for name, value in item.items()
+    }
+
+
+def list_fields(raw: RawOp) -> dict[str, Any]:
+    """Return the fields that an operation has, by their names in a file."""
+    fields = zip(RawOp.__struct_encode_fields__, msgspec.structs.astuple(raw), strict=True)
+    return {name: value for name, value in fields if value is not (msgspec.UNSET if name == "key" else None)}
 
 
 def drop_truncated_number(raws: list[RawOp], text: str, notes: list[str]) -> None:
@@ -138,7 +155,7 @@ def convert_raw_ops(path: Path, raws: Sequence[RawOp], offset: int) -> list[Op]:
     `offset` is added to operation numbers in error messages.
     """
     no_processes = all(raw.process is None for raw in raws)  # as in the example of the Elle paper: completions follow their invocations
-    _normalize_ops(path, raws, offset, no_processes)
+    normalize_ops(path, raws, offset, no_processes)
     times = _parse_times(path, raws, offset)
     # Indices that equal the positions vouch for the order. If they are missing or different, it must be checked.
     if any(raw.index != i for i, raw in enumerate(raws)):
@@ -175,7 +192,7 @@ def _check_outcome(path: Path, raw: RawOp, number: int) -> None:
         raise HistoryError(f"{path}, operation {number} is a {raw.f} without a value, but it has the field result", way_out=hint)
 
 
-def _normalize_ops(path: Path, raws: Sequence[RawOp], offset: int, no_processes: bool) -> None:
+def normalize_ops(path: Path, raws: Sequence[RawOp], offset: int, no_processes: bool) -> None:
     """Normalize types and processes. With `no_processes`, each completion belongs to the invocation before it."""
     client, is_pending = 0, False
     for i, raw in enumerate(raws):

@@ -12,13 +12,12 @@ from splitbrain.harness import history as history_package
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.util import memory
 from splitbrain.harness.core.util.text_encoding import check_utf8, normalize_text
-from splitbrain.harness.history import mmap_reader, write_edn
+from splitbrain.harness.history import mmap_reader
 from splitbrain.harness.history.app_logs import strip_log_prefixes
-from splitbrain.harness.history.arrays import txn_columns
-from splitbrain.harness.history.arrays.columns import read_columns
 from splitbrain.harness.history.formats import FOLDER_FORMATS, NON_TEXT_FORMATS, Format, detect_format, load_format
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen import maelstrom
+from splitbrain.harness.history.route import collect_reasons
 
 PATH_HINT = "give a run's folder or a history file"
 JEPSEN_FILES = ("history.edn", "test.jepsen", "history.txt", "jepsen.log")  # the files of a run; a crashed run lacks the first and third
@@ -33,12 +32,16 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
     path, folder_listing = _resolve_path(path, format)
     size_before = _get_size(path)
     # Map the file only in Splitbrain's own process, since truncating a mapped file ends the process (mmap_reader.py).
-    if not folder_listing and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
-        _check_memory(path, size_before, copies=0)
-        if (history := mmap_reader.read_mapped(path, size_before, format)) is not None:
-            maelstrom.add_consistency_header(history, path)
-            return _check_size_unchanged(path, size_before, history)
-    history = _read_with_format(path, format, named_format, folder_listing, every_op)
+    with collect_reasons() as reasons:
+        history = None
+        if not folder_listing and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
+            _check_memory(path, size_before, copies=0)
+            history = mmap_reader.read_mapped(path, size_before, format)
+        if history is None:
+            history = _read_with_format(path, format, named_format, folder_listing, every_op)
+    if not history.route:
+        reason = reasons[-1] if reasons else "its format has no compiled reader"
+        history.route = f"Python read the file, because {reason}" if isinstance(history.ops, list) else "compiled code read the file"
     maelstrom.add_consistency_header(history, path)
     return history if folder_listing else _check_size_unchanged(path, size_before, history)
 
@@ -141,36 +144,3 @@ def _find_history_file(folder: Path) -> Path | None:
 
 def _make_read_error(path: Path, error: OSError) -> HistoryError:
     return HistoryError(f"{path} cannot be read: {error.strerror or error}", way_out=PATH_HINT)
-
-
-def compile_kernels() -> None:
-    """Compile and cache all kernels by reading and checking small histories."""
-    from splitbrain.harness.core.registry import find, list_registered
-    from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
-    from splitbrain.harness.history.formats import text_objects
-
-    line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"%s","value":{"key":"a","value":%s},"error":null,"node":"n1","ext":null}\n'
-    ops = [("invoke", "write", 1), ("ok", "write", 1), ("invoke", "read", "null"), ("ok", "read", 1)]
-    data = "".join(line % (i, *op) for i, op in enumerate(ops)).encode()
-    columns, timed = read_columns(data, 0), read_columns(data.replace(b'"index"', b'"line"'), 0)
-    text = text_objects.read_large(Path(), b"# queue\nenq 1 0 1\n")
-    assert columns is not None and timed is not None and text is not None, "the small histories must be regular"
-    _compile_table_kernels(data)
-    read_edn_lines(b"{:type :invoke}\n")
-    txn_columns.compile_kernels()
-    write_edn.compile_kernels()
-    for name in list_registered("checkers"):
-        if (compile_own := getattr(find("checkers", name), "compile_kernels", None)) is not None:
-            compile_own(columns)
-
-
-def _compile_table_kernels(data: bytes) -> None:
-    from splitbrain.harness.history.arrays.call_classes import list_call_classes
-    from splitbrain.harness.history.arrays.table import read_table
-
-    table = read_table(data, 0)
-    assert table is not None
-    list_call_classes(table)
-    table.parse([0]).members()[2].member("key")
-    for number in range(table.strings.slots.size):  # enough to make the hash table grow
-        table.strings.encode(f"string {number}")

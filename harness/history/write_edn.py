@@ -68,12 +68,6 @@ def _format_with_kernel(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
         yield written[copied_to : line_ends[-1]]
 
 
-def compile_kernels() -> None:
-    """Compile the kernel for writing large histories, by writing a small one."""
-    ops = [Op(0, 0, 0, "invoke", "txn", [["r", 1, None]]), Op(1, 0, 0, "ok", "txn", [["r", 1, [2]]])]
-    assert b"".join(_format_with_kernel(ops, False)) == b"".join(_format_line(op, False) for op in ops)
-
-
 def _format_line(op: Op, tuples: bool) -> bytes:
     """Format one op. With `tuples`, a client's keyed value is written as Jepsen's [key value]."""
     value = f"[{format_edn(op.value['key'])} {format_edn(op.value['value'])}]" if tuples and op.is_client else _format_value(op)

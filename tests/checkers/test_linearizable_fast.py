@@ -194,7 +194,7 @@ def small():
         (b'"value":1', b'"value":[1,[2]]'),
         (b'"value":1', b'"value":[1,2]'),
         (b'"type":"ok"', b'"type":"no"'),
-        (b'"index":3', b'"index":4'),
+        (b'"index":3', b'"index":1'),
         (b'"error":null', b'"error":{"a":}'),
         (b'"error":null', b'"error":["a"'),
         (b"}\n", b"}\n\n"),
@@ -223,6 +223,8 @@ def test_line_endings_do_not_change_the_columns(end):
         (b'"ext":null', b'"ext":1', True),
         (b'"value":1', b'"value":true', False),
         (b'"value":1', b'"value":"1"', False),
+        (b'"value":1', b'"value":1.0', False),
+        (b'"value":1', b'"value":[1,2]', False),
     ],
 )
 def test_a_write_is_matched_by_value_not_by_spelling(usual, other, valid):
@@ -234,8 +236,8 @@ def test_a_write_is_matched_by_value_not_by_spelling(usual, other, valid):
 @pytest.mark.parametrize(
     ("usual", "unusual"),
     [
-        (b'"value":1', b'"value":1.0'),
-        (b'"value":1', b'"value":[1,2]'),
+        (b'"value":1', b'"value":-0.0'),
+        (b'"a"', b"-0.0"),
         (b'"write"', b'"cas"'),
         (b'"write"', b'"append"'),
         (b'"a"', b"null"),

@@ -174,7 +174,6 @@ def test_plain_rules_are_used_when_kernels_are_not_wanted(monkeypatch):
 
 def test_each_kernel_has_a_single_signature():
     """Arrays from files and from ops must have the same types, or `prepare --kernels` would miss a version."""
-    ListAppend.compile_kernels(None)
     broken = valid_history(400, 1, stale=0.1)
     check_list_arrays(build_list_arrays(with_file_columns(broken)), STRICT)
     check_list_arrays(build_list_arrays(broken), STRICT)

@@ -1,7 +1,5 @@
 """Tests of the weak-isolation checker: recorded histories, cases that other checkers get wrong, planted anomalies, and unknown verdicts."""
 
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -264,15 +262,3 @@ def test_witness_with_a_tampered_edge_is_rejected():
                 edge[field] = was
     anomaly.type = "causality-violation"
     assert not verify_witness(history, anomaly)
-
-
-def test_all_kernels_are_compiled_by_one_call():
-    # In a new process, since other tests load kernels too.
-    program = """
-from splitbrain.checkers.weak_isolation import edge_kernels, fast, kernels
-from splitbrain.harness.compiled.kernels import Kernel
-fast.compile_all()
-print(*(name for module in (kernels, edge_kernels) for name, each in vars(module).items() if isinstance(each, Kernel) and each.signatures))
-"""
-    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
-    assert {"index_writes", "fill_external_reads", "fill_written_keys", "fill_base_edges", "read_committed_edges"} <= set(loaded)

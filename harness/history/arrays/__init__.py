@@ -6,7 +6,9 @@ The modules of this package share these terms:
     code            a JSON scalar as one integer (codes.py)
     columns         parallel arrays, one for each field of an op
     general reader  the pure-Python reader of a file format. It is slow, but accepts every valid file and reports errors
-    unusual         outside the narrow grammar of a kernel. One unusual line sends the whole file to the general reader
+    unusual         outside the narrow grammar of a kernel. Python decodes such a line, and writes it again for the kernel if it can
+    front end       translates another syntax to JSON lines (front_end.py)
+    token           the code of a value that is no scalar (tokens.py)
     piece           a range of whole lines of the file, which one thread parses (pieces.py)
     intern          to give each distinct string a number, counting from 0, so that arrays can hold it (scan.py)
     micro-op        one read or write inside a transaction; `mop` in names

@@ -114,7 +114,7 @@ def classify_calls(text, lines, begin, end, unnamed, numbers, firsts):  # type: 
 
     It takes the calls that are invoked from `begin` to `end`. `unnamed` is the number of the empty f, which any completion may have.
     """
-    buf, line, value_offset, is_compared = text
+    buf, line, value_offset, compares = text
     kind, process, f, partner, shape, key, value, second = lines
     count = 0
     for invocation in range(begin, end):
@@ -133,7 +133,10 @@ def classify_calls(text, lines, begin, end, unnamed, numbers, firsts):  # type: 
             number = number << 1 | (shape[at] == OTHER and (buf[np.uint64(line[at] + value_offset[at])] | 32) == _BRACE)
             if shape[at] >= KEYED_OTHER or max(of_key, of_value, of_second) == _OPAQUE_TYPE:
                 flags |= flag
-        if flags == _OPAQUE_ARGUMENT | _OPAQUE_RESULT and kind[i] == 1 and is_compared[np.uint64(f[j])]:
+        is_compared = flags == _OPAQUE_ARGUMENT | _OPAQUE_RESULT and kind[i] == 1 and compares[np.uint64(f[j])]
+        if is_compared and shape[j] == shape[i] < KEYED_OTHER and key[j] == key[i] and value[j] == value[i] and second[j] == second[i]:
+            flags |= _SAME_TEXT  # equal tokens (tokens.py)
+        elif is_compared:
             flags |= _compare_texts(buf, line[j] + value_offset[j], line[invocation + 1], line[i] + value_offset[i], line[np.int64(i) + 1])
         number = number << 4 | flags
         slot = np.int64(np.uint64(number) * np.uint64(0x9E3779B97F4A7C15) >> np.uint64(64 - SLOT_BITS))

@@ -9,6 +9,7 @@ The top four bits tell what a code is:
     3        a string that is not interned yet: its place in the text (see SPAN); only kernels see these
     4, 5     a list or a map (nodes.py)
     6        OPAQUE: a float, a longer integer or a huge string. It has no identity, so only decoding the op can tell its value
+             OPAQUE + n, from n = 1 on: any value as a token (tokens.py)
 
 For example, [7, "ab", null] has the codes 7, SHORT + 0x6261 and NULL. This module imports numpy only when an array is used.
 """
@@ -16,6 +17,7 @@ For example, [7, "ab", null] has the codes 7, SHORT + 0x6261 and NULL. This modu
 from __future__ import annotations
 
 import threading
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -115,10 +117,15 @@ class Strings:
     def _intern_escaped(self, buf: NDArray[np.uint8], codes: Codes) -> None:
         """Intern the strings with escapes by their decoded text, since "\\u0061" equals "a"."""
         escaped = (codes >> TAG_SHIFT == SPAN >> TAG_SHIFT).nonzero()[0]
-        begins, lengths = codes[escaped] & (1 << OFFSET_BITS) - 1, codes[escaped] >> OFFSET_BITS & MAX_SPAN_BYTES
-        view = buf.data
-        literals = b",".join([view[begin - 1 : end + 1] for begin, end in zip(begins.tolist(), (begins + lengths).tolist(), strict=True)])
-        codes[escaped] = self._encode_texts([text.encode() for text in msgspec.json.decode(b"[%s]" % literals)])
+        spellings, spans = Strings(), codes[escaped] - ESCAPED
+        spellings.intern(buf, spans)  # so that each spelling is decoded once
+        texts = msgspec.json.decode(b'["%s"]' % b'","'.join(spellings.list_texts()))
+        codes[escaped] = self._encode_texts([text.encode() for text in texts])[spans - STRING]
+
+    def list_texts(self) -> list[bytes]:
+        """Return the texts by number."""
+        text = self.text[: self.bounds[self.count]].tobytes()
+        return [text[begin:end] for begin, end in pairwise(self.bounds[: self.count + 1].tolist())]
 
     def _encode_texts(self, texts: list[bytes]) -> Codes:
         import numpy as np

@@ -32,8 +32,8 @@ from splitbrain.harness.history.arrays.scan import (
 HASH, PAREN, PAREN_END = (ord(c) for c in "#()")
 MAX_DEPTH, MAX_KEYS, MAX_ATOM_BYTES = 60, 256, 300  # MAX_KEYS counts the keys of all open maps together
 CLOSER, ITEMS, FIRST_KEY = range(3)  # the columns of `stack` in `_form_end`
-_IS_TAG_BYTE = np.array([chr(byte).isalnum() or chr(byte) in "_./-" for byte in range(128)] + [False] * 128)
-_IS_ATOM_BYTE = np.array([_IS_TAG_BYTE[byte] or chr(byte) in "*+!?<>=$%&:'" for byte in range(256)])
+IS_TAG_BYTE = np.array([chr(byte).isalnum() or chr(byte) in "_./-" for byte in range(128)] + [False] * 128)
+IS_ATOM_BYTE = np.array([IS_TAG_BYTE[byte] or chr(byte) in "*+!?<>=$%&:'" for byte in range(256)])
 _IS_DELIMITER = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
 
 
@@ -47,7 +47,7 @@ def _word_end(buf, pos, is_allowed):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _is_new_key(buf, begin, end, key_hashes, map_first_key, key_count):  # type: ignore[no-untyped-def]
+def is_new_key(buf, begin, end, key_hashes, map_first_key, key_count):  # type: ignore[no-untyped-def]
     """Return whether buf[begin:end] is an allowed map key that the innermost open map does not have yet.
 
     That map's keys are key_hashes[map_first_key:key_count], and a new key is stored after them. A hash collision only rejects the line,
@@ -79,7 +79,7 @@ def edn_end(buf, pos):  # type: ignore[no-untyped-def]
         return -1
     if buf[pos] == QUOTE:
         return json_string_end(buf, pos)
-    return _word_end(buf, pos, _IS_ATOM_BYTE) if _IS_ATOM_BYTE[buf[pos]] else _form_end(buf, pos)
+    return _word_end(buf, pos, IS_ATOM_BYTE) if IS_ATOM_BYTE[buf[pos]] else _form_end(buf, pos)
 
 
 @njit(cache=True, nogil=True, _nrt=True)
@@ -103,7 +103,7 @@ def _form_end(buf, pos):  # type: ignore[no-untyped-def]
             pos, depth = pos + 1, depth - 1
             key_count = stack[depth, FIRST_KEY]  # forget the keys of the collection that just closed
         elif byte == HASH and pos + 1 < len(buf) and 97 <= (buf[pos + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
-            pos = _word_end(buf, pos + 1, _IS_TAG_BYTE)
+            pos = _word_end(buf, pos + 1, IS_TAG_BYTE)
             continue
         elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(buf, pos + 1, BRACE) >= 0):
             # A vector, list, map or set opens. It is not accepted as a map key.
@@ -114,8 +114,8 @@ def _form_end(buf, pos):  # type: ignore[no-untyped-def]
             pos, depth = pos + (2 if byte == HASH else 1), depth + 1
             continue
         else:
-            pos = json_string_end(buf, pos) if byte == QUOTE else _word_end(buf, pos, _IS_ATOM_BYTE)
-            if pos < 0 or (is_key and not _is_new_key(buf, begin, pos, key_hashes, stack[depth - 1, FIRST_KEY], key_count)):
+            pos = json_string_end(buf, pos) if byte == QUOTE else _word_end(buf, pos, IS_ATOM_BYTE)
+            if pos < 0 or (is_key and not is_new_key(buf, begin, pos, key_hashes, stack[depth - 1, FIRST_KEY], key_count)):
                 return -1
             key_count += is_key
         # A value is complete: it is the whole result, or one more item of the enclosing form.

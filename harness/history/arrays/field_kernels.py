@@ -5,8 +5,8 @@ loop over `field_at` and dispatch on its result. In `{"type": "ok", "latency": 3
 with that of `3`, which `any_value_end` skips. The fields of a line are collected in a bit set: `1 << TYPE | 1 << OTHER`.
 
 Invariant: a name that raw_ops.py interprets but that is not read here, or a known name in another spelling ("Type"), makes the line unusual
-(outside the kernels' grammar), so that the format's pure-Python reader takes the file. The exceptions are skipped here: `final?`, which is
-read when a line is decoded, and the outcome fields, such as `success`, for which reading.py searches the file.
+(outside the kernels' grammar), so that Python reads it. The exceptions are only noted and skipped here: `final?`, which is
+read when a line is decoded, and the outcome fields, such as `success`, unless they may contradict an ok (`hides_outcome`).
 
 `buf` is the file's bytes and `pos` a position in them (see scan.py). The flag `edn` says that the text is EDN instead of JSON.
 """
@@ -38,11 +38,17 @@ from splitbrain.harness.history.arrays.scan import (
     literal_at,
     skip_spaces,
 )
+from splitbrain.harness.history.raw_ops import FIELD_NAMES
 
 INDEX, TIME, PROCESS, TYPE, F, VALUE, ERROR, NODE, EXT, KEY, OTHER = range(11)
 WHOLE_TIME, FLOAT_TIME, FRACTION = 11, 12, 13  # further bits in a line's field set: its time looks like 5, 5.0 or 5.5
-_KNOWN = ["index", "time", "process", "type", "f", "value", "error", "node", "ext", "key", "position", "link", "rebalance-log"]
-_KNOWN += ["seek-to-beginning?"]
+RENUMBERED, TOKENS = 14, 15  # its index is not its position; it has a token that may have other spellings (tokens.py)
+DENIED, ANSWERED = 16, 17  # an outcome field is false; the field `result` is neither null nor true
+FINAL, RESULT = 18, 19  # the codes of the fields in _SKIPPED count from here
+MIN_UNUSUAL_LINES, LINES_PER_UNUSUAL = 64, 8  # a kernel gives up at more unusual lines than the first, plus one in this many
+_SKIPPED = ["final?", "result", "success", "succeeded", "applied"]
+_KNOWN = [*_SKIPPED, *sorted(FIELD_NAMES.difference(_SKIPPED))]
+_SKIPPED_COUNT = len(_SKIPPED)
 _NAMES, _STARTS = as_bytes("".join(_KNOWN)), np.cumsum([0, *map(len, _KNOWN)])  # name i is _NAMES[_STARTS[i] : _STARTS[i + 1]]
 _INDEX, _TIME, _PROCESS, _TYPE, _F, _VALUE, _ERROR, _NODE, _EXT, _KEY = (
     as_bytes(name) for name in ("index", "time", "process", "type", "f", "value", "error", "node", "ext", "key")
@@ -56,8 +62,11 @@ MAX_DEPTH = 60  # nested containers; each takes one bit of an int64
 
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
-def _unknown_name_end(buf, pos):  # type: ignore[no-untyped-def]
-    """Return the position after a field name made of letters, digits and -_./?. Return -1 if it is a known name, ignoring case."""
+def _other_name_at(buf, pos):  # type: ignore[no-untyped-def]
+    """Parse a field name made of letters, digits and -_./?. Return (the position after it, OTHER or the code of a skipped field).
+
+    The position is -1 for any other known name, and for one that is not in lower case.
+    """
     begin = pos
     while pos < len(buf) and _IS_NAME_BYTE[buf[pos]]:
         pos += 1
@@ -69,8 +78,9 @@ def _unknown_name_end(buf, pos):  # type: ignore[no-untyped-def]
                 same = False
                 break
         if same:
-            return -1
-    return pos if pos > begin else -1
+            is_skipped = number < _SKIPPED_COUNT and literal_at(buf, begin, _NAMES[start : start + pos - begin]) >= 0
+            return pos if is_skipped else -1, FINAL + number
+    return pos if pos > begin else -1, OTHER
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -98,7 +108,7 @@ def field_at(buf, pos, edn):  # type: ignore[no-untyped-def]
         field, next_pos = KEY, literal_at(buf, pos, _KEY)
     # The name must end there. Otherwise it is an unknown field, whose name may merely begin like a known one.
     if byte_at(buf, next_pos, BLANK if edn else QUOTE) < 0:
-        field, next_pos = OTHER, _unknown_name_end(buf, pos)
+        next_pos, field = _other_name_at(buf, pos)
     if edn:
         return byte_at(buf, next_pos, BLANK), field
     return skip_spaces(buf, byte_at(buf, skip_spaces(buf, byte_at(buf, next_pos, QUOTE)), COLON)), field
@@ -169,7 +179,7 @@ def is_reversed(kind, process, time, pending_row, newest_at_invoke):  # type: ig
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _scalar_end(buf, pos):  # type: ignore[no-untyped-def]
+def scalar_end(buf, pos):  # type: ignore[no-untyped-def]
     """Return the position after a JSON string, number, null, true or false, or -1."""
     if pos < 0 or pos >= len(buf) or buf[pos] == QUOTE:
         return json_string_end(buf, pos)
@@ -221,7 +231,7 @@ def json_value_end(buf, pos):  # type: ignore[no-untyped-def]
                 continue
             pos += 1
         else:
-            pos = _scalar_end(buf, pos)
+            pos = scalar_end(buf, pos)
         # A value is complete. Close containers until a comma announces the next one.
         while depth > 0:
             pos = skip_spaces(buf, pos)
@@ -251,6 +261,23 @@ def null_at(buf, pos, edn):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
+def classify_outcome(buf, pos, edn, field):  # type: ignore[no-untyped-def]
+    """Return the bit DENIED or ANSWERED if the field whose value is at `pos` is such an outcome field, else 0."""
+    if field < RESULT:
+        return 0
+    if literal_at(buf, pos, _FALSE) >= 0:
+        return 1 << DENIED
+    end = max(null_at(buf, pos, edn), literal_at(buf, pos, _TRUE))
+    return 1 << ANSWERED if field == RESULT and byte_at(buf, end, COMMA) < 0 and byte_at(buf, end, BRACE_END) < 0 else 0
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def hides_outcome(field_bits, kind, has_value):  # type: ignore[no-untyped-def]
+    """Return whether a line is an ok whose real outcome may be in a skipped field, so that the general reader must decide."""
+    return kind == 1 and field_bits & (1 << DENIED if has_value else 1 << DENIED | 1 << ANSWERED) != 0
+
+
+@njit(cache=True, nogil=True, _nrt=False)
 def any_value_end(buf, pos, edn):  # type: ignore[no-untyped-def]
     """Return the position after any JSON or EDN value, or -1."""
     # Fast path for a plain integer.
@@ -273,8 +300,8 @@ def closing_end(buf, pos, edn, fields_start, unknown_count):  # type: ignore[no-
 
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
-def nemesis_line_end(buf, pos):  # type: ignore[no-untyped-def]
-    """Return the position after this line if it contains the word "nemesis" (ignoring case), else -1."""
+def skip_line(buf, pos):  # type: ignore[no-untyped-def]
+    """Return (the position after this line, whether it contains the word "nemesis", ignoring case)."""
     matched_letters, has_word = 0, False
     while pos < len(buf) and buf[pos] != NEWLINE:
         letter = buf[pos] | 32
@@ -283,4 +310,21 @@ def nemesis_line_end(buf, pos):  # type: ignore[no-untyped-def]
         if matched_letters == len(_NEMESIS):
             matched_letters, has_word = 0, True
         pos += 1
-    return min(pos + 1, len(buf)) if has_word else -1
+    return min(pos + 1, len(buf)), has_word
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def are_too_many(unusual_count, line_count, edn):  # type: ignore[no-untyped-def]
+    """Return whether to give up at this many unusual lines. In EDN one is enough, since its front end reads far more."""
+    return unusual_count > (0 if edn else MIN_UNUSUAL_LINES + line_count // LINES_PER_UNUSUAL)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def record_order(order, i, position, field_bits, index, time):  # type: ignore[no-untyped-def]
+    """Set order[i] to what shows a line's place (line_order.py), and return its field bits. `order` is zero at first."""
+    if not field_bits & (1 << INDEX):
+        order[i] = time
+    elif index != position:  # the array is otherwise not touched, so that it takes no memory
+        order[i] = index - position
+        return field_bits | 1 << RENUMBERED
+    return field_bits

@@ -2,7 +2,7 @@
 
 Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops should equal those
 that the general reader (the format's pure-Python reader, which ends in raw_ops.py) gives. Where that cannot be ensured for the nemesis's
-lines, the functions return None and the general reader takes the file. A client's line is decoded by itself; table.py adds what a
+lines, the general reader takes the file. A client's line is decoded by itself; table.py adds what a
 completion inherits from its invocation.
 
 A `clock` says how the lines give order and time; see `detect_clock` in line_order.py.
@@ -34,6 +34,7 @@ from splitbrain.harness.history.raw_ops import (
     has_standard_names,
     is_nemesis,
 )
+from splitbrain.harness.history.route import Declined
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -44,8 +45,11 @@ MIN_LINES_TO_REWRITE = 50  # from this many EDN lines on, rewriting them as JSON
 _DECODE_ERRORS = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
 
 
-def decode_client_ops(lines: Sequence[bytes], positions: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
-    """Decode lines that a kernel has accepted. `positions` are their places in the history."""
+def decode_client_ops(lines: Sequence[bytes], positions: Iterable[int], *, edn: bool, clock: str, is_literal: bool) -> list[Op]:
+    """Decode lines that a kernel has accepted. `positions` are their places. `is_literal` means that only the fields of `Op` count."""
+    if is_literal and clock == OURS and not edn:
+        with suppress(msgspec.ValidationError):  # a node that is a number
+            return list(map(STRICT_DECODER.decode, lines))
     raws = _decode_edn_lines(lines) if edn else map(LOOSE_DECODER.decode, lines)
     return [
         Op(position, _to_nanoseconds(raw, clock), raw.process, raw.type, raw.f, get_keyed_value(raw), raw.error, raw.node, _make_ext(raw))
@@ -94,15 +98,15 @@ def _decode_line(line: bytes, edn: bool) -> RawOp:
     return msgspec.convert(fields, RawOp, strict=False)
 
 
-def convert_nemesis_ops(raws: Sequence[RawOp], positions: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
-    """Return the nemesis's ops by position, or None if the general reader may reject them.
+def convert_nemesis_ops(raws: Sequence[RawOp], positions: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op]:
+    """Return the nemesis's ops by position. Raise Declined if the general reader may reject them.
 
     `ours` means that Splitbrain wrote the file. A completion without a value then does not inherit that of its invocation.
     """
     try:
         ops = convert_raw_ops(Path(), raws, 0)
-    except HistoryError:
-        return None
+    except HistoryError as error:
+        raise Declined("the nemesis's lines are unusual") from error
     for op, raw, position in zip(ops, raws, positions, strict=True):
         op.index, op.time = position, _to_nanoseconds(raw, clock)
         if ours:

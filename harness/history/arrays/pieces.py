@@ -71,13 +71,13 @@ def find_last_line(data: Any) -> tuple[int, int]:
     return data.rfind(b"\n", 0, end) + 1, end
 
 
-def split_into_pieces(data: Any, begin: int, end: int | None = None) -> list[int]:
+def split_into_pieces(data: Any, begin: int, end: int | None = None, *, at_lines: bool = True) -> list[int]:
     """Return the start of each piece, followed by the end. There is at most one piece per core."""
     end = len(data) if end is None else end
     count = max(1, min(count_cores(), (end - begin) // MIN_PIECE_BYTES))
     cut_points = [begin + (end - begin) * number // count for number in range(1, count)]
     # Move each cut to the next line start. The set merges cuts that fall into the same line.
-    return sorted({begin, *(data.find(b"\n", cut, end) + 1 or begin for cut in cut_points), end})
+    return sorted({begin, *((data.find(b"\n", cut, end) + 1 or begin) if at_lines else cut for cut in cut_points), end})
 
 
 def count_lines_per_piece(data: Any, bounds: Sequence[int]) -> list[int]:

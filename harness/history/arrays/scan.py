@@ -26,6 +26,7 @@ from splitbrain.harness.compiled.kernels import njit
 QUOTE, COMMA, MINUS, ZERO, NINE, BACKSLASH, OPEN, CLOSE, BRACE, BRACE_END, NEWLINE = (ord(c) for c in '",-09\\[]{}\n')
 BLANK, COLON, LETTER_U, RETURN = (ord(c) for c in " :u\r")
 ESCAPES = np.frombuffer(b'"\\/bfnrt', np.uint8)  # the characters that may follow a backslash in JSON, besides u
+_HEX_DIGITS = np.array(["0123456789abcdef".find(chr(byte).lower()) for byte in range(256)])
 
 
 def as_bytes(text: str) -> Any:
@@ -122,18 +123,28 @@ def _utf8_character_end(buf, pos):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
+def _code_unit_at(buf, pos):  # type: ignore[no-untyped-def]
+    """Return the number that the four hex digits after `pos` spell, or -1 unless they follow a u."""
+    if pos + 4 >= len(buf) or buf[pos] != LETTER_U:
+        return -1
+    unit = 0
+    for j in range(pos + 1, pos + 5):
+        if _HEX_DIGITS[buf[j]] < 0:
+            return -1
+        unit = 16 * unit + _HEX_DIGITS[buf[j]]
+    return unit
+
+
+@njit(cache=True, nogil=True, _nrt=False, inline="never")
 def _escape_end(buf, pos):  # type: ignore[no-untyped-def]
-    """Return the position after the escape whose backslash is just before `pos`, or -1 if it is invalid or may be a surrogate."""
+    """Return the position after the escape whose backslash is just before `pos`, or -1 if it is invalid."""
     if pos >= len(buf):
         return -1
     if buf[pos] == LETTER_U:
-        if pos + 4 >= len(buf) or (buf[pos + 1] | 32) == 100:  # the first hex digit is d, as in all surrogates
-            return -1
-        # Four hex digits must follow: 0-9, or a-f (97 to 102) in either case.
-        for j in range(pos + 1, pos + 5):
-            if not (ZERO <= buf[j] <= NINE or 97 <= (buf[j] | 32) <= 102):
-                return -1
-        return pos + 5
+        unit = _code_unit_at(buf, pos)
+        if 0xD800 <= unit < 0xE000:  # a surrogate: a high one must be followed by a low one
+            return pos + 11 if unit < 0xDC00 <= _code_unit_at(buf, pos + 6) < 0xE000 and buf[pos + 5] == BACKSLASH else -1
+        return pos + 5 if unit >= 0 else -1
     for letter in ESCAPES:
         if buf[pos] == letter:
             return pos + 1
@@ -187,6 +198,17 @@ def intern_text(buf, begin, end, table, starts, ends, count):  # type: ignore[no
     table[slot] = count
     starts[count], ends[count] = begin, end
     return count
+
+
+@njit(cache=True, nogil=True)
+def grow_text_table(buf, text_count, table, starts, ends):  # type: ignore[no-untyped-def]
+    """Return (table, starts, ends) of twice the capacity, holding the same texts under the same numbers."""
+    size = 2 * len(starts)
+    starts, ends = np.concatenate((starts, starts)), np.concatenate((ends, ends))
+    table = np.full(2 * size, -1, np.int64)
+    for number in range(text_count):
+        intern_text(buf, starts[number], ends[number], table, starts, ends, number)
+    return table, starts, ends
 
 
 @njit(cache=True, nogil=True)

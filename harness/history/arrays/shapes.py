@@ -13,3 +13,5 @@ Whether the k of a PAIR is a key depends on the other ops (keys.py): it may be t
 """
 
 ATOM, PAIR, NESTED, KEYED, KEYED_PAIR, KEYED_OTHER, OTHER = range(7)
+# The forms of a history of registers, as the shapes of a read, a write and a cas: without keys, with tuples, and with named keys.
+UNKEYED, TUPLES, NAMED = (ATOM, ATOM, PAIR), (PAIR, PAIR, NESTED), (KEYED, KEYED, KEYED_PAIR)

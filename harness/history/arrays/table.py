@@ -6,7 +6,8 @@ Simple values are taken apart at once (shapes.py), and any others on request (no
 objects are built only on demand, from the original bytes.
 
 Invariant: the arrays describe the same history that the general reader (the pure-Python reader of the format) would return, and entry i
-describes the op with index i. Nothing is repaired or guessed: if any line is outside the kernel's grammar, there is no table.
+describes the op with index i. Nothing is repaired or guessed: if a client's line is outside the kernel's grammar, there is no table
+until reading.py has rewritten it.
 
     position  line                                         kind  process  shape  key      value
     0         process 3 invokes write {key: a, value: 5}   0     3        KEYED  "a"      5
@@ -18,6 +19,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import cached_property, reduce
 from itertools import accumulate
 from operator import or_
@@ -32,13 +34,14 @@ from splitbrain.harness.core.op import INFO, INVOKE, Op
 from splitbrain.harness.history.arrays import field_kernels as fields
 from splitbrain.harness.history.arrays import shapes
 from splitbrain.harness.history.arrays import table_kernels as kernels
-from splitbrain.harness.history.arrays.codes import NULL, RECENT_SPANS, Strings, number_codes
+from splitbrain.harness.history.arrays.codes import NULL, OPAQUE, RECENT_SPANS, Strings, number_codes
 from splitbrain.harness.history.arrays.line_decoding import OURS, count_error_texts, decode_client_ops
-from splitbrain.harness.history.arrays.line_order import allocate_times, decode_nemesis_lines
+from splitbrain.harness.history.arrays.line_order import DISAGREEING_FIELDS, decode_nemesis_lines
 from splitbrain.harness.history.arrays.nodes import Nodes, parse_nodes
 from splitbrain.harness.history.arrays.outline import KINDS, Mask, Outline
 from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
-from splitbrain.harness.history.raw_ops import STRICT_DECODER
+from splitbrain.harness.history.route import Declined
+from splitbrain.harness.history.values import encode_canonically
 
 Ints = NDArray[np.int64]
 MAX_LINES = (1 << 31) - 1  # so that a position fits into 32 bits
@@ -65,6 +68,7 @@ class Table:
     odd                       the nemesis's ops by position, ascending
     errors                    (position, begin, end in `data`) of each client's error that is not null
     clock                     how the lines give order and time (see `detect_clock`)
+    views, tokens             its views as registers, and in such a view the code of each token by its text (tokens.py)
     """
 
     def __init__(self, data: bytes, line_count: int, edn: bool) -> None:
@@ -80,6 +84,8 @@ class Table:
         self.odd: dict[int, Op] = {}
         self.errors: Ints = np.empty((0, 3), np.int64)
         self.clock = OURS
+        self.views: dict[str, Table] = {}
+        self.tokens: dict[bytes, int] = {}
         self._fields = 0  # the bit set of the fields in the clients' lines
         self._is_literal = False  # whether the lines are exactly what `Op` decodes: nothing is inherited, and other fields are ignored
         self._heirs: Ints = np.empty(0, np.int64)  # the positions of the completions that have their invocation's value
@@ -101,6 +107,24 @@ class Table:
         """For each line that has a value, where that begins in the line."""
         offsets: NDArray[np.int32] = self._value_at
         return offsets
+
+    @property
+    def has_key_field(self) -> bool:
+        """Whether the lines have their key in a field beside the value."""
+        return bool(self._fields >> fields.KEY & 1)
+
+    def encode(self, value: Any) -> int:
+        """Return the code that a value has in the columns; OPAQUE if it has none."""
+        code = self.strings.encode(value)
+        return self.tokens.get(encode_canonically(value), OPAQUE) if code == OPAQUE and self.tokens else code
+
+    def decode(self, code: int) -> Any:
+        """Return the value of a scalar's or a token's code."""
+        return msgspec.json.decode(self._token_texts[code - OPAQUE - 1]) if code > OPAQUE else self.strings.decode(code)
+
+    @cached_property
+    def _token_texts(self) -> list[bytes]:
+        return list(self.tokens)
 
     @property
     def outline(self) -> Outline:
@@ -178,19 +202,17 @@ class Table:
     def _decode_lines(self, positions: Ints) -> list[Op]:
         data = self.data
         lines = [data[begin:end] for begin, end in zip(self.line[positions].tolist(), self.line[positions + 1].tolist(), strict=True)]
-        if self.clock == OURS and not self._is_rewritten:
-            return list(map(STRICT_DECODER.decode, lines))
-        return decode_client_ops(lines, positions.tolist(), edn=self.edn, clock=self.clock)
+        return decode_client_ops(lines, positions.tolist(), edn=self.edn, clock=self.clock, is_literal=not self._is_rewritten)
 
-    @cached_property
+    @property
     def _has_final(self) -> bool:
-        """Whether a line may have Jepsen's field `final?`, which goes into `ext`."""
-        return not self._is_literal and bool(self._fields >> fields.OTHER & 1) and self.data.find(b"final?", 0) >= 0
+        """Whether a client's line has Jepsen's field `final?`, which goes into `ext`."""
+        return not self._is_literal and bool(self._fields >> fields.FINAL & 1)
 
     @property
     def _is_rewritten(self) -> bool:
         """Whether an op's value or ext is not simply the JSON text of that field."""
-        return self.edn or bool(self._fields >> fields.KEY & 1) or self._has_final
+        return self.edn or self.has_key_field or self._has_final
 
     def iter_ops(self, positions: Any) -> Iterator[Op]:
         """Yield the ops at these positions, decoding a batch at a time."""
@@ -203,6 +225,20 @@ class Table:
         both = np.sort(np.concatenate((positions, self._pairing[0][positions])))
         return self.ops(both[(both >= 0) & (np.diff(both, prepend=-1) != 0)])
 
+    def _find_sources(self, positions: Ints, field: str) -> Ints:
+        """Return the lines that have the `value` or `ext` of the ops at these positions."""
+        return (
+            np.where(self._is_heir(positions), self._pairing[0][positions], positions)
+            if field == "value" and len(self._heirs)
+            else positions
+        )
+
+    def locate(self, positions: Ints, field: str) -> Ints:
+        """Return where in `data` the `value` or `ext` of the ops at these positions begins, or -1 if it is absent."""
+        positions = self._find_sources(positions, field)
+        offset = (self._value_at if field == "value" else self._ext_at)[positions]
+        return np.where(offset > 0, self.line[positions] + offset, -1)
+
     def parse(self, positions: Any, field: str = "value") -> Nodes:
         """Return the `value` or `ext` of the ops at these positions as nodes. The nemesis's are MISSING."""
         positions = np.asarray(positions, np.int64)
@@ -212,11 +248,8 @@ class Table:
             bounds = np.fromiter(accumulate((len(text) + 1 for text in texts), initial=0), np.int64)
             nodes = parse_nodes(b" ".join([*texts, b""]), np.where(is_client, bounds[:-1], -1), bounds[1:], self.strings, NULL)
         else:
-            if field == "value" and len(self._heirs):
-                positions = np.where(self._is_heir(positions), self._pairing[0][positions], positions)
-            offset = (self._value_at if field == "value" else self._ext_at)[positions]
-            begins = np.where(offset > 0, self.line[positions] + offset, -1)
-            nodes = parse_nodes(self.data, begins, self.line[positions + 1], self.strings, NULL)
+            begins = self.locate(positions, field)
+            nodes = parse_nodes(self.data, begins, self.line[self._find_sources(positions, field) + 1], self.strings, NULL)
         nodes.cells[~is_client] = 0
         return nodes
 
@@ -245,49 +278,48 @@ class _Piece(NamedTuple):
 
 
 def read_table(data: bytes, begin: int, end: int | None = None, *, ours: bool = False) -> Table | None:
-    """Parse the lines from `begin` to `end`; return None if any is unusual. This takes 2 ns per byte, and 50 to 70 bytes per line.
+    """Return the table of the lines from `begin` to `end`, or None if they have none."""
+    with suppress(Declined):
+        return parse_table(data, begin, len(data) if end is None else end, ours=ours)
+    return None
+
+
+def parse_table(data: bytes, begin: int, end: int, *, ours: bool) -> Table:
+    """Parse the lines from `begin` to `end`; raise Declined if any is unusual. This takes 2 ns per byte, and 50 to 70 bytes per line.
 
     `ours` means that the file has Splitbrain's header.
     """
-    end = len(data) if end is None else end
     if begin >= end:
-        return None
+        raise Declined("it has no lines")
     bounds = split_into_pieces(data, begin, end)
     # Counting lines first tells each thread where its entries begin, so that all can write to the same arrays.
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     if first_lines[-1] > MAX_LINES:
-        return None
+        raise Declined("it has too many lines")
     table = Table(data, first_lines[-1], edn=data[begin : begin + 2] in (b"{:", b"#j"))
     table.line[first_lines] = bounds
-    order_time = allocate_times(data, begin, len(table))
-    results = run_in_threads(
-        lambda n: _parse_piece(table, slice(first_lines[n], first_lines[n + 1]), bounds[n + 1], order_time), len(bounds) - 1
-    )
+    order = np.zeros(len(table))
+    results = run_in_threads(lambda n: _parse_piece(table, slice(*first_lines[n : n + 2]), bounds[n + 1], order), len(bounds) - 1)
     pieces = [piece for piece in results if piece is not None and piece.fields]  # without fields: only the nemesis's lines
     table._fields = seen = reduce(or_, (piece.fields for piece in pieces), 0)
     # The pieces must agree on the fields that are in all lines or none.
     if None in results or not pieces or any((piece.fields ^ seen) & kernels.ALL_OR_NONE_FIELDS for piece in pieces):
-        return None
-    if ours and seen >> fields.KEY & 1:  # under our header, whether that field counts depends on all other lines
-        return None
-    if (decoded := decode_nemesis_lines(data, table.line, table.kind, table.process, order_time, seen, edn=table.edn, ours=ours)) is None:
-        return None
-    table.clock, table.odd = decoded
-    if (
-        not all(isinstance(op.node, str | None) for op in table.odd.values())
-        or len({op.f for op in table.odd.values()}) > kernels.MAX_NAMES
-    ):
-        return None
+        raise Declined(DISAGREEING_FIELDS)
+    if ours and table.has_key_field:  # under our header, whether that field counts depends on all other lines
+        raise Declined("it has both Splitbrain's header and a field named key")
+    table.clock, table.odd = decode_nemesis_lines(data, table.line, table.kind, table.process, order, seen, edn=table.edn, ours=ours)
+    if len({name for op in table.odd.values() for name in (op.f, str(op.node))}) > kernels.MAX_NAMES:
+        raise Declined("the nemesis has too many names of operations and nodes")
     _join_pieces(table, pieces)
     table._is_literal = ours and table.clock == OURS
     if table._has_final and table._ext_at.any():  # a line's own `ext` would hide the `final?` that its completion inherits
-        return None
+        raise Declined("it has both of the fields ext and final?")
     if not table._is_literal:
         _inherit_values(table)
     return table
 
 
-def _parse_piece(table: Table, lines: slice, end: int, order_time: NDArray[np.float64]) -> _Piece | None:
+def _parse_piece(table: Table, lines: slice, end: int, order: NDArray[np.float64]) -> _Piece | None:
     errors, counts = np.empty((lines.stop - lines.start, 3), np.int64), np.zeros(kernels.FIELDS + 1, np.int64)
     starts, ends = np.zeros((2, kernels.MAX_NAMES), np.int64)
     is_f = np.zeros(kernels.MAX_NAMES, np.bool_)
@@ -300,7 +332,7 @@ def _parse_piece(table: Table, lines: slice, end: int, order_time: NDArray[np.fl
         table.line[lines.start : lines.stop + 1],
         errors,
         (np.full(4 * kernels.MAX_NAMES, -1, np.int64), starts, ends, is_f),
-        order_time[lines],
+        order[lines],
         (np.zeros(kernels.SCRATCH_SIZE, np.int64), np.zeros(1), np.zeros(RECENT_SPANS, np.int64)),
         counts,
     ):
@@ -318,7 +350,8 @@ def _join_pieces(table: Table, pieces: list[_Piece]) -> None:
         for column in (table.f, table.node) if renumbered != list(range(len(renumbered))) else ():
             column[piece.lines] = np.array(renumbered, np.int16).take(column[piece.lines])
     for position, op in table.odd.items():
-        table.f[position], table.node[position] = (numbers.setdefault(name, len(numbers)) for name in (op.f, op.node or ""))
+        names = op.f, "" if op.node is None else str(op.node)
+        table.f[position], table.node[position] = (numbers.setdefault(name, len(numbers)) for name in names)
         table._time[position], table.erred[position] = op.time, op.error is not None
     table.names, table.fs = list(numbers), tuple(dict.fromkeys(f for piece in pieces for f in piece.fs))
     table.errors = np.concatenate([piece.errors for piece in pieces])
@@ -331,7 +364,7 @@ def _join_pieces(table: Table, pieces: list[_Piece]) -> None:
 def _inherit_values(table: Table) -> None:
     """Give each info completion whose value is null the value of its invocation, as the general reader does in other tools' files."""
     infos = np.flatnonzero(table.kind == KINDS[INFO])
-    bare_shape = shapes.KEYED if table._fields >> fields.KEY & 1 else shapes.ATOM
+    bare_shape = shapes.KEYED if table.has_key_field else shapes.ATOM
     heirs = infos[(table.shape[infos] == bare_shape) & (table.value[infos] == NULL)]
     if len(heirs):
         partner = table._pairing[0]

@@ -11,14 +11,14 @@ and `pos` a position in them (see scan.py). The flag `edn` says that the text is
 Invariant: every line that is accepted means the same to the general reader (the format's pure-Python reader). A line outside this grammar
 is called unusual:
 
-    line     a map with process, type, f and value, in any order, and optionally index, time, key, error, node, ext and other fields
+    line     a map with process, type and f, in any order, and optionally value, index, time, key, error, node, ext and other fields
     process  an integer that is not negative
     f        lower-case letters, digits, _ and -
     value    in JSON anything; in EDN A, [A A] or [A [A A]], where A is nil, true, false or an integer of at most 18 digits
-    time     a number; key: a scalar; node: null or a string; error: anything; ext: in JSON anything, in EDN nil
+    time     a number; key: a scalar; node: null, an integer or a string; error: anything; ext: in JSON anything, in EDN nil
 
 Index, time and key must be in all lines or in none. JSON may have spaces between tokens. EDN has maps or Jepsen's records, with keywords,
-nil, and spaces in vectors. Any other line that may be the nemesis's gets the process -1 and is left to the caller.
+nil, and spaces in vectors. An unusual line, as the nemesis's are, gets the process -1 and is left to the caller.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.code_kernels import parse_scalar, reuse_span
-from splitbrain.harness.history.arrays.codes import MISSING
+from splitbrain.harness.history.arrays.codes import MISSING, NULL
 from splitbrain.harness.history.arrays.field_kernels import (
     ERROR,
     EXT,
@@ -41,12 +41,16 @@ from splitbrain.harness.history.arrays.field_kernels import (
     VALUE,
     F,
     any_value_end,
+    are_too_many,
+    classify_outcome,
     closing_end,
     field_at,
+    hides_outcome,
     json_value_end,
-    nemesis_line_end,
     null_at,
     opening_end,
+    record_order,
+    skip_line,
     time_at,
     whole_time_at,
 )
@@ -74,15 +78,15 @@ from splitbrain.harness.history.arrays.shapes import ATOM, KEYED, KEYED_OTHER, K
 from splitbrain.harness.history.arrays.shapes import OTHER as OTHER_SHAPE
 
 ALL_OR_NONE_FIELDS = (1 << INDEX) | (1 << TIME) | (1 << KEY)  # in all lines or in none
-REQUIRED_FIELDS = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
-NAMES, ERRORS, SHAPES, FIELDS = range(4)  # indices in `counts`; the last two are bit sets over the clients' lines
+REQUIRED_FIELDS = (1 << PROCESS) | (1 << TYPE) | (1 << F)
+NAMES, ERRORS, UNUSUAL, SHAPES, FIELDS = range(5)  # indices in `counts`; the last two are bit sets over the clients' lines
 MAX_NAMES = 1024  # of ops and nodes together, in one piece
 MAX_LINE_BYTES = 1 << 30
 # The entries of the scratch array for one line. An entry that ends in _AT is a position in `buf`, and for names the next one is the end.
 _INDEX, _PROCESS, _KIND, _TIME, _SHAPE, _FIRST, _SECOND, _THIRD, _KEY, _VALUE_AT, _EXT_AT, _F_AT = range(12)
 _NODE_AT, _ERROR_AT, SCRATCH_SIZE = 13, 15, 17
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
-_KEY_NAME, _VALUE_NAME = as_bytes('"key"'), as_bytes('"value"')
+KEY_NAME, VALUE_NAME = as_bytes('"key"'), as_bytes('"value"')
 HYPHEN, LETTER_A, LETTER_Z, UNDERSCORE = (ord(c) for c in "-az_")
 
 
@@ -113,7 +117,7 @@ def _parse_type(buf, begin, end):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _member_value_at(buf, pos, name):  # type: ignore[no-untyped-def]
+def member_value_at(buf, pos, name):  # type: ignore[no-untyped-def]
     """Return the position of the value if the object member `name` is at `pos`, else -1."""
     return skip_spaces(buf, byte_at(buf, skip_spaces(buf, literal_at(buf, skip_spaces(buf, pos), name)), COLON))
 
@@ -123,7 +127,7 @@ def _parse_value(buf, start, edn, parsed, recent):  # type: ignore[no-untyped-de
     """Parse an op's value: store its shape, and its scalars in the order of the text. Return the position after it, or -1."""
     pos, shape, scalars, member_at = start, ATOM, 1, -1
     if byte_at(buf, pos, BRACE) >= 0 and not edn:
-        pos, shape, scalars = _member_value_at(buf, pos + 1, _KEY_NAME), KEYED, 2
+        pos, shape, scalars = member_value_at(buf, pos + 1, KEY_NAME), KEYED, 2
     elif byte_at(buf, pos, OPEN) >= 0:
         pos, shape, scalars = skip_spaces(buf, pos + 1), PAIR, 2
     count = 0
@@ -135,7 +139,7 @@ def _parse_value(buf, start, edn, parsed, recent):  # type: ignore[no-untyped-de
             break
         pos = skip_spaces(buf, byte_at(buf, pos, BLANK) if edn else byte_at(buf, skip_spaces(buf, pos), COMMA))
         if shape == KEYED:
-            pos = member_at = _member_value_at(buf, pos, _VALUE_NAME)
+            pos = member_at = member_value_at(buf, pos, VALUE_NAME)
         # The second element may be a pair itself.
         if count == 1 and byte_at(buf, pos, OPEN) >= 0:
             pos, shape, scalars = skip_spaces(buf, pos + 1), KEYED_PAIR if shape == KEYED else NESTED, 3
@@ -154,12 +158,13 @@ def _parse_value(buf, start, edn, parsed, recent):  # type: ignore[no-untyped-de
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_optional_field(buf, pos, edn, field, parsed):  # type: ignore[no-untyped-def]
     """Skip an error, node, ext or unknown field, and store where it is unless it is null. Return the position after it, or -1."""
-    end = null_at(buf, pos, edn) if field != OTHER else -1
+    end = null_at(buf, pos, edn) if field < OTHER else -1
     if end >= 0 or (edn and field == EXT):
         return end
     if field == NODE:
-        end = plain_string_end(buf, pos) if edn else json_string_end(buf, pos)
-        parsed[_NODE_AT], parsed[_NODE_AT + 1] = pos + 1, end - 1
+        quotes = byte_at(buf, pos, QUOTE) >= 0
+        end = integer_at(buf, pos)[0] if not quotes else plain_string_end(buf, pos) if edn else json_string_end(buf, pos)
+        parsed[_NODE_AT], parsed[_NODE_AT + 1] = pos + quotes, end - quotes
         return end
     end = any_value_end(buf, pos, edn)
     if field == EXT:
@@ -178,6 +183,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, recent):  # type: ignore[no-un
     field_bits = unknown_count = 0
     # The scratch array is reused, so clear the optional fields of the previous line.
     parsed[_EXT_AT] = parsed[_NODE_AT] = parsed[_NODE_AT + 1] = parsed[_ERROR_AT] = 0
+    parsed[_VALUE_AT], parsed[_SHAPE], parsed[_FIRST] = pos, ATOM, NULL
     fields_start = opening_end(buf, pos, edn)
     # At the top of the loop, `pos` is at the byte before a field: the opening brace or the separator.
     pos = fields_start - 1
@@ -212,6 +218,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, recent):  # type: ignore[no-un
         elif field == KEY:
             pos, parsed[_KEY] = parse_scalar(buf, -1 if edn else pos, edn)
         else:
+            field_bits |= classify_outcome(buf, pos, edn, field)
             pos = _parse_optional_field(buf, pos, edn, field, parsed)
             unknown_count += field == OTHER
         # After the field's value, either the map closes or a separator follows.
@@ -241,17 +248,17 @@ def _store_value(parsed, has_key_field, i, shape, key, value, second):  # type: 
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def parse_lines(buf, edn, first_position, columns, line_start, errors, names, order_time, scratch, counts):  # type: ignore[no-untyped-def]
-    """Parse one piece (a range of lines) into the columns. Return whether all lines are in the grammar.
+def parse_lines(buf, edn, first_position, columns, line_start, errors, names, order, scratch, counts):  # type: ignore[no-untyped-def]
+    """Parse one piece (a range of lines) into the columns. Return False if it gave up.
 
     first_position  the position in the history of the piece's first line
     columns         the piece's slices of the columns of `Table`, filled with zeros
     line_start      gets the start of each line in `buf`; the caller sets the first
     errors          gets (position in the history, start, end) of each error
     names           (table, starts, ends) of `intern_text` for the names of ops and nodes, and a flag for each name that an op has
-    order_time      gets the times as floats, unless it is empty
+    order           zeros; see `record_order`
     scratch         (SCRATCH_SIZE integers, one float, the cache of `reuse_span`)
-    counts          zeros; gets the totals at NAMES and ERRORS, and the bit sets at SHAPES and FIELDS
+    counts          zeros; gets the totals at NAMES, ERRORS and UNUSUAL, and the bit sets at SHAPES and FIELDS
     """
     kind, process, time, f, node, erred, shape, key, value, second, value_at, ext_at = columns
     name_table, name_starts, name_ends, is_f = names
@@ -259,19 +266,17 @@ def parse_lines(buf, edn, first_position, columns, line_start, errors, names, or
     for i in range(len(kind)):
         begin, earlier_fields = line_start[i], counts[FIELDS]
         end, field_bits = _parse_line(buf, begin, edn, parsed, line_time, recent)
-        if end < 0:
-            # The line is outside the grammar. If it may be the nemesis's, mark it with process -1 for the caller to decode.
-            end = nemesis_line_end(buf, begin)
-            if end < 0:
+        has_value = parsed[_SHAPE] != ATOM or parsed[_FIRST] != NULL
+        if end < 0 or field_bits & REQUIRED_FIELDS != REQUIRED_FIELDS or hides_outcome(field_bits, parsed[_KIND], has_value):
+            end, is_nemesis = skip_line(buf, begin)
+            counts[UNUSUAL] += not is_nemesis
+            if are_too_many(counts[UNUSUAL], i, edn):
                 return False
             process[i], shape[i], key[i], value[i], line_start[i + 1] = -1, OTHER_SHAPE, MISSING, MISSING, end
             continue
-        # A client's line must have the required fields, agree with earlier lines on the optional ones, and have its
-        # position as its index.
+        # A client's line must agree with earlier lines on the optional fields.
         if (
-            field_bits & REQUIRED_FIELDS != REQUIRED_FIELDS
-            or (earlier_fields and (field_bits ^ earlier_fields) & ALL_OR_NONE_FIELDS)
-            or (field_bits & (1 << INDEX) and parsed[_INDEX] != first_position + i)
+            (earlier_fields and (field_bits ^ earlier_fields) & ALL_OR_NONE_FIELDS)
             or counts[NAMES] + 2 > MAX_NAMES
             or end - begin > MAX_LINE_BYTES
         ):
@@ -283,8 +288,7 @@ def parse_lines(buf, edn, first_position, columns, line_start, errors, names, or
         counts[NAMES] += node[i] == counts[NAMES]
         is_f[f[i]] = True
         _store_value(parsed, field_bits & (1 << KEY), i, shape, key, value, second)
-        if len(order_time):
-            order_time[i] = line_time[0]
+        field_bits = record_order(order, i, first_position + i, field_bits, parsed[_INDEX], line_time[0])
         if parsed[_EXT_AT]:
             ext_at[i] = parsed[_EXT_AT] - begin
         if parsed[_ERROR_AT]:

@@ -16,6 +16,8 @@ here.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Hashable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -26,7 +28,8 @@ from splitbrain.harness.history.arrays.columns import NULL, STRING, TXN_PATTERN
 from splitbrain.harness.history.arrays.line_decoding import OURS, count_error_texts, decode_client_ops
 from splitbrain.harness.history.arrays.line_order import decode_nemesis_lines
 from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES
-from splitbrain.harness.history.raw_ops import STRICT_DECODER
+from splitbrain.harness.history.route import Declined
+from splitbrain.harness.history.values import to_hashable
 
 if TYPE_CHECKING:
     import numpy as np
@@ -52,12 +55,13 @@ class TxnColumns(NamedTuple):
         first, size    the range of its micro-ops. For a fail, or an info without a value, they are the invocation's, with null reads
     Per micro-op:
         f, key         0 "r", 1 "append", 2 "w"; the number of its key
-        value          for an append, a write or a register read: the integer, STRING + the number of a string, or NULL
+        value          for an append, a write or a register read: the integer, NULL, or STRING + the number of any other value
         start, length  for a list read: its range in `elements`. The length is -1 for null, and -2 for a value that is not a list
     Others:
         errors         (line, begin, end in `data`) of each client error that is not null
         odd            the nemesis's ops by line
-        key_texts      (starts, ends) in `data` of the keys, by number; `string_texts` likewise for string values
+        key_texts      (starts, ends) in `data` of the keys, by number; `string_texts` likewise for values that are not integers
+        heirs          the line of each info that has its invocation's value -> the line of that invocation
         clock          how the lines give order and time (`detect_clock`)
     """
 
@@ -82,6 +86,7 @@ class TxnColumns(NamedTuple):
     elements: Ints
     key_texts: tuple[Ints, Ints]
     string_texts: tuple[Ints, Ints]
+    heirs: dict[int, int]
     clock: str = OURS
 
     def ops(self, positions: Ints) -> list[Op]:
@@ -92,27 +97,26 @@ class TxnColumns(NamedTuple):
             for position, begin, end in zip(positions.tolist(), begins, ends, strict=True)
             if position not in self.odd
         }
-        is_own_json = self.clock == OURS and not self.edn
-        ops = (
-            map(STRICT_DECODER.decode, lines.values())
-            if is_own_json
-            else decode_client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
-        )
+        is_literal = not any(b"final?" in line for line in lines.values())
+        ops = decode_client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock, is_literal=is_literal)
         decoded_ops = dict(zip(lines, ops, strict=True))
+        if heirs := [op for op in ops if op.index in self.heirs]:
+            import numpy as np
+
+            for op, invocation in zip(heirs, self.ops(np.array([self.heirs[op.index] for op in heirs])), strict=True):
+                op.value = invocation.value
         return [decoded_ops[position] if position in decoded_ops else self.odd[position] for position in positions.tolist()]
 
-    def key_name(self, number: int) -> int | str:
-        """Return the key with this number."""
-        name: int | str = msgspec.json.decode(self.data[self.key_texts[0][number] : self.key_texts[1][number]])
-        return name
+    def key_name(self, number: int) -> Hashable:
+        """Return the key with this number, as `to_hashable` does."""
+        return to_hashable(msgspec.json.decode(self.data[self.key_texts[0][number] : self.key_texts[1][number]]))
 
-    def element(self, value: int) -> int | str | None:
-        """Decode an entry of `value` or `elements` to the value in the history."""
+    def element(self, value: int) -> Hashable:
+        """Decode an entry of `value` or `elements` to None, or else as `to_hashable` does."""
         if value < STRING:
             return None if value == NULL else int(value)
         begins, ends = self.string_texts
-        name: str = msgspec.json.decode(self.data[begins[value - STRING] : ends[value - STRING]])
-        return name
+        return to_hashable(msgspec.json.decode(self.data[begins[value - STRING] : ends[value - STRING]]))
 
     def error_texts(self) -> Counter[tuple[str, str]]:
         """Count the clients' completions by (type, error text)."""
@@ -120,57 +124,64 @@ class TxnColumns(NamedTuple):
 
 
 def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bool, ours: bool) -> TxnColumns | None:
-    """Parse the lines from `begin` to `end` into columns; return None if anything is unusual.
+    """Return the columns of the lines from `begin` to `end`, or None if they have none."""
+    if has_txns(data, begin) and use_kernels():
+        with suppress(Declined):
+            return parse_txn_columns(data, begin, len(data) if end is None else end, edn=edn, ours=ours)
+    return None
+
+
+def has_txns(data: bytes, begin: int) -> bool:
+    """Return whether one of the first lines has micro-ops."""
+    return TXN_PATTERN.search(data, begin, begin + SAMPLE_BYTES) is not None
+
+
+def parse_txn_columns(data: bytes, begin: int, end: int, *, edn: bool, ours: bool) -> TxnColumns:
+    """Parse the lines from `begin` to `end` into columns; raise Declined if anything is unusual.
 
     `ours` means that the file has Splitbrain's header, in which case an info without a value stays without one. This takes 2 ns per byte,
     and 25 bytes of memory per micro-op.
     """
-    end = len(data) if end is None else end
-    if TXN_PATTERN.search(data, begin, begin + SAMPLE_BYTES) is None:
-        return None
-    if not use_kernels():
-        return None
     import numpy as np
 
     from splitbrain.harness.history.arrays.txn_kernels import completions_match
     from splitbrain.harness.history.arrays.txn_pieces import parse_txn_pieces
 
     parsed = parse_txn_pieces(data, begin, end, edn)
-    if parsed is None:
-        return None
     kind, process, line_first_mop, line_mop_count = parsed[:4]
-    # In another tool's file, the general reader fills in the missing value of an info (kind 3) from its invocation. That is not done here,
-    # so such a file is left to it.
-    if not ours and ((kind == 3) & (line_mop_count < 0) & (process >= 0)).any():
-        return None
-    if (decoded := decode_nemesis_lines(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
-        return None
-    clock, nemesis_ops = decoded
+    clock, nemesis_ops = decode_nemesis_lines(data, parsed.line, kind, process, parsed.order, parsed.fields, edn=edn, ours=ours)
     paired = _pair_lines(kind, process, line_mop_count)
     if paired is None:
-        return None
+        raise Declined("its invocations and completions do not pair up")
     invoke_line, ret, completion_line, outcome, source_line = paired
     f, key, value, start, length = parsed.mops
     if not completions_match(invoke_line, completion_line, outcome, line_first_mop, line_mop_count, f, key, value, length):
-        return None
+        raise Declined("a completion does not repeat the micro-ops of its invocation")
+    # In another tool's file, an info (kind 3) without a value inherits that of its invocation.
+    heirs = np.flatnonzero((outcome == 3) & (completion_line >= 0) & (source_line == invoke_line) & (not ours))
     # A transaction without a usable completion keeps its invocation's micro-ops, whose reads observed nothing.
-    _clear_reads(np.flatnonzero(source_line == invoke_line), line_first_mop[invoke_line], line_mop_count[invoke_line], f, value, length)
+    ranges = line_first_mop[invoke_line], line_mop_count[invoke_line]
+    if _clear_reads(heirs, *ranges, f, value, length):
+        raise Declined("an info inherits the results of reads from its invocation")
+    _clear_reads(np.flatnonzero(source_line == invoke_line), *ranges, f, value, length)
     return TxnColumns(
         data, edn, kind, process, parsed.line, parsed.errors, nemesis_ops, invoke_line, ret, completion_line, outcome,
         line_first_mop[source_line], line_mop_count[source_line], f, key, value, start, length, parsed.elements, parsed.key_texts,
-        parsed.string_texts, clock,
+        parsed.string_texts, dict(zip(completion_line[heirs].tolist(), invoke_line[heirs].tolist(), strict=True)), clock,
     )  # fmt: skip
 
 
-def _clear_reads(txns: Ints, txn_first_mop: Ints, txn_size: Ints, f: NDArray[np.int8], value: Ints, length: NDArray[np.int32]) -> None:
-    """Set the reads of these transactions to null, since values in the reads of an invocation were never observed."""
+def _clear_reads(txns: Ints, txn_first_mop: Ints, txn_size: Ints, f: NDArray[np.int8], value: Ints, length: NDArray[np.int32]) -> bool:
+    """Set the reads of these transactions to null, since those of an invocation observed nothing. Return whether any had a value."""
     import numpy as np
 
     begin, sizes = txn_first_mop[txns], txn_size[txns]
     # Concatenate the ranges: begin [10, 20] and sizes [2, 1] give [10, 11, 20].
     mops = np.repeat(begin - (np.cumsum(sizes) - sizes), sizes) + np.arange(sizes.sum())
     reads = mops[f[mops] == 0]
+    had_values = bool((length[reads] != -1).any())
     value[reads], length[reads] = NULL, -1
+    return had_values
 
 
 def _pair_lines(kind: NDArray[np.int8], process: Ints, line_mop_count: Ints) -> tuple[Any, ...] | None:
@@ -191,12 +202,3 @@ def _pair_lines(kind: NDArray[np.int8], process: Ints, line_mop_count: Ints) -> 
     columns[3] = np.empty(invocation_count, np.int8)
     txn_count = pair_txn_lines(kind, dense_process, line_mop_count, np.full(dense_process.max() + 1, -1, np.int64), *columns, NEVER)
     return tuple(columns) if txn_count == invocation_count else None
-
-
-def compile_kernels() -> TxnColumns:
-    """Compile this module's kernels by reading a small history, and return its columns."""
-    line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"txn","value":[["%s",1,%s],["r",1,%s]]}\n'
-    ops = [("invoke", "append", 1, "null"), ("ok", "append", 1, [1])]
-    columns = read_txn_columns("".join(line % (i, *op) for i, op in enumerate(ops)).encode(), 0, edn=False, ours=False)
-    assert columns is not None, "the small history must be regular"
-    return columns

@@ -11,14 +11,14 @@ so it overwrites them instead of being stored too.
 
 Every line that is accepted must mean the same to the general (pure-Python) reader, so the grammar is narrow:
 
-    line      a map with process, type, f "txn" and value, and optionally index and time (in all lines or none), any error,
-              node S, any ext (in EDN only nil) and other fields; each once, in any order
+    line      a map with process, type and f "txn", and optionally value, index and time (in all lines or none), any error,
+              a node that is an integer or S, any ext (in EDN only nil) and other fields; each once, in any order
     value     null, or a list of micro-ops [append K V], [w K V-or-null], [r K V-or-null-or-list-of-V]
-    K, V      an integer of at most 18 digits, or S: a string of printable ASCII without quotes and backslashes
+    K, V      an integer of at most 18 digits; S: a string of printable ASCII without quotes and backslashes; in JSON anything but null
 
-JSON may have spaces between tokens; EDN has keywords as Elle and Jepsen write it. Any other line that may be the nemesis's gets the process
+JSON may have spaces between tokens; EDN has keywords as Elle and Jepsen write it. Any other line, such as the nemesis's, gets the process
 -1 and is left to the caller. `buf` is the file's bytes and `pos` a position in them (see scan.py). A text table holds interned keys or
-strings (`intern_text`). A negative code is UNUSUAL or TABLE_FULL. `parse_txn_lines` describes the arrays that the kernels pass around.
+values (`intern_text`). A negative code is UNUSUAL or TABLE_FULL. `parse_txn_lines` describes the arrays that the kernels pass around.
 """
 
 from __future__ import annotations
@@ -28,22 +28,30 @@ import numpy as np
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.columns import NULL, STRING
 from splitbrain.harness.history.arrays.field_kernels import (
+    DOT,
     ERROR,
     INDEX,
     KEY,
+    LETTER_E,
     NODE,
     OTHER,
     PROCESS,
     TIME,
+    TOKENS,
     TYPE,
     VALUE,
     F,
     any_value_end,
+    are_too_many,
+    classify_outcome,
     closing_end,
     field_at,
-    nemesis_line_end,
+    hides_outcome,
+    json_value_end,
     null_at,
     opening_end,
+    record_order,
+    skip_line,
     time_at,
 )
 from splitbrain.harness.history.arrays.scan import (
@@ -56,6 +64,7 @@ from splitbrain.harness.history.arrays.scan import (
     QUOTE,
     as_bytes,
     byte_at,
+    grow_text_table,
     integer_at,
     intern_text,
     literal_at,
@@ -66,12 +75,12 @@ from splitbrain.harness.history.arrays.scan import (
 UNUSUAL, TABLE_FULL = -1, -2  # returned instead of a position: not in the grammar; a text table must grow
 READ, APPEND, WRITE = 0, 1, 2
 NULL_LENGTH, SCALAR = -1, -2  # in the column `length`: the value is null; it is not a list
-MOPS, ELEMENTS, KEYS, STRINGS, ERRORS, FIELDS = range(6)  # indices in `counts`
+MOPS, ELEMENTS, KEYS, STRINGS, ERRORS, SKIPPED, FIELDS = range(7)  # indices in `counts`
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
 _TXN, _APPEND = as_bytes("txn"), as_bytes("append")
 TEXT, TEXT_END, LENGTH = range(3)  # the columns of `longest`: start and end in `buf`, and number of elements
 CALL_SLOTS = 4096  # for pending invocations, by process; a collision only keeps an invocation's micro-ops in memory
-REQUIRED_FIELDS = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
+REQUIRED_FIELDS = (1 << PROCESS) | (1 << TYPE) | (1 << F)
 ALL_OR_NONE_FIELDS = (1 << INDEX) | (1 << TIME)  # in all lines or in none
 
 
@@ -84,15 +93,24 @@ def _word_end(buf, pos, edn, word):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _parse_scalar(buf, pos, counts, table, starts, ends):  # type: ignore[no-untyped-def]
-    """Parse an integer, or intern a string. Return (the position after it or a negative code, the encoded value)."""
-    if pos < 0 or pos >= len(buf):
-        return -1, 0
-    if buf[pos] != QUOTE:
-        return integer_at(buf, pos)
+def _token_end(buf, pos, edn, counts):  # type: ignore[no-untyped-def]
+    """Return (the position after a key or value or -1, its value if it is an integer and else STRING)."""
+    end, number = integer_at(buf, pos)
+    if 0 <= end < len(buf) and buf[end] != DOT and (buf[end] | 32) != LETTER_E:
+        return end, number
     end = plain_string_end(buf, pos)
-    if end < 0:
-        return -1, 0
+    if end < 0 and not edn and 0 <= pos < len(buf) and buf[pos] != 110:  # n
+        end = json_value_end(buf, pos)
+        counts[FIELDS] |= 1 << TOKENS
+    return end, STRING
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _parse_scalar(buf, pos, edn, counts, table, starts, ends):  # type: ignore[no-untyped-def]
+    """Parse an integer, or intern any other value. Return (the position after it or a negative code, the encoded value)."""
+    end, number = _token_end(buf, pos, edn, counts)
+    if end < 0 or number != STRING:
+        return end, number
     if counts[STRINGS] >= len(starts):
         return TABLE_FULL, 0
     number = intern_text(buf, pos, end, table, starts, ends, counts[STRINGS])
@@ -108,8 +126,8 @@ def _parse_elements(buf, pos, separator, counts, elements, strings):  # type: ig
     while True:
         if separator != BLANK:  # not in EDN, where `_parse_list` counts each space as a separator
             pos = skip_spaces(buf, pos)
-        all_integers = all_integers and pos < len(buf) and buf[pos] != QUOTE
-        pos, value = _parse_scalar(buf, pos, counts, *strings)
+        pos, value = _parse_scalar(buf, pos, separator == BLANK, counts, *strings)
+        all_integers = all_integers and value < STRING
         if separator != BLANK:
             pos = skip_spaces(buf, pos)
         if pos < 0 or pos >= len(buf) or counts[ELEMENTS] >= len(elements):
@@ -196,7 +214,7 @@ def _parse_micro_op(buf, pos, edn, counts, mops, keys, strings, elements):  # ty
     begin = pos = _skip_separator(buf, pos, edn)
     if pos < 0 or pos >= len(buf):
         return -1
-    pos = plain_string_end(buf, pos) if buf[pos] == QUOTE else integer_at(buf, pos)[0]
+    pos = _token_end(buf, pos, edn, counts)[0]
     end, pos = pos, _skip_separator(buf, pos, edn)
     if pos < 0 or pos >= len(buf):
         return -1
@@ -205,7 +223,7 @@ def _parse_micro_op(buf, pos, edn, counts, mops, keys, strings, elements):  # ty
     key_number = intern_text(buf, begin, end, table, starts, ends, counts[KEYS])
     if key_number == counts[KEYS]:
         counts[KEYS] += 1
-    # The value: a list (reads only), null (not for appends), or else an integer or string.
+    # The value: a list (reads only), null (not for appends), or else any other.
     mop_f[mop], key[mop], value[mop], start[mop], length[mop] = f, key_number, NULL, 0, NULL_LENGTH
     if buf[pos] == OPEN and f == READ:
         pos, start[mop], length[mop] = _parse_list(buf, pos + 1, separator, counts, elements, longest[key_number], strings)
@@ -213,7 +231,7 @@ def _parse_micro_op(buf, pos, edn, counts, mops, keys, strings, elements):  # ty
         pos = null_at(buf, pos, edn)
     else:
         length[mop] = SCALAR
-        pos, value[mop] = _parse_scalar(buf, pos, counts, *strings)
+        pos, value[mop] = _parse_scalar(buf, pos, edn, counts, *strings)
     counts[MOPS] += 1
     return pos
 
@@ -266,7 +284,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
         1  process    3  their number (-1: null)    6     bit set of the line's fields
     """
     field_bits = unknown_count = 0
-    parsed[5] = 0
+    parsed[2], parsed[3], parsed[5] = counts[MOPS], -1, 0
     fields_start = opening_end(buf, pos, edn)
     # At the top of the loop, `pos` is at the byte before a field: the opening brace or the separator.
     pos = fields_start - 1
@@ -290,21 +308,21 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
         elif field == F:
             pos = _word_end(buf, pos, edn, _TXN)
         elif field == VALUE:
-            parsed[2], parsed[3] = counts[MOPS], -1
             if buf[pos] == OPEN:
                 pos = _parse_micro_ops(buf, pos + 1, edn, counts, mops, keys, strings, elements)
                 parsed[3] = counts[MOPS] - parsed[2]
             else:
                 pos = null_at(buf, pos, edn)
-        elif field == OTHER:
-            pos, unknown_count = any_value_end(buf, pos, edn), unknown_count + 1
+        elif field >= OTHER:
+            field_bits |= classify_outcome(buf, pos, edn, field)
+            pos, unknown_count = any_value_end(buf, pos, edn), unknown_count + (field == OTHER)
         elif field == KEY:
             return -1
         else:
-            # Error, node or ext. All may be null; a node may be a plain string, and an error or, in JSON, an ext any value.
+            # Error, node or ext. All may be null; a node may be a plain string or an integer, and an error or, in JSON, an ext any value.
             next_pos = null_at(buf, pos, edn)
             if next_pos < 0 and field == NODE:
-                next_pos = plain_string_end(buf, pos)
+                next_pos = max(plain_string_end(buf, pos), integer_at(buf, pos)[0])
             elif next_pos < 0 and (field == ERROR or not edn):
                 next_pos = any_value_end(buf, pos, edn)
                 if field == ERROR:
@@ -316,22 +334,12 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
         pos = pos if edn else skip_spaces(buf, pos)
         if byte_at(buf, pos, BRACE_END) >= 0:
             parsed[6] = field_bits
-            return closing_end(buf, pos, edn, fields_start, unknown_count) if field_bits & REQUIRED_FIELDS == REQUIRED_FIELDS else -1
+            is_usual = field_bits & REQUIRED_FIELDS == REQUIRED_FIELDS and not hides_outcome(field_bits, parsed[0], parsed[3] >= 0)
+            return closing_end(buf, pos, edn, fields_start, unknown_count) if is_usual else -1
         if byte_at(buf, pos, COMMA) < 0 or (edn and byte_at(buf, pos + 1, BLANK) < 0):
             return -1
         pos += edn  # skip the space after EDN's comma
     return -1
-
-
-@njit(cache=True, nogil=True)
-def _grow_text_table(buf, text_count, table, starts, ends):  # type: ignore[no-untyped-def]
-    """Return (table, starts, ends) of twice the capacity, holding the same texts under the same numbers."""
-    size = 2 * len(starts)
-    starts, ends = np.concatenate((starts, starts)), np.concatenate((ends, ends))
-    table = np.full(2 * size, -1, np.int64)
-    for number in range(text_count):
-        intern_text(buf, starts[number], ends[number], table, starts, ends, number)
-    return table, starts, ends
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -376,7 +384,7 @@ def _replace_call(i, pending_lines, kind, process, line_first_mop, line_mop_coun
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pending_lines, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
     """Parse lines from i on. Return (the next line to parse, why it stopped: UNUSUAL, TABLE_FULL, or 0 at the end)."""
-    kind, process, line_first_mop, line_mop_count, line_start, time = columns
+    kind, process, line_first_mop, line_mop_count, line_start, order = columns
     while i < len(kind):
         mops_before = counts[MOPS]
         next_pos = _parse_line(buf, line_start[i], edn, parsed, line_time, counts, mops, keys, strings, elements)
@@ -384,29 +392,21 @@ def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pe
             counts[MOPS] = mops_before  # undo the partly parsed line
             if next_pos == TABLE_FULL:
                 return i, TABLE_FULL
-            # The line is outside the grammar. If it may be the nemesis's, mark it with process -1 for the caller to decode.
-            next_pos = nemesis_line_end(buf, line_start[i])
-            if next_pos < 0:
+            next_pos, is_nemesis = skip_line(buf, line_start[i])
+            counts[SKIPPED] += not is_nemesis
+            if are_too_many(counts[SKIPPED], i, edn):
                 return i, UNUSUAL
             kind[i], process[i], line_first_mop[i], line_mop_count[i] = 0, -1, mops_before, 0
-        # An index must equal the line's position, and index and time must be in all lines or in none.
-        elif (parsed[6] & (1 << INDEX) and parsed[7] != first_line + i) or (
-            counts[FIELDS] and (parsed[6] ^ counts[FIELDS]) & ALL_OR_NONE_FIELDS
-        ):
+        elif counts[FIELDS] & REQUIRED_FIELDS and (parsed[6] ^ counts[FIELDS]) & ALL_OR_NONE_FIELDS:
             return i, UNUSUAL
         else:
-            counts[FIELDS] |= parsed[6]
-            if len(time):
-                time[i] = line_time[0]
+            counts[FIELDS] |= record_order(order, i, first_line + i, parsed[6], parsed[7], line_time[0])
             kind[i], process[i], line_first_mop[i], line_mop_count[i] = parsed[0], parsed[1], parsed[2], parsed[3]
             if parsed[5]:
                 error_count = counts[ERRORS]
                 errors[error_count, 0], errors[error_count, 1], errors[error_count, 2], counts[ERRORS] = (
-                    first_line + i,
-                    parsed[4],
-                    parsed[5],
-                    error_count + 1,
-                )
+                    first_line + i, parsed[4], parsed[5], error_count + 1,
+                )  # fmt: skip
             _replace_call(i, pending_lines, kind, process, line_first_mop, line_mop_count, counts, mops)
         i += 1
         line_start[i] = next_pos
@@ -417,24 +417,21 @@ def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pe
 def parse_txn_lines(buf, edn, first_line, first_element, columns, errors, counts, mops, elements, capacity):  # type: ignore[no-untyped-def]
     """Parse one piece (a range of lines).
 
-    Return (whether all lines are in the grammar, starts and ends in `buf` of the keys, starts and ends of the strings).
+    Return (False if it gave up, starts and ends in `buf` of the keys, starts and ends of the strings).
 
     first_line     the position of the piece's first line in the whole history
     first_element  where the piece's `elements` begin in the array of all pieces
-    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), time (unless empty)
+    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), order (`record_order`)
     errors         gets (line, start, end) of each error
-    counts         zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS and ERRORS, and the bit set of FIELDS
+    counts         zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS, ERRORS and SKIPPED, and the bit set of FIELDS
     mops           per micro-op: f, key, value, start, length, as in TxnColumns
     elements       gets the elements of lists
     capacity       the initial capacity of the text tables, a power of two
     """
     # Two tables for `intern_text`: (table, starts, ends). `keys` also has each key's longest list.
     keys = (
-        np.full(2 * capacity, -1, np.int64),
-        np.empty(capacity, np.int64),
-        np.empty(capacity, np.int64),
-        np.zeros((capacity, 3), np.int64),
-    )
+        np.full(2 * capacity, -1, np.int64), np.empty(capacity, np.int64), np.empty(capacity, np.int64), np.zeros((capacity, 3), np.int64),
+    )  # fmt: skip
     strings = (np.full(2 * capacity, -1, np.int64), np.empty(capacity, np.int64), np.empty(capacity, np.int64))
     parsed, line_time, pending_lines = np.zeros(8, np.int64), np.zeros(1, np.float64), np.full(CALL_SLOTS, -1, np.int64)
     i = np.int64(0)
@@ -446,10 +443,10 @@ def parse_txn_lines(buf, edn, first_line, first_element, columns, errors, counts
         if stop_reason != TABLE_FULL:
             break
         if counts[KEYS] >= len(keys[1]):
-            table, starts, ends = _grow_text_table(buf, counts[KEYS], keys[0], keys[1], keys[2])
+            table, starts, ends = grow_text_table(buf, counts[KEYS], keys[0], keys[1], keys[2])
             keys = (table, starts, ends, np.concatenate((keys[3], np.zeros_like(keys[3]))))
         else:
-            strings = _grow_text_table(buf, counts[STRINGS], strings[0], strings[1], strings[2])
+            strings = grow_text_table(buf, counts[STRINGS], strings[0], strings[1], strings[2])
     # Store each key's longest list, and point the reads that are its prefixes at it.
     longest, longest_first_element = keys[3], np.empty(counts[KEYS], np.int64)
     for k in range(counts[KEYS]):

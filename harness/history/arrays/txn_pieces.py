@@ -18,8 +18,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.harness.compiled.parallel import run_in_threads
 from splitbrain.harness.history.arrays.columns import STRING
-from splitbrain.harness.history.arrays.line_order import allocate_times
+from splitbrain.harness.history.arrays.line_order import DISAGREEING_FIELDS
 from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, release_tail, reserve_array, split_into_pieces
+from splitbrain.harness.history.route import Declined
+from splitbrain.harness.history.values import normalize_spellings
 
 if TYPE_CHECKING:
     import numpy as np
@@ -33,7 +35,7 @@ class ParsedTxns(NamedTuple):
 
     first, held  per line: its first micro-op, and their number (-1 for null)
     fields       the bit set of the fields in all clients' lines
-    time         per line, if the lines have no index; otherwise empty
+    order        per line: what shows its place (line_order.py)
     """
 
     kind: NDArray[np.int8]
@@ -47,7 +49,7 @@ class ParsedTxns(NamedTuple):
     key_texts: tuple[Ints, Ints]
     string_texts: tuple[Ints, Ints]
     fields: int
-    time: NDArray[np.float64]
+    order: NDArray[np.float64]
 
 
 class _Piece(NamedTuple):
@@ -62,25 +64,16 @@ class _Piece(NamedTuple):
     fields: int
 
 
-def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns | None:
-    """Parse all lines from `begin` to `end`. Return None if one is unusual, or if the pieces disagree on having index and time."""
+def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns:
+    """Parse all lines from `begin` to `end`. Raise Declined if many are unusual, or if the pieces disagree on having index and time."""
     import numpy as np
 
-    from splitbrain.harness.history.arrays.txn_kernels import (
-        ALL_OR_NONE_FIELDS,
-        ELEMENTS,
-        ERRORS,
-        FIELDS,
-        KEYS,
-        MOPS,
-        STRINGS,
-        parse_txn_lines,
-    )
+    from splitbrain.harness.history.arrays.txn_kernels import ELEMENTS, ERRORS, FIELDS, KEYS, MOPS, STRINGS, parse_txn_lines
 
     bounds = split_into_pieces(data, begin, end)
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     line_count, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
-    kind, time = np.empty(line_count, np.int8), allocate_times(data, begin, line_count)
+    kind, order = np.empty(line_count, np.int8), np.zeros(line_count)
     process, line_first_mop, line_mop_count, line = (np.empty(line_count + extra, np.int64) for extra in (0, 0, 0, 1))
     mops, elements = (
         tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")),
@@ -101,7 +94,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
             line_first_mop[line_range],
             line_mop_count[line_range],
             line[line_range.start : line_range.stop + 1],
-            time[line_range],
+            order[line_range],
         )
         # This piece's worst-case shares of the arrays. They cannot overlap those of other pieces.
         piece_arrays = tuple(column[piece_begin // 8 : piece_end // 8] for column in mops), elements[piece_begin // 2 : piece_end // 2]
@@ -113,15 +106,22 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
         keys, strings = (spans[0][: counts[KEYS]], spans[1][: counts[KEYS]]), (spans[2][: counts[STRINGS]], spans[3][: counts[STRINGS]])
         return _Piece(line_range, *used_ranges, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if in_grammar else None
 
-    pieces = [piece for piece in run_in_threads(parse_piece, len(bounds) - 1) if piece is not None]
-    # A piece without fields has only lines of the nemesis, and so cannot disagree.
-    if len(pieces) < len(bounds) - 1 or len({piece.fields & ALL_OR_NONE_FIELDS for piece in pieces if piece.fields}) != 1:
-        return None
-    errors, fields = np.concatenate([piece.errors for piece in pieces]), reduce(or_, (piece.fields for piece in pieces))
-    return ParsedTxns(
-        kind, process, line_first_mop, line_mop_count, line, errors, *_merge_pieces(data, pieces, line_first_mop, mops, elements), fields,
-        time,
-    )  # fmt: skip
+    results = run_in_threads(parse_piece, len(bounds) - 1)
+    pieces, fields = _check_pieces(results)
+    mops, elements, keys, strings = _merge_pieces(data, pieces, line_first_mop, mops, elements)
+    errors = np.concatenate([piece.errors for piece in pieces])
+    return ParsedTxns(kind, process, line_first_mop, line_mop_count, line, errors, mops, elements, keys, strings, fields, order)
+
+
+def _check_pieces(results: list[_Piece | None]) -> tuple[list[_Piece], int]:
+    """Return the pieces, and the bit set of the fields in all of them. Raise Declined unless all were parsed and agree."""
+    from splitbrain.harness.history.arrays.txn_kernels import ALL_OR_NONE_FIELDS, REQUIRED_FIELDS
+
+    pieces = [piece for piece in results if piece is not None]
+    # A piece without the required fields has only skipped lines, and so cannot disagree.
+    if len(pieces) < len(results) or len({piece.fields & ALL_OR_NONE_FIELDS for piece in pieces if piece.fields & REQUIRED_FIELDS}) != 1:
+        raise Declined(DISAGREEING_FIELDS)
+    return pieces, reduce(or_, (piece.fields for piece in pieces))
 
 
 def _merge_pieces(
@@ -130,6 +130,7 @@ def _merge_pieces(
     """Renumber keys and strings globally and close the gaps between micro-ops. Return (mops, elements, key texts, string texts)."""
     import numpy as np
 
+    from splitbrain.harness.history.arrays.field_kernels import TOKENS
     from splitbrain.harness.history.arrays.scan import merge_interned_texts
 
     text = np.frombuffer(data, np.uint8)
@@ -143,12 +144,36 @@ def _merge_pieces(
         line_first_mop[piece.lines] += mop_count  # these were relative to the piece
         # Strings are stored as STRING + the piece's own number, both in values and in list elements.
         for values in (value, elements[piece.elements]) if len(string_numbers) else ():
-            string_indexes = np.flatnonzero(values >= STRING)
-            values[string_indexes] = string_numbers[values[string_indexes] - STRING] + STRING
+            _renumber(values, string_numbers, STRING)
         # Move the piece's micro-ops down to follow the previous piece's. After the last piece, free the rest.
         for column in mops:
             column[mop_count : mop_count + len(key)] = column[piece.mops]
             if piece is pieces[-1]:
                 release_tail(column, int(mop_count + len(key)))
         mop_count += len(key)
-    return tuple(column[:mop_count] for column in mops), elements[: pieces[-1].elements.stop], keys, strings
+    mops = tuple(column[:mop_count] for column in mops)
+    if any(piece.fields >> TOKENS & 1 for piece in pieces):
+        keys = _merge_spellings(data, keys, [mops[1]], 0)
+        strings = _merge_spellings(data, strings, [mops[2], *(elements[piece.elements] for piece in pieces)], STRING)
+    return mops, elements[: pieces[-1].elements.stop], keys, strings
+
+
+def _merge_spellings(data: bytes, texts: tuple[Ints, Ints], columns: list[Any], base: int) -> tuple[Ints, Ints]:
+    """Give texts that spell the same value one number, in columns that hold `base` + a text's number. Return the texts that remain."""
+    import numpy as np
+
+    spellings = normalize_spellings([data[begin:end] for begin, end in zip(texts[0].tolist(), texts[1].tolist(), strict=True)])
+    distinct: dict[bytes, int] = {}
+    numbers = np.array([distinct.setdefault(spelling, len(distinct)) for spelling in spellings], np.int64)
+    if len(distinct) == len(numbers):
+        return texts
+    for column in columns:
+        _renumber(column, numbers, base)
+    firsts = np.unique(numbers, return_index=True)[1]
+    return texts[0][firsts], texts[1][firsts]
+
+
+def _renumber(column: Any, numbers: Ints, base: int) -> None:
+    """Replace each entry `base` + n by `base` + numbers[n]."""
+    chosen = (column >= base).nonzero()[0]
+    column[chosen] = numbers[column[chosen] - base] + base

@@ -8,7 +8,7 @@ Python.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from json import loads
 from pathlib import Path
 from typing import Any
@@ -16,17 +16,22 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn import EdnError
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.raw_ops import FIELD_NAMES, RawOp, convert_raw_ops, drop_truncated_number, parse_python_value
+from splitbrain.harness.history.raw_ops import FIELD_NAMES, RawOp, convert_raw_ops, drop_truncated_number, list_fields, parse_python_value
+from splitbrain.harness.history.route import Declined, attempt
 
+MIN_ARRAY_BYTES = 600_000  # for smaller files the general reader is faster than loading the kernels
 _DELIMITERS = (",", ";", "\t")
 _MAX_HEADER_ROW = 20  # maximum number of rows up to the header
 _NULL_WORDS = frozenset({"", "null", "nil", "none", "nan", "n/a"})
 _TEXT_COLUMNS = frozenset({"type", "time", "process", "index", "f", "node"})
 _NUMBER_COLUMNS = frozenset({"index", "process", "key", "value"})
 _BOOLEANS: dict[str, bool] = {"true": True, "false": False}
+# Outside strings: a no-break space, or a call such as np.int64(1). EDN would take either for a name.
+_NOT_EDN = re.compile(r'"(?:[^"\\]|\\.)*"|([^\S \t\r\n]|\w\()')
 _ROUNDED = re.compile(r"-?\d([.,]\d+)?E\+\d+")
 # Integers as a spreadsheet formats them, with thousands separators or a trailing ,00. Keyed by the table's decimal separator.
 _FORMATTED_INTEGER = {
@@ -60,14 +65,89 @@ def _normalize_name(cell: str) -> str:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, with one operation per row. An incomplete last row is dropped with a note."""
-    text = data.decode()
+    with attempt():
+        require_kernels(len(data), MIN_ARRAY_BYTES)
+        return read_translated(path, _translate_rows(data, *_detect_dialect(path, data.decode())), "CSV")
+    return read_every_op(path, data)
+
+
+def _detect_dialect(path: Path, text: str) -> tuple[int, str, re.Pattern[str]]:
+    """Return (the index of the header line, the delimiter, the pattern of formatted integers)."""
     header = _find_header(text[: 1 << 16].split("\n"))
     if header is None:
         raise HistoryError(f"{path} has no header row", way_out="add a header row: index,time,process,type,f,value")
-    header_index, delimiter = header
     # Semicolons between cells suggest a decimal comma, unless some cell clearly has a decimal point.
-    integer_pattern = _FORMATTED_INTEGER["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
-    import csv  # imported here and below, since this module is loaded for every EDN file
+    return *header, _FORMATTED_INTEGER["," if header[1] == ";" and not _HAS_POINT.search(text) else "."]
+
+
+def _translate_rows(data: bytes, header_index: int, delimiter: str, integer_pattern: re.Pattern[str]) -> Any:
+    """Return the rows as JSON lines: the front end (arrays/front_end.py) for CSV."""
+    import numpy as np
+
+    from splitbrain.harness.history.arrays import csv_kernels as kernels
+    from splitbrain.harness.history.arrays.front_end import Output, encode_line, translate_text
+
+    row, begin = list[str](), 0
+    while data.count(b"\n", 0, begin) <= header_index or not any(map(str.strip, row)):
+        row, begin = _read_row(data, begin, len(data), delimiter)
+    names = list(map(_normalize_name, row))
+    if any(names.count(name) > 1 for name in FIELD_NAMES):
+        raise Declined("two columns have the same name")
+    kind_by_name = dict.fromkeys(FIELD_NAMES, kernels.VALUE) | dict.fromkeys(_TEXT_COLUMNS, kernels.TEXT)
+    kind_by_name |= {"index": kernels.INTEGER, "process": kernels.INTEGER, "time": kernels.TIME, "key": kernels.KEY}
+    labels = [f',"{name}":'.encode() if name in FIELD_NAMES else b"" for name in names]
+    kinds = np.array([kind_by_name.get(name, kernels.IGNORED) for name in names], np.int64)
+    columns, growth = (kinds, np.frombuffer(b"".join(labels), np.uint8), np.cumsum([0, *map(len, labels)])), max(map(len, labels)) // 2 + 3
+
+    def translate_piece(pos: int, end: int, output: Output) -> None:
+        text, cell = np.frombuffer(data, np.uint8)[:end], np.empty(end - pos, np.uint8)
+        while pos < end:
+            pos, output.size = kernels.rewrite_csv_as_json(text, pos, ord(delimiter), columns, cell, output.array, output.size)
+            row, pos = _read_row(data, pos, end, delimiter) if pos < end else ([], end)
+            if any(map(str.strip, row)):
+                fields = _convert_row(names, row, integer_pattern)
+                if data[pos - 1 : pos] != b"\n" and (len(row) < len(names) or (type(fields.get("value")) is int and data[-1:].isdigit())):
+                    raise Declined("its last row may be incomplete")
+                output.append(encode_line(fields), growth * (end - pos))
+
+    return translate_text(data, begin, len(data), re.compile(b"\n"), growth, translate_piece)
+
+
+def _read_row(data: bytes, pos: int, end: int, delimiter: str) -> tuple[list[str], int]:
+    """Return the cells of the row at `pos`, and the position after it."""
+    import csv
+
+    def iter_lines() -> Iterator[str]:
+        nonlocal pos
+        while pos < end:
+            begin, pos = pos, data.find(b"\n", pos, end) + 1 or end
+            yield data[begin:pos].decode()
+
+    try:
+        return next(csv.reader(iter_lines(), delimiter=delimiter, strict=True)), pos
+    except (csv.Error, StopIteration) as error:
+        raise Declined("it has a row that is invalid or very long") from error
+
+
+def _convert_row(names: Sequence[str], row: Sequence[str], integer_pattern: re.Pattern[str]) -> dict[str, Any]:
+    """Return the fields of a row that the kernel left out."""
+    try:
+        raw = _parse_row({name: cell.strip() for name, cell in zip(names, row, strict=False) if name in FIELD_NAMES}, integer_pattern)
+    except (ValueError, msgspec.ValidationError) as error:
+        raise Declined("it has a row that is not an operation") from error
+    if isinstance(raw.time, str):
+        if not re.fullmatch(r"\d{1,30}(\.\d+)?", raw.time, re.ASCII):  # what any other notation means depends on all rows
+            raise Declined("its times are not plain numbers")
+        raw.time = float(raw.time) if "." in raw.time else int(raw.time)
+    raw.process = int(raw.process) if re.fullmatch(r"\d{1,18}", raw.process or "", re.ASCII) else raw.process
+    return list_fields(raw)
+
+
+def read_every_op(path: Path, data: bytes) -> History:
+    """Return the history as objects, without columns."""
+    text = data.decode()
+    header_index, delimiter, integer_pattern = _detect_dialect(path, text)
+    import csv  # imported here, since this module is loaded for every EDN file
     import io
 
     csv.field_size_limit(1 << 30)
@@ -160,6 +240,8 @@ def _parse_cell(cell: str) -> Any:
 
 
 def _parse_edn(cell: str) -> Any:
+    if any(match[1] for match in _NOT_EDN.finditer(cell)):
+        raise ValueError
     try:
         (value,) = parse_edn_values(cell.encode())
     except EdnError as error:

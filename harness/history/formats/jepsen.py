@@ -21,3 +21,10 @@ def read(path: Path, data: bytes) -> History:
     from splitbrain.harness.history.jepsen.jepsen_run import read as read_run
 
     return read_run(path, data)
+
+
+def read_every_op(path: Path, data: bytes) -> History:
+    """Return the history as objects, without columns."""
+    from splitbrain.harness.history.jepsen.jepsen_run import read as read_run
+
+    return read_run(path, data, arrays=False)

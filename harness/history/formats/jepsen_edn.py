@@ -1,7 +1,7 @@
 """EDN as Jepsen, Knossos and Elle write it: one map per line, or one vector of maps.
 
-Most published histories are EDN. The fastest reader that accepts the file is used: arrays, then translation to JSON lines, which msgspec
-decodes, and last the full parser (edn.py).
+Most published histories are EDN. The fastest reader that accepts the file is used: arrays, directly or after translation to JSON
+lines; then that translation decoded by msgspec; and last the full parser (edn.py).
 """
 
 from __future__ import annotations
@@ -19,16 +19,32 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES as LARGE_COLUMNS
-from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
+from splitbrain.harness.history.arrays.edn_lines import read_edn_lines, translate_edn
 from splitbrain.harness.history.arrays.line_decoding import RECORD_PREFIX
-from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, find_last_line
-from splitbrain.harness.history.arrays.reading import read_arrays
-from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines, find_last_line
+from splitbrain.harness.history.arrays.reading import read_arrays, read_translated, require_kernels
+from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES, has_txns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
-from splitbrain.harness.history.raw_ops import LOOSE_DECODER, STRICT_DECODER, convert_raw_ops, has_extra_fields, needs_no_filling, to_raw_op
+from splitbrain.harness.history.jepsen.keyword_strings import (
+    VALUE_FIELDS,
+    find_ambiguous_strings,
+    is_client_op,
+    list_strings,
+    quote_strings,
+    split_words,
+)
+from splitbrain.harness.history.raw_ops import (
+    LOOSE_DECODER,
+    STRICT_DECODER,
+    convert_raw_ops,
+    has_extra_fields,
+    has_other_spellings,
+    needs_no_filling,
+    to_raw_op,
+)
+from splitbrain.harness.history.route import Declined, attempt
 
 HEADER = b"; splitbrain "
 NEWLINE = b"\n"
@@ -85,18 +101,24 @@ def _find_complete_end(data: bytes) -> int:
 
 def read_large(path: Path, data: bytes) -> History | None:
     """Return the history with columns, or None if it is small or an array reader does not accept it. `data` is bytes or a memory map."""
-    if len(data) < MIN_TXN_COLUMN_BYTES or (data[:2] != b"{:" and data[: len(RECORD_PREFIX)] != RECORD_PREFIX):
+    if data[: len(HEADER)] == HEADER:
         return None
 
     def read_all_ops() -> Sequence[Op]:
         return _read_general(path, normalize_text(path, data[:])).ops
 
-    complete_end = _find_complete_end(data)
-    end = min(complete_end, find_last_line(data)[1])
-    history = read_arrays(data, 0, end, read_all_ops, {}, LARGE_COLUMNS, edn=True, ours=False)
-    if history is not None and complete_end < len(data):
-        history.notes.append(_TRUNCATED_NOTE.format(len(history) + 1))
-    return history
+    with attempt():
+        require_kernels(len(data), MIN_TXN_COLUMN_BYTES if has_txns(data, 0) else LARGE_COLUMNS)
+        end, history = _find_complete_end(data), None
+        # The array readers take the simplest lines as they are, which saves the translation.
+        if data[:2] == b"{:" or data[: len(RECORD_PREFIX)] == RECORD_PREFIX:
+            with suppress(Declined):
+                history = read_arrays(data, 0, min(end, find_last_line(data)[1]), read_all_ops, {}, LARGE_COLUMNS, edn=True, ours=False)
+        history = history or read_translated(path, translate_edn(data, end), "EDN")
+        if end < len(data):
+            history.notes.append(_TRUNCATED_NOTE.format(count_lines(data, 0)))
+        return history
+    return None
 
 
 def _parse_ops(path: Path, data: bytes) -> History:
@@ -104,7 +126,7 @@ def _parse_ops(path: Path, data: bytes) -> History:
     check_fits_as_objects(path, data)
     # Three ways, fastest first: rewrite as JSON in Python, rewrite as JSON with a kernel, or run the full parser.
     rewritten = rewrite_as_json(data) if data[:2] == b"{:" and len(data) < MAX_PYTHON_REWRITE_BYTES else None
-    if rewritten is not None:
+    if rewritten is not None and not has_other_spellings(rewritten):
         try:
             ops: list[Op] = STRICT_DECODER.decode_lines(rewritten)
             if not has_extra_fields(rewritten) and needs_no_filling(ops, False):
@@ -115,15 +137,16 @@ def _parse_ops(path: Path, data: bytes) -> History:
             return History(convert_raw_ops(path, LOOSE_DECODER.decode_lines(rewritten), 0))
         except (msgspec.DecodeError, UnicodeDecodeError):
             pass  # not as simple as it looked: use the parser
-    if data[:2] == b"{:" and len(data) >= MIN_TXN_COLUMN_BYTES and (raws := read_edn_lines(data)) is not None:
+    if len(data) >= MIN_TXN_COLUMN_BYTES and (raws := read_edn_lines(data)) is not None:
         return History(convert_raw_ops(path, raws, 0))
     notes: list[str] = []
     items = _parse_items(path, data, notes)
-    # Some strings equal keywords. Parse again with those quoted, and take only the keys and values from that.
-    if (quoted := quote_ambiguous_strings(data)) is not data:
-        for item, quoted_item in zip(items, _parse_items(path, quoted, []), strict=True):
-            if isinstance(item, dict):
-                item.update({name: quoted_item[name] for name in ("key", "value") if name in quoted_item})
+    # Some strings may equal keywords. Parse again to see which do, then with those quoted, and take only the keys and values from that.
+    candidates = find_ambiguous_strings(list_strings(data), data)
+    if candidates and (ambiguous := candidates & set.intersection(*split_words(_parse_items(path, quote_strings(data), [])))):
+        for item, quoted_item in zip(items, _parse_items(path, quote_strings(data, ambiguous), []), strict=True):
+            if is_client_op(item):
+                item.update({name: quoted_item[name] for name in VALUE_FIELDS if name in quoted_item})
     raws = []
     for i, item in enumerate(items):
         if not isinstance(item, dict):

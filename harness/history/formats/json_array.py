@@ -14,8 +14,12 @@ import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES
+from splitbrain.harness.history.arrays.pieces import find_last_line
+from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, is_truncated_json, to_raw_op
+from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, has_other_spellings, is_truncated_json, to_raw_op
+from splitbrain.harness.history.route import Declined, attempt
 
 _ARRAY = msgspec.json.Decoder(list[RawOp], strict=False)
 _LAST_COMMA = re.compile(rb",\s*\]\s*\Z")
@@ -29,9 +33,28 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history. If the array is truncated, return its complete operations, with a note."""
+    return read_large(path, data) or read_every_op(path, data)
+
+
+def read_large(path: Path, data: bytes) -> History | None:
+    """Return the history with columns, or None if it is small or an array reader does not accept it. `data` is bytes or a memory map."""
+    with attempt():
+        require_kernels(len(data), MIN_COLUMN_BYTES)
+        from splitbrain.harness.history.arrays.json_values import IN_ARRAY, translate_objects
+
+        opening, end = re.match(rb"[ \t\r\n]*\[", data), find_last_line(data)[1] - 1
+        if opening is None or data[end : end + 1] != b"]":
+            raise Declined("it is not a whole array")
+        return read_translated(path, translate_objects(data, opening.end(), end, IN_ARRAY), "array")
+    return None
+
+
+def read_every_op(path: Path, data: bytes) -> History:
+    """Return the history as objects, without columns."""
     check_fits_as_objects(path, data)
-    with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
-        return History(convert_raw_ops(path, _ARRAY.decode(data), 0))
+    if not has_other_spellings(data):
+        with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
+            return History(convert_raw_ops(path, _ARRAY.decode(data), 0))
     notes: list[str] = []
     data = _LAST_COMMA.sub(b"]", data)
     raws = []

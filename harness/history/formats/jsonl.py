@@ -19,8 +19,8 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES
-from splitbrain.harness.history.arrays.pieces import find_last_line
-from splitbrain.harness.history.arrays.reading import read_arrays
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines, find_last_line
+from splitbrain.harness.history.arrays.reading import SMALL, read_arrays, read_translated, require_kernels
 from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES as LARGE_TXNS
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.raw_ops import (
@@ -29,16 +29,20 @@ from splitbrain.harness.history.raw_ops import (
     RawOp,
     convert_raw_ops,
     has_extra_fields,
-    has_standard_names,
+    has_other_spellings,
     is_truncated_json,
     needs_no_filling,
     parse_python_value,
     to_raw_op,
 )
+from splitbrain.harness.history.route import Declined, attempt
 
 MIN_LONG_RUN_BYTES = 16_000_000  # a shorter run is checked in a second anyway
 _OBJECT = json.JSONDecoder()
 _BLANK = re.compile(rb"\s*")
+_OPENS_ALONE = re.compile(rb"\s*\{[ \r]*\n")  # the first object spans several lines
+_WRAPPER = re.compile(rb'\{[ \t\r\n]*"(?!type"|splitbrain")\w+" *:[ \t\r\n]*\[')  # {"history": [...]}
+_WRAPPER_END = re.compile(rb"\}[ \t\r\n]*\][ \t\r\n]*\}\s*\Z")
 _SEPARATOR = re.compile(r"[\s,]*")
 
 
@@ -49,11 +53,7 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history. If it is large and an array reader accepts all its lines, it has columns and its ops are decoded on demand."""
-    if len(data) >= min(MIN_COLUMN_BYTES, LARGE_TXNS):
-        history = read_large(path, data)
-        if history is not None:
-            return history
-    return _read_lines(path, data)
+    return read_large(path, data) or _read_lines(path, data)
 
 
 def read_every_op(path: Path, data: bytes) -> History:
@@ -63,14 +63,38 @@ def read_every_op(path: Path, data: bytes) -> History:
 
 def read_large(path: Path, data: bytes) -> History | None:
     """Return the history with columns, or None if no array reader accepts it. `data` is bytes or a memory map."""
+    with attempt():
+        if len(data) < min(MIN_COLUMN_BYTES, LARGE_TXNS):
+            raise Declined(SMALL)
+        if (opening := _WRAPPER.match(data)) and (closing := _WRAPPER_END.search(data, max(opening.end(), len(data) - SAMPLE_BYTES))):
+            require_kernels(len(data), MIN_COLUMN_BYTES)
+            from splitbrain.harness.history.arrays.json_values import IN_ARRAY, translate_objects
+
+            return read_translated(path, translate_objects(data, opening.end(), closing.start() + 1, IN_ARRAY), "array")
+        if (is_printed := _OPENS_ALONE.match(data) is not None) or (b'"splitbrain"' not in data[:SAMPLE_BYTES] and _is_loose(data)):
+            require_kernels(len(data), MIN_COLUMN_BYTES)
+            from splitbrain.harness.history.arrays.json_values import ON_LINES, PRINTED, translate_objects
+
+            return read_translated(path, translate_objects(data, 0, len(data), PRINTED if is_printed else ON_LINES), "objects")
+        return _read_as_arrays(path, data)
+    return None
+
+
+def _is_loose(data: bytes) -> bool:
+    """Return whether too many of the first lines have a tab, or a comma or blank line after them, to leave each to Python."""
+    head = data[:SAMPLE_BYTES].replace(b"\r", b"")
+    return 16 * sum(map(head.count, (b"\t", b",\n", b"\n\n"))) > head.count(b"\n")
+
+
+def _read_as_arrays(path: Path, data: bytes) -> History:
     header: dict[str, Any] = {}
     begin = 0
     if b'"splitbrain"' in data[:40]:
         begin = data.find(b"\n") + 1
         try:
             header = msgspec.json.decode(data[:begin], type=dict[str, Any])
-        except msgspec.DecodeError:
-            return None
+        except msgspec.DecodeError as error:
+            raise Declined("its header is damaged") from error
 
     def read_all_ops() -> Sequence[Op]:
         return _read_lines(path, normalize_text(path, data[:])).ops
@@ -87,15 +111,15 @@ def read_large(path: Path, data: bytes) -> History | None:
     # file, and both readers must agree.
     end, ours = last_line_start if truncated else end, bool(header) and not truncated
     history = read_arrays(data, begin, end, read_all_ops, header, MIN_COLUMN_BYTES, edn=False, ours=ours)
-    if history is not None and "run" in header:
+    if "run" in header:
         if len(data) >= MIN_LONG_RUN_BYTES and history.table is None:
             from splitbrain.harness.history.arrays.table import read_table
 
             history.table = read_table(data, begin, end, ours=ours)  # the checkers of a run's faults need its outline
         elif len(data) < MIN_LONG_RUN_BYTES and history.txns is None:
             history.ops = read_all_ops()  # once, instead of in each of a run's checkers
-    if history is not None and truncated:
-        history.notes.append(f"the last line ({len(history) + 1 + bool(header)}) is incomplete and was dropped")
+    if truncated:
+        history.notes.append(f"the last line ({count_lines(data, 0)}) is incomplete and was dropped")
     return history
 
 
@@ -117,7 +141,7 @@ def _read_lines(path: Path, data: bytes) -> History:
     try:
         # Fast path for our own files, and others with the same fields. Slicing a memoryview copies nothing.
         ops: list[Op] = STRICT_DECODER.decode_lines(memoryview(data)[body_start:])
-        if (header or not has_extra_fields(data)) and needs_no_filling(ops, bool(header)):
+        if (header or not (has_extra_fields(data) or has_other_spellings(data))) and needs_no_filling(ops, bool(header)):
             return History(ops, header, notes)
     except (msgspec.DecodeError, UnicodeDecodeError):
         pass
@@ -134,13 +158,13 @@ def _decode_lines(path: Path, data: bytes, lines_before: int, ours: bool, notes:
     raws = []
     last_index = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
     first_line = next((line for line in lines if line.strip()), b"")
-    # The first line selects the decoder: Python dicts, JSON with standard field names, or JSON with other spellings.
+    # Python dicts, JSON with other spellings of the field names, or JSON with the standard ones.
     decode = (
         _decode_python
         if first_line.lstrip().startswith(b"{'")
-        else LOOSE_DECODER.decode
-        if _has_standard_names(first_line)
         else _decode_any_spelling
+        if has_other_spellings(data)
+        else LOOSE_DECODER.decode
     )
     for i, line in enumerate(lines):
         line = line.rstrip(b" \t\r,")  # trailing commas of lines taken from an array
@@ -158,13 +182,6 @@ def _decode_lines(path: Path, data: bytes, lines_before: int, ours: bool, notes:
             hint = 'each line is a JSON object with "type", "f", "value", "process"; or name the format: --format edn'
             raise HistoryError(message, way_out=hint) from error
     return raws
-
-
-def _has_standard_names(line: bytes) -> bool:
-    try:
-        return has_standard_names(msgspec.json.decode(line.rstrip(b" \t\r,"), type=dict[str, msgspec.Raw]))
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        return True
 
 
 def _decode_any_spelling(line: bytes) -> RawOp:

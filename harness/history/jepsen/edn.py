@@ -28,6 +28,7 @@ TOKEN = re.compile(
     re.S,
 )
 _CLOSES = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
+_CONSTANTS = {b"nil": None, b"null": None, b"true": True, b"false": False}  # null is JSON's, and nobody means it as a symbol
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f", '"': '"', "\\": "\\"}
 _ESCAPED = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.S)
 _CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r", "backspace": "\b", "formfeed": "\f"}
@@ -61,11 +62,11 @@ def parse_forms(data: bytes) -> list[tuple[int, Any]]:
     return [(start, value) for start, _, value in iter_forms(data)]
 
 
-def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
-    """Yield (begin, end, value) for each top-level form. Raise EdnError at the first position that is not EDN."""
+def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterator[tuple[int, int, Any]]:
+    """Yield (begin, end, value) for each top-level form in data[position:end]. Raise EdnError at the first position that is not EDN."""
     stack: list[_OpenForm] = []
-    position, discard_depths, namespace = 0, list[int](), ""
-    while (match := TOKEN.match(data, position)) is not None:
+    end, discard_depths, namespace = len(data) if end is None else end, list[int](), ""
+    while (match := TOKEN.match(data, position, end)) is not None:
         start, position, kind = position, match.end(), match.lastgroup
         # Whitespace and comments match no group. Tags are ignored, so a tagged value reads as the value itself.
         if kind is None or kind == "tag":
@@ -87,6 +88,8 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
         if kind == "close":
             if not stack or _CLOSES[stack[-1].opener] != text:
                 raise EdnError(f"an unmatched {text.decode()}", start)
+            if namespace or len(stack) in discard_depths:  # it would otherwise apply to a form of a later operation
+                raise EdnError(f"a #_, ^ or #: with nothing after it but {text.decode()}", start)
             opener, start, items, _ = stack.pop()
             value: Any = make_map(items, start) if opener == b"{" else make_set(items) if opener == b"#{" else items
         else:
@@ -101,7 +104,7 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
         else:
             yield start, position, value
     # No token matches here. At a quote inside a form, that means a string without an end, so the text is truncated.
-    if position < len(data):
+    if position < end:
         raise EdnError("invalid EDN syntax", position, stack[0].start if stack and data[position] == ord('"') else -1)
     if stack:
         raise EdnError(f"a {stack[-1].opener.decode()} that is never closed", stack[-1].start, stack[0].start)
@@ -175,8 +178,8 @@ def parse_atom(kind: str, text: bytes, start: int) -> Any:
             return _parse_character(text[1:].decode())
         if text.startswith(b":"):
             return text[1:].decode()
-        if text in (b"nil", b"true", b"false"):
-            return {b"nil": None, b"true": True, b"false": False}[text]
+        if text in _CONSTANTS:
+            return _CONSTANTS[text]
         return _parse_number(text, start) if text[:1] in b"+-0123456789" else text.decode()
     except UnicodeDecodeError as error:
         raise EdnError("text that is not UTF-8", start) from error

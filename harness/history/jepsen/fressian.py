@@ -154,14 +154,16 @@ class FressianReader:
         """Read the parts of a tagged object and construct it."""
         if tag == OP:
             op = dict(zip(OP_FIELDS, self.read_objects(len(OP_FIELDS)), strict=True))
-            return op | (self.read() or {})
+            if not isinstance(others := self.read() or {}, dict):
+                raise FressianError(f"byte {self.at}: the other fields of an operation are not a map")
+            return op | others
         if isinstance(tag, str) and tag.endswith("[]"):
             return self.read_objects(self.read_count())
         values = self.read_objects(parts)
-        constructor = _CONSTRUCTORS.get(tag) if isinstance(tag, str) else None
+        constructor = CONSTRUCTORS.get(tag) if isinstance(tag, str) else None
         try:
             return constructor(*values) if constructor is not None else values
-        except (TypeError, ValueError, OverflowError, OSError, ZeroDivisionError) as error:
+        except (TypeError, AttributeError, ValueError, OverflowError, OSError, ZeroDivisionError) as error:
             raise FressianError(f"byte {self.at}: not a valid {tag}: {error}") from error
 
 
@@ -178,7 +180,7 @@ def _make_ratio(numerator: int, denominator: int) -> Any:
     return ratio.numerator if ratio.denominator == 1 else str(ratio)
 
 
-_CONSTRUCTORS: dict[str, Callable[..., Any]] = {
+CONSTRUCTORS: dict[str, Callable[..., Any]] = {
     "map": lambda items: make_map(items, 0),
     "set": make_set,
     "persistent-hash-set": lambda items: make_set(items or []),

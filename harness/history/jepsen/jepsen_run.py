@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Iterator
+from itertools import takewhile
 from pathlib import Path
 from struct import Struct
 from typing import Any, NamedTuple
@@ -16,10 +17,13 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.fressian import BlockRef, FressianError, FressianReader
 from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, to_raw_op
+from splitbrain.harness.history.route import Declined, attempt
 
+MIN_ARRAY_BYTES = 300_000  # for smaller files the general reader is faster than loading the kernels
 MAGIC = b"JEPSEN"
 _FILE = Struct(">6sIQ")  # magic, version, position of the index
 _HEADER = Struct(">QIH14x")  # length including the header, checksum, type; the type field has 16 bytes, of which two are used
@@ -36,12 +40,17 @@ class _Block(NamedTuple):
     end: int
 
 
-def read(path: Path, data: bytes) -> History:
+def read(path: Path, data: bytes, arrays: bool = True) -> History:
     """Return the history, with a note if the run crashed and operations may be missing."""
     notes: list[str] = []
     try:
         if data.startswith(MAGIC):
             items = list(_RunFile(data).iter_operations(notes))
+            streams = list(takewhile(lambda item: isinstance(item, _Block), items))
+            if arrays and (history := _read_large(path, data, streams, items[len(streams) :])) is not None:
+                history.notes += notes
+                return history
+            items = [op for item in items for op in (_read_stream(data, item) if isinstance(item, _Block) else (item,))]
         else:
             test = FressianReader(data, 0, len(data)).read()
             items = test.get("history") or [] if isinstance(test, dict) else []
@@ -51,6 +60,24 @@ def read(path: Path, data: bytes) -> History:
     if not raws:
         raise HistoryError(f"{path} has no operations: the run ended before the first one", way_out="give another run")
     return History(convert_raw_ops(path, raws, 0), {}, notes)
+
+
+def _read_large(path: Path, data: bytes, streams: list[_Block], later_ops: list[Any]) -> History | None:
+    """Return the history with columns, or None if it is small or an array reader does not accept it."""
+    with attempt():
+        require_kernels(len(data), MIN_ARRAY_BYTES)
+        if not streams or any(isinstance(item, _Block) for item in later_ops):
+            raise Declined("its history is not stored in streams")
+        from splitbrain.harness.history.arrays.fressian_lines import translate_streams
+
+        return read_translated(path, translate_streams(data, [stream[1:] for stream in streams], later_ops), "Fressian")
+    return None
+
+
+def _read_stream(data: bytes, block: _Block) -> Iterator[Any]:
+    reader = FressianReader(data, block.begin, block.end)
+    while reader.at < reader.end:
+        yield reader.read()
 
 
 def _to_raw_op(item: Any) -> RawOp:
@@ -73,7 +100,7 @@ class _RunFile:
         self.block_offsets: dict[int, int] = {}
 
     def iter_operations(self, notes: list[str]) -> Iterator[Any]:
-        """Yield the objects of the history: those in the index, then those written after it."""
+        """Yield the objects of the history: those in the index, then those written after it. An indexed stream comes as its block."""
         unindexed_offset = _FILE.size
         if self.index_at:
             index = self.read_block(self.index_at)
@@ -93,16 +120,14 @@ class _RunFile:
         yield from self.iter_elements(self.get_block(history.block)) if isinstance(history, BlockRef) else history or []
 
     def iter_elements(self, block: _Block) -> Iterator[Any]:
-        """Yield the elements of a vector that is stored in one block, in a stream, or in several referenced blocks."""
+        """Yield the elements of a vector that is stored in one block or in several referenced blocks. A stream is yielded unread."""
         if block.kind == BIG_VECTOR:
             for _, chunk in _CHUNK.iter_unpack(self.data[block.begin + _COUNT.size : block.end]):
                 yield from self.iter_elements(self.get_block(chunk))
-            return
-        reader = FressianReader(self.data, block.begin, block.end)
-        if block.kind == FRESSIAN:
-            yield from reader.read() or []
-        while block.kind == STREAM and reader.at < reader.end:
-            yield reader.read()
+        elif block.kind == FRESSIAN:
+            yield from FressianReader(self.data, block.begin, block.end).read() or []
+        elif block.kind == STREAM:
+            yield block
 
     def iter_unindexed(self, offset: int, notes: list[str]) -> Iterator[Any]:
         """Yield the operations after the last index, which only a crashed run has."""
@@ -111,7 +136,7 @@ class _RunFile:
             length, _, kind = _HEADER.unpack_from(self.data, offset)
             if length:
                 block = self.read_block(offset)
-                for item in self.iter_elements(block) if kind == STREAM and offset not in indexed_offsets else ():
+                for item in _read_stream(self.data, block) if kind == STREAM and offset not in indexed_offsets else ():
                     count += 1
                     yield item
                 offset = block.end
