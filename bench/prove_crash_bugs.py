@@ -1,9 +1,10 @@
-"""Checks that a sweep finds four classic crash bugs and passes their corrections, and that crash states lose nothing that was synced.
+"""Checks that a sweep finds planted crash bugs and passes correct stores, and that crash states lose nothing that was synced.
 
     ./dev prove crash_bugs [CASE...] [--runs=10]
 
-Each store of examples/crashes is swept with the seeds 1 to 10. A broken one counts only with a confirmed finding, and a corrected one only
-with the verdict VALID. The case `model` cuts the power under random writes, 100 times for each state. All cases need root.
+Each store of testkit/crash_stores with a bug is swept with the seeds 1 to 10 and the fault that shows it, and counts only with a confirmed
+finding of that kind. Each correct one gets one sweep with all faults, which must be VALID. The case `model` cuts the power under random
+writes, 100 times for each state. All cases need root.
 """
 
 from __future__ import annotations
@@ -27,35 +28,42 @@ sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.power import Power
+from testkit.crash_stores import CORRECT, PLANTED, locate_store
 from testkit.nemeses.crash_model import check_state, write_randomly
 from testkit.nemeses.disk_lab import lab
 
-STORES = [f"{name}.py:{version}" for name in ("rename", "directory", "append", "fsync_error") for version in ("Broken", "Fixed")]
 CUTS = 100
 
 
-def sweep(store: str, seed: int) -> dict[str, Any]:
+def sweep(name: str, *options: str) -> dict[str, Any]:
     """Sweep a store once, and return its sweep.json."""
     with tempfile.TemporaryDirectory() as folder:
-        options = ["--crash-points", "--stop-on-anomaly", "--seed", str(seed), "--store", folder, "--json"]
-        _, output, _ = run_splitbrain("search", "embedded", "-o", f"store=examples/crashes/{store}", *options)
+        store = f"store={locate_store(name)}"
+        _, output, _ = run_splitbrain("search", "embedded", "-o", store, "--crash-points", *options, "--store", folder, "--json")
     line = next((line for line in output.splitlines() if line.startswith("{")), None)
     return json.loads(line) if line else {"valid": "unknown", "reason": output[-300:], "seconds": 0, "findings": [], "coverage": {}}
 
 
-def sweep_repeatedly(store: str, runs: int) -> dict[str, Any]:
-    """Return how many sweeps of a store had the right verdict, and what they found."""
-    results = [sweep(store, seed) for seed in range(1, runs + 1)]
-    right = sum(result["valid"] is store.endswith("Fixed") for result in results)
+def find_bug(name: str, runs: int) -> dict[str, Any]:
+    """Return how many sweeps of a store found its bug, and what they found."""
+    faults, summary = PLANTED[name]
+    results = [sweep(name, "--nemesis", faults, "--stop-on-anomaly", "--seed", str(seed)) for seed in range(1, runs + 1)]
+    right = sum(result["valid"] is False and result["findings"][0]["summary"].startswith(summary) for result in results)
     return {
         "passed": right == runs,
         "right": right,
         "runs": runs,
         "median_s": round(statistics.median(result["seconds"] for result in results), 1),
-        "crashes": sum(result["coverage"].get("cases_tried", 0) for result in results),
         "found": Counter(finding["summary"].partition(": ")[0] for result in results for finding in result["findings"]),
         "unknown": [result["reason"] for result in results if result["valid"] == "unknown"],
     }
+
+
+def pass_store(name: str) -> dict[str, Any]:
+    """Return the verdict on a correct store."""
+    result = sweep(name)
+    counts = {key: result["coverage"].get(key, 0) for key in ("points", "cases", "cases_tried")}
+    return {"passed": result["valid"] is True, "reason": result["reason"], "sweep_s": result["seconds"], **counts}
 
 
 async def compare_with_model(state: str) -> tuple[list[str], list[float]]:
@@ -87,8 +95,9 @@ def check_model() -> dict[str, Any]:
 def main() -> int:
     """Run the selected cases, and return the exit code."""
     validation, runs = Validation("crash_bugs"), read_int_option("runs", 10)
-    for case in select_cases([*STORES, "model"]):
-        validation.run_case(case, check_model if case == "model" else partial(sweep_repeatedly, case, runs))
+    for case in select_cases([*PLANTED, *CORRECT, "model"]):
+        check = partial(find_bug, case, runs) if case in PLANTED else partial(pass_store, case)
+        validation.run_case(case, check_model if case == "model" else check)
     return validation.finish()
 
 

@@ -1,10 +1,11 @@
 """Tests crash points on etcd's known bugs 13766 and 14370, and measures how much recording slows etcd and PostgreSQL down.
 
-    ./dev prove crash_points [CASE...] [--runs=10] [--jobs=1] [--local] [--again]
+    ./dev prove crash_points [CASE...] [--runs=10] [--rounds=5] [--jobs=1] [--local] [--again]
 
 An affected version should lose writes in nine runs of ten, each within 30 s. A fixed one must be valid every time, which it is only if all
 its points were hit. The slowdown compares the throughput in alternating runs with and without `record = true`: under the load with
-which a sweep learns its points (`learning-*`), and with clients that saturate the machine (`slowdown-*`).
+which a sweep learns its points (`learning-*`), and with clients that saturate the machine (`slowdown-*`). A third run records only
+syncs, so that its filter stops at no write at all. No filter that passes over sockets can be faster than that.
 
 etcd 3.5.16 comes from Debian 13, so it runs in Docker, unless `--local` says that this machine can get that package.
 """
@@ -23,7 +24,7 @@ from typing import Any
 from validation import Validation, read_int_option, run_splitbrain, select_cases
 
 SINGLE_MEMBER = "etcd --nodes 1 --schedule bench/schedules/etcd-14370.toml --time-limit 7"
-THREE_MEMBERS = "etcd -o log_level=debug --schedule bench/schedules/etcd-13766.toml --time-limit 9"
+THREE_MEMBERS = "etcd -o log_level=debug --schedule kill-during-apply --time-limit 9"
 BUGS = {
     "14370-affected": f"{SINGLE_MEMBER} -o version=3.5.1",
     "14370-fixed": f"{SINGLE_MEMBER} -o version=3.4.23",
@@ -38,7 +39,8 @@ SYSTEMS = {
     "slowdown-postgres": f"postgres --nodes 1 {SATURATION}",
 }
 FOUND_SHARE, FOUND_WITHIN_S, MAX_SLOWDOWN = 0.9, 30.0, 0.2
-PAIRS, LOAD_S = 5, 4
+ROUNDS, LOAD_S = 5, 4
+RECORDINGS = ("false", "true", '["sync"]')
 
 
 def run_set_workload(arguments: str, seed: int, store: str) -> tuple[dict[str, Any], float]:
@@ -70,11 +72,11 @@ def repeat_bug(case: str) -> dict[str, Any]:
     }
 
 
-def measure_throughput(system: str, record: bool, seed: int) -> tuple[float, float]:
+def measure_throughput(system: str, record: str, seed: int) -> tuple[float, float]:
     """Return the acknowledged writes and the recorded calls per second."""
     with tempfile.TemporaryDirectory() as store:
         schedule = Path(store, "schedule.toml")
-        schedule.write_text(f"record = {str(record).lower()}\n")
+        schedule.write_text(f"record = {record}\n")
         results, _ = run_set_workload(f"{system} --schedule {schedule} --time-limit {LOAD_S}", seed, store)
         if results["valid"] is not True:
             sys.exit(f"{system}: the run is not valid: {results['reason']}")
@@ -90,12 +92,14 @@ def measure_throughput(system: str, record: bool, seed: int) -> tuple[float, flo
 
 
 def measure_slowdown(case: str) -> dict[str, Any]:
-    """Compare the median throughputs without and with recording."""
-    pairs = [[measure_throughput(SYSTEMS[case], record, seed) for record in (False, True)] for seed in range(1, PAIRS + 1)]
-    plain, recorded = ([round(pair[side][0]) for pair in pairs] for side in (0, 1))
-    slowdown = 1 - statistics.median(recorded) / statistics.median(plain)
-    calls = round(statistics.median(pair[1][1] for pair in pairs))
-    return {"passed": slowdown < MAX_SLOWDOWN, "slowdown": round(slowdown, 3), "plain": plain, "recorded": recorded, "calls_per_s": calls}
+    """Compare the median throughputs without recording, with it, and while only syncs are recorded."""
+    seeds = range(1, read_int_option("rounds", ROUNDS) + 1)
+    rounds = [[measure_throughput(SYSTEMS[case], record, seed) for record in RECORDINGS] for seed in seeds]
+    plain, recorded, syncs = ([round(each[side][0]) for each in rounds] for side in range(len(RECORDINGS)))
+    slowdown, least = (round(1 - statistics.median(rates) / statistics.median(plain), 3) for rates in (recorded, syncs))
+    calls = round(statistics.median(each[1][1] for each in rounds))
+    rates = {"plain": plain, "recorded": recorded, "syncs_only": syncs, "calls_per_s": calls}
+    return {"passed": slowdown < MAX_SLOWDOWN, "slowdown": slowdown, "syncs_only_slowdown": least, **rates}
 
 
 def main() -> int:

@@ -2,11 +2,11 @@
 
 Breaks        acknowledgements before fsync, renames and new files whose folder was never synced, logs that end in a torn or zeroed entry,
               votes and terms that were only in memory.
-Kinds         unsynced = "lost": only what was synced stays; with journal = "written", directory operations stay too. In the other states
-              directory operations always stay, and of each file's unsynced data: "torn": the part before a sector or block boundary;
-              "reordered": some sectors or blocks, but not an earlier one; "metadata": nothing, even if the file was renamed over another.
-              `seed` selects the parts (0: from the run's seed). `for`: how long the node stays down. Several nodes are all frozen first,
-              then lose power at the same moment.
+Kinds         unsynced = "lost": only what was synced stays; with journal = "written", directory operations stay too. "data": what was
+              overwritten in place stays too. In the other states directory operations always stay, and of each file's unsynced data:
+              "torn": the part before a sector or block boundary; "reordered": some sectors or blocks, but not an earlier one; "kept": all;
+              "journal": nothing; "metadata": nothing, even if the file was renamed over another. `seed` selects the parts (0: from the
+              run's seed). `for`: how long the node stays down. Several nodes are all frozen first, then lose power at the same moment.
 Mechanism     the data is on a file system of the node's own (ext4 on a loop device, commit=300) from the run's start; with
               noauto_da_alloc if the schedule has "metadata". All processes are stopped; FS_IOC_SHUTDOWN on each disk; SIGKILL; the disk is
               mounted again, which replays its journal; the parts that survive are written back; the node starts when the fault ends. The
@@ -45,7 +45,7 @@ class Power(Fault):
     title: ClassVar[str] = "power loss: unsynced writes are lost; nodes are restarted when the fault ends"
     options: ClassVar = {
         "journal": Option("lost", "whether the file system's journal survives", ("lost", "written")),
-        "unsynced": Option("lost", "what becomes of unsynced data", ("lost", "torn", "reordered", "metadata")),
+        "unsynced": Option("lost", "what becomes of unsynced data", ("lost", "torn", "reordered", "metadata", "journal", "data", "kept")),
         "seed": Option(0, "selects the parts that survive; 0 uses the run's seed", bounds=(0, MAX_SEED)),
     }
 
@@ -60,7 +60,8 @@ class Power(Fault):
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Cut the selected nodes' power at the same moment; they stay down."""
         request = {"journal": params["journal"], "unsynced": params.get("unsynced", "lost")}
-        if request["unsynced"] != "lost":
+        if request["unsynced"] not in ("lost", "data"):
+            request |= {name: params[name] for name in ("part", "writes", "focus") if name in params}  # a sweep names the state
             request |= {"journal": "written", "seed": params.get("seed") or view.rng.randint(1, MAX_SEED)}
         evidence = await plane.disk(token, targets, power=request)
         for report in evidence.get("nodes", {}).values():

@@ -1,12 +1,13 @@
 """Turns the stored result of a crash sweep into `Results`, as every other run has.
 
-A sweep deletes the histories that passed, so its verdict cannot be computed again. Each finding has a run of its own that can be.
+A sweep deletes the histories that passed, so only its findings can be checked again: each has a run of its own.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -17,21 +18,39 @@ from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly
 from splitbrain.harness.store.crashes import SweepResult
-from splitbrain.harness.store.files import read_regular_file
-from splitbrain.harness.store.kinds import CRASH_SWEEP, SWEEP_FILE, find_plan
+from splitbrain.harness.store.files import is_regular_file, read_regular_file
+from splitbrain.harness.store.kinds import CRASH_SWEEP, HISTORY_RUN, SWEEP_FILE, find_plan, identify_run
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
 
 
-def check_sweep(folder: Path) -> Results:
-    """Return the results of the sweep in a folder. Raise UsageError if its file is damaged."""
+def check_sweep(folder: Path, check: Callable[[Path], Results] | None = None) -> Results:
+    """Return the results of the sweep in a folder. `check`, if given, checks its findings' runs. Raise UsageError for a damaged file."""
     path = folder / SWEEP_FILE
     sweep = SweepResult(str(folder), "unknown", "the sweep was killed, or is still going on", 0.0, Coverage(), [], {}, [])
     try:
         sweep = msgspec.json.decode(mask_urls(read_regular_file(path).decode()), type=SweepResult) if path.exists() else sweep
     except (ValueError, RecursionError) as error:
         raise UsageError(f"{path} cannot be read: {error}", way_out="give the folder of a complete sweep") from error
+    if check is not None:
+        _check_findings(sweep, folder, check)
     return convert_sweep(sweep, folder)
+
+
+def _check_findings(sweep: SweepResult, folder: Path, check: Callable[[Path], Results]) -> None:
+    """Withdraw the confirmation of each bug whose run is valid now. One whose run cannot be checked stands, with a note."""
+    for finding in [each for each in sweep.findings if each.is_bug]:
+        run = folder / Path(finding.run).name  # the sweep may have been moved since
+        if run.is_symlink() or identify_run(run) is not HISTORY_RUN or not is_regular_file(run / "history.jsonl"):
+            sweep.notes.append(f"{finding.anomaly} was not checked again, because its run {run.name} is gone")
+        elif (results := check(run)).valid is True:
+            finding.confirmed = False
+            sweep.notes.append(f"{run.name} had confirmed {finding.anomaly}, but is valid when checked again")
+        elif results.valid is not False:
+            reason = (results.error or results.reason).partition("\n")[0]
+            sweep.notes.append(f"{finding.anomaly} was not checked again: {reason}")
+    if sweep.valid is False and not any(finding.is_bug for finding in sweep.findings):
+        sweep.valid, sweep.reason = "unknown", "the runs that had confirmed its findings are valid when checked again"
 
 
 def convert_sweep(sweep: SweepResult, folder: Path) -> Results:

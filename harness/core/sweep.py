@@ -7,6 +7,8 @@ system call. The caller learns the points, adds a case for each fault that appli
 from __future__ import annotations
 
 import heapq
+import statistics
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -17,6 +19,7 @@ from splitbrain.harness.core.protocols.cluster import Emit
 
 T = TypeVar("T")
 MAX_ATTEMPTS = 2
+MIN_TIMED = 2  # cases, before an estimate is given: the first may have been followed up at length
 PROGRESS = "progress"  # an event: `done` of `total` cases are over, and `says` is what happens now
 
 
@@ -40,12 +43,13 @@ class Missed(msgspec.Struct):
 
 
 class Coverage(msgspec.Struct):
-    """What a sweep did. Optional cases count only in the last two fields.
+    """What a sweep did. Optional cases count only in `optional` and `optional_tried`.
 
     points, cases              how many there are
     points_tried, cases_tried  at how many points a fault was injected and verified, and how many such faults there were
     not_reached                the cases that were attempted, but whose point did not occur or whose fault could not be verified
     not_tried                  the cases that were never attempted
+    equivalent, redundant      how many more were left out: as equivalent to one of `cases`, and as bound to show a known finding again
     """
 
     points: int = 0
@@ -56,6 +60,8 @@ class Coverage(msgspec.Struct):
     not_tried: list[Missed] = []
     optional: int = 0
     optional_tried: int = 0
+    equivalent: int = 0
+    redundant: int = 0
 
 
 class Sweep(Generic[T]):
@@ -66,6 +72,10 @@ class Sweep(Generic[T]):
         self._all: list[Case[T]] = []
         self._waiting: list[tuple[bool, int, int]] = []  # a heap of (optional, cost, position in `_all`)
         self._outcomes: dict[int, str] = {}  # position -> "" if it was injected, or else why not
+        self._begun: list[int] = []
+        self._dropped: set[int] = set()
+        self._spent_s: dict[str, list[float]] = {}  # fault -> how long each of its cases took
+        self.equivalent = 0  # the cases that the caller did not add, because others stand for them
         self._announce("learning the points")
 
     def add(self, cases: Iterable[Case[T]]) -> None:
@@ -73,6 +83,21 @@ class Sweep(Generic[T]):
         for case in cases:
             heapq.heappush(self._waiting, (case.optional, case.cost, len(self._all)))
             self._all.append(case)
+
+    def drop(self, is_redundant: Callable[[Case[T]], bool]) -> None:
+        """Leave out the waiting cases that could only show a known finding again."""
+        self._dropped |= {position for _, _, position in self._waiting if is_redundant(self._all[position])}
+        self._waiting = sorted(each for each in self._waiting if each[2] not in self._dropped)
+
+    def describe_progress(self) -> str:
+        """Return the number of the current case, and an estimate such as `12 of 50, about 40 s left`."""
+        left = [self._all[position] for optional, _, position in self._waiting if not optional]
+        done = sum(not self._all[position].optional for position in self._begun)
+        if not left or done <= MIN_TIMED:
+            return f"{done} of {done + len(left)}"
+        medians = {fault: statistics.median_low(times) for fault, times in self._spent_s.items()}
+        left_s = sum(medians.get(case.fault, statistics.median_low(medians.values())) for case in left)
+        return f"{done} of {done + len(left)}, about {f'{left_s:.0f} s' if left_s < 100 else f'{left_s / 60:.0f} min'} left"
 
     async def run(self, attempt: Callable[[Case[T], int], Awaitable[str]], has_time: Callable[[Case[T]], bool]) -> None:
         """Try the cases until none is left or `has_time` refuses one.
@@ -82,10 +107,13 @@ class Sweep(Generic[T]):
         while self._waiting and has_time(case := self._all[self._waiting[0][2]]):
             position = heapq.heappop(self._waiting)[2]
             self._announce(f"{case.fault}: {case.point}", begun=1)
+            self._begun.append(position)
+            begun_s = time.monotonic()
             for earlier in range(1 if case.optional else MAX_ATTEMPTS):
                 self._outcomes[position] = await attempt(case, earlier)
                 if not self._outcomes[position]:
                     break
+            self._spent_s.setdefault(case.fault, []).append(time.monotonic() - begun_s)
         self._announce("finishing")
 
     def _announce(self, says: str, begun: int = 0) -> None:
@@ -94,8 +122,8 @@ class Sweep(Generic[T]):
 
     def measure_coverage(self, why_stopped: str) -> Coverage:
         """Return the coverage so far. `why_stopped` is the reason given for the cases that were not attempted."""
-        required = [(case, self._outcomes.get(position)) for position, case in enumerate(self._all) if not case.optional]
-        optional = [self._outcomes.get(position) for position, case in enumerate(self._all) if case.optional]
+        cases = [(case, self._outcomes.get(position)) for position, case in enumerate(self._all) if position not in self._dropped]
+        required, optional = [each for each in cases if not each[0].optional], [why for case, why in cases if case.optional]
         return Coverage(
             points=len({case.point for case, _ in required}),
             points_tried=len({case.point for case, why in required if why == ""}),
@@ -105,4 +133,6 @@ class Sweep(Generic[T]):
             not_tried=[Missed(case.point, case.fault, why_stopped) for case, why in required if why is None],
             optional=len(optional),
             optional_tried=optional.count(""),
+            equivalent=self.equivalent,
+            redundant=len(self._dropped),
         )

@@ -1,7 +1,8 @@
 """A whole sweep of crash points: its run, the grouping of failures into findings, their confirmation, and the verdict.
 
 The run (harness/run/crashes/) makes many crashes on the same data, so an anomaly may be the late effect of an earlier one. A finding counts
-only once an ordinary run with that single crash has the same anomaly.
+only once an ordinary run with that single crash has the same anomaly. The command makes that run as soon as the sweep has stored the
+anomaly, while the sweep goes on.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import copy
 import itertools
 import os
+import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -35,9 +37,11 @@ from splitbrain.harness.store.crashes import (
     FAULTS,
     LOG_FILE,
     NOT_INJECTED,
+    SCENE_FILE,
     Crash,
     Failure,
     Finding,
+    Scene,
     SweepLog,
     SweepResult,
     SweepSettings,
@@ -50,6 +54,7 @@ from splitbrain.harness.store.runs import choose_run_label, mark_latest, report_
 MAX_SUSPECTS = 6  # the crashes that are repeated for one finding
 MAX_OPS_TO_FREQUENT_POINT = 15
 MIN_REACHED = 0.8  # the share of the points, and of the cases, below which the verdict is unknown
+UNBORN_ANOMALIES = ("not-recovered", "unexpected-exit", "unreadable-store")  # a store may open its files only when it is first used
 NOTHING_ACKNOWLEDGED = "the crash came during the first start, before any write was acknowledged"
 
 
@@ -58,6 +63,9 @@ class SweepRun(HistoryRun):
 
     def __init__(self, plan: Plan, settings: SweepSettings, name: str, notes: Sequence[str], quiet: bool, say: Say) -> None:
         self._begun, self._settings, self._notes, self._say = time.monotonic(), settings, notes, say
+        self._tried: list[Finding] = []  # those that had their confirming runs
+        self._repeats: list[Undecided | None] = []  # one for each confirming run; None if it had a verdict
+        self._stored = b""
         super().__init__(set_up(plan, settings), quiet)
         started, label = time.strftime("%Y%m%dT%H%M%S", time.gmtime()), name or choose_run_label(plan, self.setup.target)
         plan.store = str(Path(plan.store) / f"{SWEEP_PREFIX}{started}-{label}-{os.urandom(2).hex()}")
@@ -68,25 +76,53 @@ class SweepRun(HistoryRun):
             mark_latest(run.parent)
         return run
 
+    def confirm_new(self, folder: Path) -> None:
+        """While the sweep runs, confirm the groups of failures that it has stored and of which no member was repeated yet."""
+        if (stored := read_regular_file(folder / LOG_FILE)) == self._stored:
+            return
+        self._stored, log = stored, msgspec.json.decode(stored, type=SweepLog)
+        for group in group_failures(log.failures):
+            if not self._list_tried(group):
+                self._confirm(finding := _make_finding(group, log.waived))
+                if finding.is_bug:
+                    self._say(f"confirmed: {finding.summary}; run again: splitbrain run {shlex.quote(finding.run)}")
+
+    def _list_tried(self, failures: Sequence[Failure]) -> list[Finding]:
+        return [finding for finding in self._tried if finding.failures[0] in failures]
+
+    def _confirm(self, finding: Finding) -> None:
+        self._tried.append(finding)
+        self._repeats += _confirm(finding, self.setup.plan, self._settings, self._say)
+
+    def _conclude(self, failures: list[Failure], waived: str) -> Finding:
+        """Return the finding for a group, with the best proof that any of its members got."""
+        finding = _make_finding(failures, waived)
+        if not (tried := self._list_tried(failures)):
+            return finding
+        best = min(tried, key=lambda each: (not each.confirmed, each.intermittent, not each.run, _rank(each.failures[0])))
+        return replace(best, failures=failures, unpromised=finding.unpromised)
+
     def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
         """Group the failures of the sweep's run, confirm each group, and store sweep.json."""
         code = process_exit.code or (EXIT_INTERRUPTED if process_exit.interrupted else 0)
         stored, error = read_regular_file(folder / LOG_FILE), RunEnd(folder, None, code).error.partition("\n")[0]
         log = msgspec.json.decode(stored, type=SweepLog) if stored else SweepLog(cut_short=error)
         log.cut_short = log.cut_short or ("" if stored and not code else f"its run did not finish; see {folder}")
-        findings = [_make_finding(group, log.waived) for group in group_failures(log.failures)]
-        repeats: list[Undecided | None] = []  # one for each confirming run; None if it had a verdict
+        groups = group_failures(log.failures)
         try:
-            for finding in findings if code != EXIT_INTERRUPTED else ():
-                repeats += _confirm(finding, self.setup.plan, self._settings, self._say)
+            for group in groups if code != EXIT_INTERRUPTED else ():
+                # A simpler crash may have joined the group since, and so may the one that repeats.
+                if not any(each.failures == group or (each.confirmed and each.failures[0] == group[0]) for each in self._tried):
+                    self._confirm(_make_finding(group, log.waived))
         except KeyboardInterrupt:
             code = EXIT_INTERRUPTED
-        log.notes += filter(None, [describe_undecided(list(filter(None, repeats)), len(repeats), "confirming run")])
+        findings = [self._conclude(group, log.waived) for group in groups]
+        log.notes += filter(None, [describe_undecided(list(filter(None, self._repeats)), len(self._repeats), "confirming run")])
         for failure in log.failures:
             failure.history = str(folder / failure.history)
         findings, seconds = _merge_repeated(findings), round(time.monotonic() - self._begun, 1)
         verdict, notes = decide_verdict(log, findings), [*self._notes, *log.notes]
-        result = SweepResult(str(folder.parent), *verdict, seconds, log.coverage, findings, log.points, notes)
+        result = SweepResult(str(folder.parent), *verdict, seconds, log.coverage, findings, log.points, notes, covered=log.covered)
         with report_write_errors(folder.parent, "the result of the sweep is lost"):
             replace_file(folder.parent / SWEEP_FILE, mask(msgspec.json.format(msgspec.json.encode(result)).decode()) + "\n")
         if code in (EXIT_USAGE, EXIT_INTERNAL) and not log.coverage.cases_tried and not findings:
@@ -116,11 +152,13 @@ def group_failures(failures: Sequence[Failure]) -> list[list[Failure]]:
     return sorted((sorted(group, key=_rank) for group in groups), key=lambda group: _rank(group[0]))
 
 
-def _rank(failure: Failure) -> tuple[bool, int, int, bool, bool]:
+def _rank(failure: Failure) -> tuple[int, ...]:
     """Return a key that puts simple crashes first. A point of every operation says less about the cause than a rare one nearby."""
     crash = failure.crash
     is_frequent = crash.during == "load" and crash.max_ops <= MAX_OPS_TO_FREQUENT_POINT
-    return crash.during == "first start", len(crash.faults), ["", *FAULTS].index(crash.fault), crash.point is not None, is_frequent
+    fault, is_one_sided = ["", *FAULTS].index(crash.fault), crash.after is not None and crash.before is None
+    is_idle = crash.point is None and crash.during == "load"
+    return crash.during == "first start", len(crash.faults), fault, not is_idle, crash.point is None, is_one_sided, is_frequent
 
 
 def _are_comparable(first: Failure, second: Failure) -> bool:
@@ -132,8 +170,14 @@ def _explains(simpler: Failure, other: Failure) -> bool:
     first, second = simpler.crash, other.crash
     if not _are_comparable(simpler, other):
         return False
+    if not first.fault and {first.during, second.during} == {"shutdown", "start-up"}:  # without a fault, both are a restart
+        return True
+    if first.point is None and first.during != "load":  # it comes soon after an activity, and says nothing about others
+        return (second.during, second.action) == (first.during, first.action) and not second.then
     if first.point is None:  # whatever a kill destroys, a power cut does too, but not the other way round
         return first.fault in ("", "kill") or any(FAULTS[name].kind == "power" for name in second.faults)
+    if second.point is None and second.during != "load":
+        return (second.during, second.action) == (first.during, first.action) and not first.then
     if second.then and not first.then:  # the crash that follows a failed call comes near that call
         return first.fault == second.then and second.before in (first.after, first.before)
     is_same_point = any(each is not None and (each.after, each.before) == (first.after, first.before) for each in (second, second.cause))
@@ -148,7 +192,7 @@ def _are_neighbours(first: Failure, second: Failure) -> bool:
 
 def _make_finding(failures: list[Failure], waived: str) -> Finding:
     first = failures[0]
-    is_unborn = first.crash.during == "first start" and first.anomaly in ("not-recovered", "unexpected-exit") and first.crash.fault
+    is_unborn = first.crash.during == "first start" and first.anomaly in UNBORN_ANOMALIES and first.crash.fault
     is_empty = not any(failure.has_data for failure in failures)
     has_restart = first.crash.fault or first.crash.during in ("shutdown", "start-up")  # a store without persistence needs no crash
     unpromised = NOTHING_ACKNOWLEDGED if is_unborn and is_empty else waived if has_restart else ""
@@ -233,6 +277,7 @@ def _adopt_run(finding: Finding, crash: Crash, folder: Path, effect: str) -> Non
     """Make a run the finding's proof."""
     finding.confirmed, finding.run, finding.state = True, str(folder), _describe_disk(folder)
     finding.crash, finding.summary = crash.describe(), f"{crash.describe()}: {effect}"
+    finding.scene = msgspec.json.decode(stored, type=Scene) if (stored := read_regular_file(folder / SCENE_FILE)) else None
 
 
 def _list_injections(run: Path) -> list[dict[str, Any]]:
@@ -263,8 +308,12 @@ def decide_verdict(log: SweepLog, findings: Sequence[Finding]) -> tuple[Valid, s
 
 def _list_doubts(log: SweepLog, findings: Sequence[Finding]) -> Iterator[str]:
     coverage = log.coverage
-    if unconfirmed := sum(not finding.confirmed and not finding.unpromised for finding in findings):
-        yield f"{format_count(unconfirmed, 'anomaly', 'anomalies')} did not appear again in a run with only that crash"
+    unconfirmed = [finding for finding in findings if not finding.confirmed and not finding.unpromised]
+    if repeated := sum(bool(finding.run) for finding in unconfirmed):
+        yield f"{format_count(repeated, 'anomaly', 'anomalies')} did not appear again in a run with only that crash"
+    if waiting := len(unconfirmed) - repeated:
+        yield f"{format_count(waiting, 'anomaly was', 'anomalies were')} not confirmed yet"
+    yield from log.blind
     if log.waived and any(finding.unpromised == log.waived for finding in findings):
         yield "there were anomalies, but these options give up durability"
     if log.unchecked:
@@ -280,9 +329,9 @@ def _list_doubts(log: SweepLog, findings: Sequence[Finding]) -> Iterator[str]:
     elif coverage.not_tried:
         yield f"{coverage.not_tried[0].why} after {coverage.cases_tried} of {coverage.cases} crashes"
     elif log.silent:
-        yield "the node made no write, sync or rename in its data folder under load; mmap and io_uring are not seen"
+        yield "the node made no call on a file in its data folder under load; mmap and io_uring are not seen"
     elif not coverage.cases:
-        if not findings and not log.unchecked:
+        if not findings and not log.unchecked and not log.blind:
             yield "none of the chosen faults applies at any point"
     elif coverage.points_tried < MIN_REACHED * coverage.points or coverage.cases_tried < MIN_REACHED * coverage.cases:
         example = next((f"; one that was not is {case.point}: {case.why}" for case in coverage.not_reached), "")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import shlex
 import textwrap
 from collections.abc import Iterator, Sequence
@@ -12,12 +13,12 @@ import msgspec
 
 from splitbrain.harness.check.case import read_recorded_case
 from splitbrain.harness.core.sweep import Missed
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.report import outline
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.outline import Cell, Entry, Outline, Part, Table, limit_lines, list_missed
 from splitbrain.harness.report.summary import choose_headline_anomaly, describe_system
-from splitbrain.harness.store.crashes import FAULTS, INCONCLUSIVE, Finding, SweepResult
+from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, FAULTS, INCONCLUSIVE, Covered, Finding, Scene, SweepResult
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.results import Results
@@ -25,9 +26,10 @@ from splitbrain.harness.store.results import Results
 MAX_REASON_CHARS = 80
 LEGEND = (
     "passed: the fault was injected, and the data was correct afterwards. inconclusive: the data could not be checked. not reached: the "
-    "point did not occur again, or the fault failed. An empty cell: that fault was not planned there, or optional. lost, metadata, torn "
-    "and reordered are power cuts; eio and enospc are calls that fail."
+    "point or the state did not occur again, or the fault failed. An empty cell: that fault was not planned there, or optional. lost to "
+    "reordered are power cuts; eio to dropped are calls that fail. [without:-1] and the like name a crash state; -1 is the last write."
 )
+OUTCOME_STYLES = {"survived": "valid", "lost": "invalid", "torn": "invalid", "failed": "invalid"}
 
 
 def outline_sweep(results: Results) -> Outline:
@@ -44,9 +46,31 @@ def outline_sweep(results: Results) -> Outline:
         missed=[*sweep.coverage.not_reached, *sweep.coverage.not_tried],
         explained="the run of each finding in full",
         build_tables=partial(_build_table, sweep, bugs, others),
-        faults=list(FAULTS),
+        faults=[name for name in FAULTS if name in _list_used_faults(sweep)] or list(FAULTS),
         legend=LEGEND,
     )
+
+
+def _list_used_faults(sweep: SweepResult) -> set[str]:
+    missed = (_find_key(case) for case in (*sweep.coverage.not_reached, *sweep.coverage.not_tried))
+    failed = (failure.crash.fault for finding in sweep.findings for failure in finding.failures)
+    return {*missed, *failed, *(fault for faults in sweep.points.values() for fault in faults)}
+
+
+def _find_key(case: Missed) -> str:
+    """Return the key in FAULTS of a missed case, which has its fault in words, and then the name of its state in brackets."""
+    return next((key for key, fault in FAULTS.items() if fault.words == case.fault.partition(" [")[0]), "")
+
+
+def _describe_covered(covered: Covered) -> Iterator[Part]:
+    by_kind: dict[str, list[str]] = {}
+    for key in (key for key in FAULTS if key in covered.faults):
+        by_kind.setdefault(FAULTS[key].kind, []).append(f"{covered.faults[key]} {key}")
+    titles = {"kill": "", "power": f"power cuts on {covered.file_system}: ", "io_error": "failed calls: "}
+    yield "faults", [titles[kind] + ", ".join(counts) for kind, counts in by_kind.items()]
+    states = f"{covered.states} that differ at their point; something that was written is missing in {covered.lossy}"
+    yield "states", [states if covered.states else ""]
+    yield "load", [covered.load]
 
 
 def _describe_coverage(sweep: SweepResult) -> Iterator[Part]:
@@ -54,12 +78,17 @@ def _describe_coverage(sweep: SweepResult) -> Iterator[Part]:
     tried = f"{coverage.points_tried} of {format_count(coverage.points, 'point')} tried"
     tried += f", with {coverage.cases_tried} of {format_count(coverage.cases, 'crash', 'crashes')}, in {sweep.seconds:g} s"
     yield "coverage", [tried if sweep.seconds else "unknown: it is stored only at the end"]
+    yield from _describe_covered(sweep.covered) if sweep.covered else ()
     if coverage.optional:
-        optional = f"{coverage.optional_tried} of {coverage.optional} crashes at rare interleavings or a long first start"
+        kinds = "at rare interleavings, with further states, in further recoveries, or in a long first start"
+        optional = f"{coverage.optional_tried} of {coverage.optional} crashes {kinds}"
         yield "optional", [optional + ("" if coverage.optional_tried else "; --for gives them time")]
     yield "not checked", _list_briefly([case for case in coverage.not_reached if case.why.startswith(INCONCLUSIVE)])
     yield "not reached", _list_briefly([case for case in coverage.not_reached if not case.why.startswith(INCONCLUSIVE)])
-    yield "not tried", _list_briefly(coverage.not_tried)
+    if len(left := coverage.not_tried) > outline.MAX_LISTED:  # they all have one reason
+        yield "not tried", [f"{len(left)} crashes, listed in report.md: {left[0].why}"]
+    else:
+        yield "not tried", _list_briefly(left)
     yield "note", sweep.notes
 
 
@@ -70,19 +99,52 @@ def _list_briefly(cases: Sequence[Missed]) -> list[str]:
 
 def _describe_finding(finding: Finding, folder: Path) -> Entry:
     run = folder / Path(finding.run).name  # the sweep may have been moved since
-    others = [failure.description for failure in finding.failures if failure.description != finding.crash]
+    others = list(dict.fromkeys(failure.description for failure in finding.failures if failure.description != finding.crash))
     parts: list[Part] = [("not promised", [finding.unpromised]), ("disk", [finding.state]), ("also", limit_lines(others))]
     details: list[Part] = [("anomaly", [finding.anomaly]), ("also", others)]
     quoted = shlex.quote(str(run))
     if not finding.confirmed:
         history = folder.joinpath(*Path(finding.failures[0].history).parts[-3:])  # RUN/histories/N.jsonl
-        parts.append(("not confirmed", [f"it was seen only among other crashes; the history is {history}"]))
+        parts.append(
+            (
+                "not confirmed",
+                [f"{'it was seen only among other crashes' if finding.run else 'it was not repeated yet'}; the history is {history}"],
+            )
+        )
         parts.append(("try again", [finding.run and f"splitbrain run {quoted}"]))
         return Entry(finding.summary, parts, details)
     parts.append(("intermittent", ["a second run with this crash did not have the anomaly"] if finding.intermittent else []))
+    scene = finding.scene or Scene()
+    kept = f"{run / CRASHED_ARCHIVE}" + ("" if scene.archive == "complete" else f", {scene.archive}")
+    parts.append(("crashed data", [kept if is_regular_file(run / CRASHED_ARCHIVE) else scene.archive]))
+    details.append(("crashed files", [f"{path} ({format_count(size, 'byte')})" for path, size in scene.files.items()]))
     parts.append(("run again", [f"splitbrain run {quoted}{' --repeat 10' if finding.intermittent else ''}"]))
     parts.append(("full evidence", [f"splitbrain explain {quoted}"]))
-    return Entry(finding.summary, parts, details, draw=partial(_draw_run, run), run=run)
+    return Entry(finding.summary, parts, details, partial(_draw_calls_as_text, scene), lambda: _draw_calls(scene) + _draw_run(run), run)
+
+
+def _draw_calls_as_text(scene: Scene) -> list[str]:
+    """Return the last calls, each with its outcome, and a line where the fault was injected."""
+    lines = [f"  {call.outcome:>9}  │ {call.says}" for call in scene.calls]
+    lines.insert(_count_done(scene), f"  {'':>9}  ╪═ the fault")
+    return ["  the last calls:", *lines] if scene.calls else []
+
+
+def _count_done(scene: Scene) -> int:
+    return sum(call.has_run for call in scene.calls)
+
+
+def _draw_calls(scene: Scene) -> str:
+    """Return the same as HTML."""
+
+    def draw_row(says: str, outcome: str, style: str) -> str:
+        says, outcome = html.escape(escape_line(says)), html.escape(escape_line(outcome))
+        return f'<tr><td>{says}</td><td><span class="{style}">{outcome}</span></td></tr>'
+
+    rows = [draw_row(call.says, call.outcome, OUTCOME_STYLES.get(call.outcome, "unknown")) for call in scene.calls]
+    rows.insert(_count_done(scene), '<tr class="fault"><td colspan="2">the fault</td></tr>')
+    head = '<tr><th scope="col">the last calls</th><th scope="col">what became of it</th></tr>'
+    return f'<div class="sb-picture"><table class="points">{head}{"".join(rows)}</table></div>' if scene.calls else ""
 
 
 def _draw_run(run: Path) -> str:
@@ -100,7 +162,6 @@ def _draw_run(run: Path) -> str:
 
 
 def _build_table(sweep: SweepResult, bugs: Sequence[Finding], others: Sequence[Finding]) -> dict[str, Table]:
-    keys = {fault.words: key for key, fault in FAULTS.items()}  # a missed case has its fault in words
     outcomes = [(point, fault, outline.PASSED) for point, faults in sweep.points.items() for fault in faults]
     for label, findings in (("finding", bugs), ("warning", others)):
         for number, finding in enumerate(findings, 1):
@@ -108,7 +169,7 @@ def _build_table(sweep: SweepResult, bugs: Sequence[Finding], others: Sequence[F
             outcomes += [(crash.describe_point(), crash.fault, Cell.link(label, number)) for crash in crashes]
     for missed, cell in ((sweep.coverage.not_reached, outline.NOT_REACHED), (sweep.coverage.not_tried, outline.NOT_TRIED)):
         for case in missed:
-            outcomes.append((case.point, keys.get(case.fault, ""), outline.INCONCLUSIVE if case.why.startswith(INCONCLUSIVE) else cell))
+            outcomes.append((case.point, _find_key(case), outline.INCONCLUSIVE if case.why.startswith(INCONCLUSIVE) else cell))
     table: Table = {}
     for point, fault, cell in outcomes:
         row = table.setdefault(point, {})

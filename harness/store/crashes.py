@@ -13,8 +13,11 @@ from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Valid
 
 LOG_FILE = "crashes.json"  # in the folder of the sweep's run
+SCENE_FILE, CRASHED_ARCHIVE = "crash.json", "crashed.tar.gz"  # in the folder of a run with one crash: its `Scene`, and its node's files
 NOT_INJECTED = "the fault was not injected"  # begins the reason of a case that reached its point, but whose fault failed
+NOT_PRODUCED = "the state was not produced"  # begins that of a case whose fault found other unsynced data than it needs
 INCONCLUSIVE = "the check was inconclusive"  # begins that of a case whose fault was injected, but whose data had no verdict
+Role = Literal["", "leader", "follower"]
 Activity = Literal["load", "maintenance", "shutdown", "start-up", "recovery", "first start"]
 
 
@@ -30,16 +33,48 @@ class CrashFault(NamedTuple):
 FAULTS: Mapping[str, CrashFault] = {
     "kill": CrashFault("kill", {}, "kill"),
     "lost": CrashFault("power", {}, "power cut"),
+    "kept": CrashFault("power", {"unsynced": "kept"}, "power cut that keeps everything"),
+    "journal": CrashFault("power", {"unsynced": "journal"}, "power cut that keeps only directory operations"),
+    "data": CrashFault("power", {"unsynced": "data"}, "power cut that keeps only overwrites"),
     "metadata": CrashFault("power", {"unsynced": "metadata"}, "power cut that keeps only metadata"),
     "torn": CrashFault("power", {"unsynced": "torn"}, "power cut with a torn write"),
     "reordered": CrashFault("power", {"unsynced": "reordered"}, "power cut with reordered writes"),
     "eio": CrashFault("io_error", {"error": "EIO"}, "EIO"),
     "enospc": CrashFault("io_error", {"error": "ENOSPC"}, "ENOSPC"),
+    "short": CrashFault("io_error", {"error": "ENOSPC", "effect": "short"}, "short count"),
+    "partial": CrashFault("io_error", {"error": "ENOSPC", "effect": "partial"}, "short count and ENOSPC"),
+    "dropped": CrashFault("io_error", {"error": "EIO", "effect": "dropped"}, "EIO with dropped data"),
 }
+Count = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class Aim(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, frozen=True):
+    """Which occurrences of a pair of calls are the point.
+
+    nth        1 for the first one within an operation or other activity, and so on; 0 for one across two of them; None for any
+    kind       the kind of the operation, such as "overwrite"; "" for any
+    unsynced   globs of files that must have unsynced data
+    span       the write at the point must cross a multiple of this many bytes
+    write      the write after the point must need a new block ("grows"), or be one that can be "short"
+    temporary  the patterns of temporary names that the sweep has learned
+    """
+
+    nth: Count | None = None
+    unsynced: tuple[str, ...] = ()
+    kind: str = ""
+    span: Count = 0
+    write: Literal["", "grows", "short"] = ""
+    temporary: tuple[tuple[str, Count, Count, str], ...] = ()
+
+    def describe(self) -> list[str]:
+        """Return what tells this point from others with the same calls."""
+        nth = [] if self.nth in (None, 1) else [f"occurrence {self.nth}" if self.nth else "across two operations"]
+        kind = [f"in {'an' if self.kind[0] in 'aeiou' else 'a'} {self.kind}"] if self.kind else []
+        return [*nth, *kind, *([f"with {' and '.join(map(_quote, self.unsynced))} unsynced"] if self.unsynced else [])]
 
 
 class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, frozen=True):
-    """One fault at one point of the first node, and how to get there.
+    """One fault at one point of a node, and how to get there.
 
     during        what the node is made to do; for "maintenance", `action` names one of the target's actions
     fault         a key of FAULTS; "" does the same without a fault
@@ -50,6 +85,12 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     max_ops, max_s  the point counts as not reached once the load has exceeded both
     seed          chooses which unsynced writes survive
     noauto_da_alloc  whether the disk has this option of ext4 even if the fault does not need it
+    aim           narrows the point; without it, as earlier releases stored crashes, only MAIN_CALLS count
+    part          the name of the state that a power cut leaves (nemeses/agent/disks/states.py); "" lets `seed` choose
+    midway        whether the power is cut in the middle of the write `before`
+    goes_on       whether more operations come between a failed sync and `then`
+    role          which node of several is held at the point; "" is the first
+    everywhere    whether the fault hits all nodes at once
     """
 
     during: Activity = "load"
@@ -64,6 +105,12 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     max_s: Annotated[float, msgspec.Meta(ge=0, le=1e6)] = 0.0
     seed: int = 0
     noauto_da_alloc: bool = False
+    aim: Aim | None = None
+    part: str = ""
+    midway: bool = False
+    goes_on: bool = False
+    role: Role = ""
+    everywhere: bool = False
 
     @property
     def point(self) -> Point | None:
@@ -84,7 +131,10 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
 
     def describe_point(self) -> str:
         """Describe the point: "after rename of `a.tmp` to `a`, before fsync of `./`, during recovery"."""
-        sides = [f"{side} {_describe(call)}" for side, call in (("after", self.after), ("before", self.before)) if call is not None]
+        if self.point is None and self.during != "load":
+            return ", ".join([f"a few operations after {self._name_activity()}", *self._list_circumstances()[1:]])
+        words = ("after" if self.before else "right after", self.after), ("in the middle of" if self.midway else "before", self.before)
+        sides = [f"{side} {_describe(call)}" for side, call in words if call is not None]
         return ", ".join([*(sides or ["between two operations"]), *self._list_circumstances()])
 
     def describe(self) -> str:
@@ -95,16 +145,24 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
         if self.then and self.before is not None:
             after = [f"after {_describe(self.after)}"] if self.after is not None else []
             parts = [f"{FAULTS[self.fault].words} from {_describe(self.before)}", *after, *self._list_circumstances()]
-            text = f"{', '.join(parts)}, then a {FAULTS[self.then].words}"
+            text = f"{', '.join(parts)}, then {'more operations and ' * self.goes_on}a {FAULTS[self.then].words}"
         return f"{text} (first crash: {self.cause.describe()})" if self.cause is not None else text
 
+    def _name_activity(self) -> str:
+        return self.action or self.during.replace("first", "the first")
+
     def _list_circumstances(self) -> list[str]:
-        return [] if self.during == "load" else [f"during {self.action or self.during.replace('first', 'the first')}"]
+        during = [] if self.during == "load" else [f"during {self._name_activity()}"]
+        role = {"leader": ["on the leader"], "follower": ["on a follower"], "": []}[self.role]
+        return [*during, *(self.aim.describe() if self.aim else []), *role, *(["hitting all nodes"] if self.everywhere else [])]
+
+
+def _quote(glob: str) -> str:
+    return f"`{glob.removeprefix('./') or './'}`" if glob else ""
 
 
 def _describe(pattern: CallPattern) -> str:
-    path, to = (f"`{glob.removeprefix('./') or './'}`" if glob else "" for glob in (pattern.path, pattern.to))
-    return describe_call(pattern.call, path, to)
+    return describe_call(pattern.call, _quote(pattern.path), _quote(pattern.to))
 
 
 def read_crash(table: Mapping[str, Any]) -> Crash:
@@ -130,12 +188,14 @@ class SweepSettings(NamedTuple):
     limit_s      its time limit
     thorough     whether time that is left goes to optional cases
     after_error  the crash that follows a call that fails; only a power cut shows that a failed sync was ignored
+    named        the faults that the user named, which must be possible; the others are left out if the cluster cannot inject them
     """
 
     faults: tuple[str, ...]
     limit_s: float
     thorough: bool = False
     after_error: str = "lost"
+    named: tuple[str, ...] = ()
 
     def choose_follow_up(self, fault: str) -> str:
         """Return the crash that follows a fault, or "" if the fault is a crash itself."""
@@ -165,6 +225,27 @@ class Failure(msgspec.Struct, omit_defaults=True):
     has_data: bool = False
 
 
+class LastCall(msgspec.Struct):
+    """One of the calls before a crash. `outcome` says what became of a write, and of the call before which the node was held."""
+
+    says: str
+    outcome: str = ""
+    has_run: bool = True
+
+
+class Scene(msgspec.Struct):
+    """What led to a crash, and what it left.
+
+    calls    the node's last calls, oldest first
+    files    path -> size of the first files in its data folder before it started again
+    archive  says what CRASHED_ARCHIVE holds, or why there is none
+    """
+
+    calls: list[LastCall] = []
+    files: dict[str, int] = {}
+    archive: str = ""
+
+
 class Finding(msgspec.Struct):
     """Failures that probably show one bug.
 
@@ -174,6 +255,7 @@ class Finding(msgspec.Struct):
     state        what the crash left on the disk, and which file system allows that
     unpromised   why it breaks no promise, or ""
     intermittent whether a second run with that crash lacked the anomaly
+    scene        of the run that confirmed it
     """
 
     summary: str
@@ -185,11 +267,29 @@ class Finding(msgspec.Struct):
     state: str = ""
     unpromised: str = ""
     intermittent: bool = False
+    scene: Scene | None = None
 
     @property
     def is_bug(self) -> bool:
         """Whether it makes the verdict invalid."""
         return self.confirmed and not self.unpromised
+
+
+class Covered(msgspec.Struct):
+    """What a sweep's verdict is about.
+
+    faults       each key of FAULTS -> how often it was injected
+    file_system  the one whose power was cut, or ""
+    states       how many crashes left a state that no other one at their point did
+    lossy        how many of those states lack something that the program had written
+    load         what the operations did
+    """
+
+    faults: dict[str, int] = {}
+    file_system: str = ""
+    states: int = 0
+    lossy: int = 0
+    load: str = ""
 
 
 class SweepLog(msgspec.Struct):
@@ -200,6 +300,7 @@ class SweepLog(msgspec.Struct):
     unchecked  the crashes after which the checkers had no verdict, each with the reason
     cut_short  why the sweep ended early, or ""
     silent     whether the node made no watched call under load
+    blind      what the sweep could not see or inject, although the verdict depends on it
     """
 
     coverage: Coverage = msgspec.field(default_factory=Coverage)
@@ -210,6 +311,8 @@ class SweepLog(msgspec.Struct):
     unchecked: list[str] = []
     cut_short: str = ""
     silent: bool = False
+    blind: list[str] = []
+    covered: Covered = msgspec.field(default_factory=Covered)
 
 
 class SweepResult(msgspec.Struct):
@@ -224,3 +327,4 @@ class SweepResult(msgspec.Struct):
     points: dict[str, list[str]]
     notes: list[str]
     schema: int = SCHEMA_VERSION
+    covered: Covered | None = None

@@ -78,10 +78,10 @@ def _parse_pattern(words: list[str], calls: tuple[str, ...]) -> CallPattern:
     if call not in calls:
         raise ValueError(f"names the call {call!r}, which cannot be used there", f"available: {', '.join(calls)}")
     to = ""
-    if call == "rename" and paths[-2:-1] == ["to"]:
+    if call in ("rename", "link") and paths[-2:-1] == ["to"]:
         *paths, _, to = paths
     if len(paths) > (call != "send") or "to" in paths:
-        hint = "`send` takes no path" if call == "send" else "quote a text or path that has spaces; only a rename has `to PATH`"
+        hint = "`send` takes no path" if call == "send" else "quote a text or path that has spaces; only a rename or link has `to PATH`"
         raise ValueError(f"has an unexpected word, {paths[-1]!r}", hint)
     pattern = CallPattern(call, *("".join(shlex.split(word)) for word in (paths[0] if paths else "", to)))
     if call == "log" and not pattern.path:

@@ -3,7 +3,7 @@
 Runs       one node, on which a small host process opens the store and calls its methods, one at a time (docs/guides/embedded.md)
 Ready      the store has been opened; if that raises an exception, the process exits with it
 Primary    none
-Options    store, python, settings, survives, keys, value_size
+Options    store, python, settings, survives, keys, per_key, value_size
 Log        what the store prints, and its exceptions
 """
 
@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
@@ -29,7 +30,7 @@ from splitbrain.targets.embedded.description import DOCS_PAGE, Description, desc
 
 HOST, CONFIG = "splitbrain_host.py", "store.json"
 SURVIVED = ("kill", "power")
-DEFAULT_KEYS = 16
+DEFAULT_KEYS, SWEEP_REMOVES = 16, 0.4
 MAX_VALUE_BYTES = 16 << 20
 
 
@@ -45,6 +46,9 @@ class Embedded(Target):
         "survives": Option("", "what acknowledged writes must survive (default: as the store declares)", ("", *SURVIVED)),
         "keys": Option(
             0, f"keep the set in this many keys that are overwritten (default: {DEFAULT_KEYS} if the store has only `get`)", is_load=True
+        ),
+        "per_key": Option(
+            1, "elements that share a key, which is overwritten; needs `get` and `items` (a sweep uses 2)", bounds=(1, 1000), is_load=True
         ),
         "value_size": Option("5000..10000", "size of the values in bytes, or a range", is_load=True),
     }
@@ -81,6 +85,8 @@ class Embedded(Target):
             raise UsageError(f"the store in {file} has no pair of methods to write and to read", way_out=hint)
         if keys < 0 or (keys and "register" not in self.workloads):
             raise UsageError(f"option keys={keys} needs a positive number, and a store with put and get", way_out="leave it out")
+        if self.opt["per_key"] > 1 and (keys or not self._is_table()):
+            raise UsageError("option per_key needs a store with put, get and items, and no option keys", way_out="leave it out")
         if (self.opt["survives"] or self._store.declared.survives) not in SURVIVED:
             hint = 'give it survives = "kill" or survives = "power", as its manual promises; or add -o survives=kill'
             raise UsageError(f"the store in {file} does not say whether its writes survive a kill or a power loss", way_out=hint)
@@ -91,6 +97,35 @@ class Embedded(Target):
         """Return the number of keys that hold the set, or 0 if each element is a record of its own."""
         has = {method.removesuffix("_many") for method in self._store.declared.methods}
         return int(self.opt["keys"]) or (0 if {"put", "items"} <= has or {"append", "values"} <= has else DEFAULT_KEYS)
+
+    def _is_table(self) -> bool:
+        return {"put", "get", "items"} <= {method.removesuffix("_many") for method in self._store.declared.methods}
+
+    def choose_sweep_load(self, workload: str) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+        """Return the options with which the set's keys are inserted, overwritten and deleted, as far as the store's methods allow."""
+        if workload != "set":
+            return {}, {}
+        shares = self._is_table() and not self.opt["keys"]
+        deletes = hasattr(self.client_class(), "remove")
+        return {"per_key": 2} if shares else {}, {"removes": SWEEP_REMOVES, "even": True} if deletes else {}
+
+    def classify_op(self, op: Op) -> str:
+        """Return what an operation does to its key, if elements share one. They are removed in the order in which they were added."""
+        if (per_key := self.opt["per_key"]) == 1 or op.f not in ("add", "remove"):
+            return str(op.f)
+        return {("add", 0): "insert", ("remove", per_key - 1): "delete"}.get((op.f, op.value % per_key), "overwrite")
+
+    def describe_load(self, done: Mapping[str, int]) -> str:
+        """Say whether keys were overwritten and deleted. `done` counts the writes that succeeded, by operation."""
+        methods = {method.removesuffix("_many") for method in self._store.declared.methods}
+        if "put" not in methods or not {"add", "write"} & set(done):
+            return ""
+        is_overwritten = "write" in done or self._count_keys() or self.opt["per_key"] > 1
+        overwritten = (
+            "keys were overwritten" if is_overwritten else "no key was overwritten" + " (that needs `get`)" * ("get" not in methods)
+        )
+        needs = "" if hasattr(self.client_class(), "remove") else " (that needs `put`, `items` and `delete`, without `put_many` or -o keys)"
+        return f"{overwritten}, and {'keys were deleted' if 'remove' in done else f'no key was deleted{needs}'}"
 
     def node_names(self, count: int) -> list[str]:
         """Return one name, whatever the count: a store has no peers."""
@@ -124,6 +159,7 @@ class Embedded(Target):
             "folder": site.data(node),
             "settings": self._settings,
             "keys": self._count_keys(),
+            "per_key": self.opt["per_key"],
             "sizes": self._sizes,
             "address": [site.listen(node), PORT],
         }

@@ -11,6 +11,7 @@ Whatever fails verification is left out of the answer, and described in its `ext
 from __future__ import annotations
 
 import collections
+import contextlib
 import ctypes
 import hashlib
 import importlib.util
@@ -30,6 +31,7 @@ BATCH = 3  # records in an atomic batch
 MAX_REPORTED = 5  # damaged values that one answer describes
 MAX_DRAINED = 100_000
 LOOP_MAJOR = 7
+CLOSE_LIMIT_S = 2.0
 READS = ("elements", "read", "dequeue", "drain")
 
 
@@ -71,6 +73,7 @@ class Operations:
 
     def __init__(self, store: Any, config: dict[str, Any]) -> None:
         self.store, self.methods, self.keys, self.sizes = store, config["methods"], config["keys"], config["sizes"]
+        self.per_key = config.get("per_key", 1)
         self.parts = BATCH if {"put_many", "append_many"} & set(self.methods) else 1
         self.damaged: list[str] = []
         self.caller: object = None  # the connection of the current operation
@@ -113,9 +116,9 @@ class Operations:
         return next(iter(self._decode(pair for pair in values if pair[1] is not None)), None)
 
     def add(self, name: str, element: int) -> None:
-        """Add an element: to the list under one of `keys` keys, so that a lost overwrite shows for ever; or else as a new record."""
-        if self.keys:
-            key = f"{name}-{element % self.keys}"
+        """Add an element: to the list under a key that it shares, so that a lost overwrite shows for ever; or else as a new record."""
+        if self.keys or self.per_key > 1:
+            key = f"{name}-{element % self.keys if self.keys else element // self.per_key}"
             elements = self._get(key) or []
             if not self.damaged:
                 self._put(key, [*elements, element])
@@ -127,15 +130,21 @@ class Operations:
             self.store.append(self._encode(f"{name}-{element}", element, 1)[0][1])
 
     def remove(self, name: str, element: int) -> None:
-        """Delete an element's record."""
-        self.store.delete(f"{name}-{element}")
+        """Delete an element's record, or overwrite it if it has other elements."""
+        key = f"{name}-{element // self.per_key}"
+        others = [each for each in self._get(key) or [] if each != element] if self.per_key > 1 else []
+        if others:
+            self._put(key, others)
+        elif not self.damaged:
+            self.store.delete(key)
 
     def elements(self, name: str) -> list[int]:
         """Return all elements."""
         if self.keys:
             return sorted(element for slot in range(self.keys) for element in self._get(f"{name}-{slot}") or [])
         if "items" in self.methods:
-            return sorted(self._decode(self.store.items()))
+            payloads = self._decode(self.store.items())
+            return sorted(payloads if self.per_key == 1 else (element for payload in payloads for element in payload))
         return sorted(self._decode((None, value) for value in self.store.values()))
 
     def write(self, key: str, value: Any) -> None:
@@ -241,7 +250,16 @@ class ProgramStore:
     def __init__(self, program: str, folder: str, settings: dict[str, Any]) -> None:
         self._process = subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._id = 0
+        signal.signal(signal.SIGTERM, self._shut_down)
         self._ask("open", {"folder": folder, "settings": settings})
+
+    def _shut_down(self, number: int, _frame: object) -> None:
+        """Give the program time to close its store at the end of its input. Otherwise that would race with the kill that follows."""
+        assert self._process.stdin is not None
+        with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+            os.close(self._process.stdin.fileno())
+            self._process.wait(CLOSE_LIMIT_S)
+        os._exit(128 + number)
 
     def __getattr__(self, method: str) -> Callable[..., Any]:
         names = self.ARGUMENTS.get(method, ("value",))
@@ -250,18 +268,28 @@ class ProgramStore:
     def _ask(self, do: str, fields: dict[str, Any]) -> Any:
         assert self._process.stdin is not None and self._process.stdout is not None
         self._id += 1
+        answer = None
         try:
             self._process.stdin.write(json.dumps({"id": self._id, "do": do, **fields}).encode() + b"\n")
             self._process.stdin.flush()
-            line = self._process.stdout.readline()
+            while (line := self._process.stdout.readline()) and (answer := _find_answer(line)) is None:
+                print(f"not an answer, on the store's stdout: {line.decode(errors='replace').rstrip()}", file=sys.stderr, flush=True)
         except BrokenPipeError:
-            line = b""
-        if not line:
+            pass
+        if answer is None:
             sys.exit(f"error: the store's program exited with code {self._process.wait()} during `{do}`")
-        answer = json.loads(line.decode("latin-1"))
         if answer.get("id") != self._id or "ok" not in answer:
             raise RuntimeError(answer.get("fail") or answer.get("info") or f"the answer {line[:80]!a} has another id, or no result")
         return answer["ok"]
+
+
+def _find_answer(line: bytes) -> dict[str, Any] | None:
+    """Return the answer in a line, or None for a line that a library has logged. Text without a line break may precede an answer."""
+    try:
+        answer = json.loads(line[line.index(b"{") :].decode("latin-1"))
+    except ValueError:
+        return None
+    return answer if "id" in answer and {"ok", "fail", "info"} & set(answer) else None
 
 
 def open_store(config: dict[str, Any]) -> Any:
@@ -282,7 +310,8 @@ def sync_own_disk(folder: str) -> None:
     Otherwise clients could read a write that was never acknowledged, and a later power loss would take it back. Stores do not promise to
     prevent that, but it would look like a lost write.
     """
-    fd = os.open(folder, os.O_RDONLY)
+    parent = os.path.dirname(folder)  # a call in the data folder would be a crash point
+    fd = os.open(parent if os.stat(parent).st_dev == os.stat(folder).st_dev else folder, os.O_RDONLY)
     try:
         if os.major(os.fstat(fd).st_dev) == LOOP_MAJOR:
             ctypes.CDLL(None).syncfs(fd)

@@ -9,7 +9,7 @@ from pathlib import Path
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.service_process import ServiceProcess
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
-from splitbrain.harness.core.protocols.points import CALLS, list_point_effects
+from splitbrain.harness.core.protocols.points import CALLS, DETAILS, UNTRACED, list_point_effects
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.schedule.point_conditions import split_point
 
@@ -79,7 +79,7 @@ async def traced_lab(folder):
     """Yield a lab whose tracer watches and records every call. The fault agent starts only with `await lab.plane.open()`."""
     lab = TracedLab(folder)
     try:
-        await lab.points.open([*AGENT, "trace", lab.run_id], list_point_effects(CALLS, record=True))
+        await lab.points.open([*AGENT, "trace", lab.run_id], list_point_effects((*CALLS, UNTRACED, DETAILS), record=True))
         (folder / "launcher").write_bytes(lab.points.launcher)
         (folder / "launcher").chmod(0o755)
         yield lab

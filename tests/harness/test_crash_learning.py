@@ -1,7 +1,9 @@
 """What a sweep of crash points learns from recorded calls, how it groups failures, and its verdict."""
 
 import re
+import string
 from pathlib import Path
+from random import Random
 
 import msgspec
 import pytest
@@ -9,12 +11,15 @@ import pytest
 from splitbrain.harness.check.crash_sweep import convert_sweep
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import Call, CallPattern, translate_glob
-from splitbrain.harness.core.sweep import Coverage, Missed
+from splitbrain.harness.core.sweep import Coverage, Missed, Sweep
 from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, decide_verdict, group_failures
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.run.crashes.learning import PointLearner
-from splitbrain.harness.run.crashes.names import belongs_to_glob, generalize_path
+from splitbrain.harness.run.crashes.learning import PointLearner, measure_wait
+from splitbrain.harness.run.crashes.names import Names, belongs_to_glob, generalize_path
+from splitbrain.harness.run.crashes.planning import Planner
+from splitbrain.harness.run.crashes.runner import CrashOutcome
+from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import (
     INCONCLUSIVE,
     NOT_INJECTED,
@@ -38,8 +43,18 @@ def record(*lines, threads=None):
     return [Call(time, "n1", 1, 7, threads[time] if threads else 7, *[*line.split(), ""][:3]) for time, line in enumerate(lines)]
 
 
-def learn(calls):
-    return {Crash(after=gap.after, before=gap.before).describe_point(): gap for gap in PointLearner(RUN_ID).learn(calls)}
+def make_learner():
+    return PointLearner(Names(RUN_ID))
+
+
+def learn(calls, per_operation=1, learner=None, **options):
+    """Return the new points by their description. An operation begins every `per_operation` calls."""
+    gaps = (learner or make_learner()).learn(calls, beginnings=range(0, len(calls), per_operation), **options)
+    return {Crash(after=gap.after, before=gap.before, aim=gap.aim).describe_point(): gap for gap in gaps}
+
+
+def list_faults(gap):
+    return [planned.fault + " midway" * planned.midway for planned in gap.list_faults()]
 
 
 @pytest.mark.parametrize(
@@ -83,58 +98,181 @@ def test_a_hit_must_be_on_a_file_that_the_glob_stands_for(path, glob, belongs):
     assert belongs_to_glob(path, RUN_ID, glob) is belongs
 
 
-def test_many_appends_are_two_points_with_the_faults_that_apply():
-    points = learn(record(*["write log", "fsync log"] * 500))
-    assert {point: list(gap.list_faults()) for point, gap in points.items()} == {
-        "after write of `log`, before fsync of `log`": ["kill", "lost", "torn", "reordered", "eio"],
+def test_many_appends_are_three_points_with_the_faults_that_apply():
+    points = learn(record(*["write log", "fsync log"] * 500), per_operation=2)
+    assert {point: list_faults(gap) for point, gap in points.items()} == {
+        "after write of `log`, before fsync of `log`": ["kill", "lost", "journal", "eio"],
         "after fsync of `log`, before write of `log`": ["kill", "lost", "enospc"],
+        "right after write of `log`": ["kill"],
     }
+
+
+def test_faults_aim_at_the_writes_that_they_can_split():
+    calls = record(*["write log"] * 100)
+    for number, call in enumerate(calls):
+        call.offset, call.size, call.mode = 100 * number, 100, "sync"
+        call.grows, call.short = (True, 96) if number == 40 else (False, 0)
+    gap = learn(calls)["after write of `log`, before write of `log`"]
+    assert list_faults(gap) == ["kill", "lost", "journal midway", "enospc", "short", "partial"]
+    assert [gap.list_times(planned) for planned in gap.list_faults()][2:] == [[40, 81], [40], [40], [40]]
+
+
+def test_each_step_of_a_batch_is_a_point():
+    points = learn(record(*["unlink 1", "unlink 2", "unlink 3", "unlink 4", "unlink 5", "unlink 6"] * 10), per_operation=6)
+    assert [point.removeprefix("after unlink of `*`, before unlink of `*`") for point in points][:5] == [
+        *("", ", occurrence 2", ", occurrence 3", ", occurrence 5", ", across two operations")
+    ]
+
+
+def test_the_same_calls_are_another_point_while_another_file_is_unsynced():
+    learner, append = make_learner(), ["write wal", "fsync wal"]
+    learn(record(*append * 10), 2, learner)
+    points = learn(record("write table", "truncate wal", *append * 5), 2, learner, phase="recovery", loaded=("load", 2))
+    assert list_faults(points["after fsync of `wal`, before write of `wal`, with `table` unsynced"]) == ["lost"]
+    assert "after fsync of `wal`, before write of `wal`" not in points
+
+
+def test_the_same_calls_are_another_point_in_another_kind_of_operation():
+    points = learn(record(*["unlink key", "rename new key"] * 10), 2, kinds=["insert", "overwrite"] * 5)
+    assert {f"after unlink of `key`, before rename of `new` to `key`, in {kind}" for kind in ("an insert", "an overwrite")} < set(points)
+
+
+def test_leader_and_follower_have_their_own_points_and_the_leaders_hit_all_nodes_too():
+    sweep, calls = Sweep(), record(*["write log", "fsync log"] * 10)
+    planner = Planner(sweep, SweepSettings(("lost",), 60), CallWatch(None, RUN_ID), 1, has_peers=True)
+    for role in ("leader", "follower"):
+        planner.add_points(Crash(role=role), calls, CrashOutcome(beginnings=list(range(0, 20, 2))), range(0, 20, 2))
+    points = [case.point for case in sweep.measure_coverage("").not_tried if case.point.startswith("after write")]
+    assert [point.rpartition("`, on ")[2] for point in points] == ["the leader", "the leader, hitting all nodes", "a follower"]
+    assert all(point.startswith("after write of `log`, before fsync") for point in points)
+
+
+TORN_SLOTS = {"files": [{"path": "slots", "kept_bytes": 512, "unsynced_bytes": 4096}]}
+
+
+def plan_recoveries(recovery, has_peers=False):
+    """Return the recovery's required crashes after a harmless kill, a later kill, and two tears, by their first crash."""
+    sweep, load = Sweep(), record("write undo", "fsync undo", "write slots", "fsync slots", "unlink undo")
+    planner = Planner(sweep, SweepSettings(("kill", "lost", "journal", "torn"), 60), CallWatch(None, RUN_ID), 1, has_peers)
+    planner.add_points(Crash("maintenance"), load, CrashOutcome())
+    early, late = CallPattern("write", "./undo"), CallPattern("write", "./slots")
+    causes = [Crash(fault="kill", after=early), Crash(fault="kill", after=late)]
+    causes += [Crash(fault="torn", after=late, part=part) for part in ("start:-1", "most:-1")]
+    for cause in causes:
+        state = TORN_SLOTS if cause.part else {}
+        planner.add_recovery(cause, CrashOutcome(state=state, recovery_calls=record(*recovery), loaded_ns=len(recovery)))
+    required = [case.plan for case in sweep._all if not case.optional]
+    return [{(each.fault, each.after and each.after.call) for each in required if each.cause == cause} for cause in causes]
+
+
+def test_correct_rollback_is_crashed_again_only_after_the_first_tear():
+    first, later, torn, torn_again = plan_recoveries(["write slots", "fsync slots", "unlink undo"])
+    assert ("journal", "write") in first & torn and not later and not torn_again
+
+
+@pytest.mark.parametrize(
+    ("recovery", "window"),
+    [
+        (["write slots", "unlink undo", "fsync slots"], ("journal", "unlink")),
+        (["write slots", "truncate undo"], ("journal", "truncate")),
+        (["unlink undo", "msync slots"], ("journal", "unlink")),
+        (["write slots", "write undo", "fsync undo", "fsync slots"], ("lost", "fsync")),
+        (["unlink undo", "write slots", "fsync slots"], ("kill", "unlink")),
+        (["write undo", "write slots"], ("kill", "write")),
+    ],
+)
+def test_recovery_that_drops_its_log_early_is_crashed_there_after_each_point(recovery, window):
+    assert [window in crashes for crashes in plan_recoveries(recovery)] == [True, True, True, False]
+
+
+def test_further_recoveries_of_a_cluster_are_optional():
+    first, *others = plan_recoveries(["write slots", "unlink undo", "fsync slots"], has_peers=True)
+    assert first and not any(others)
+
+
+def make_names(prefix, suffix, alphabet, length, count, seed):
+    rng = Random(seed)
+    return [prefix + "".join(rng.choices(alphabet, k=length)) + suffix for _ in range(count)]
+
+
+@pytest.mark.parametrize("count", [2, 5, 300])
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        (".app.", ".tmp", string.ascii_lowercase + string.digits + "_", 8),  # Python
+        ("sed", "", string.ascii_letters + string.digits, 6),
+        ("objects/tmp_obj_", "", string.ascii_letters + string.digits, 6),  # git
+        ("", ".part", string.ascii_lowercase, 12),
+        (f"{RUN_ID}-set.", "", string.ascii_letters + "-_", 21),  # nanoid
+    ],
+)
+def test_temporary_names_become_one_glob(pattern, count):
+    for seed in range(20):
+        names, made = Names(RUN_ID), make_names(*pattern, count + 50, seed)
+        for seen in (made[:count], made[count:]):
+            names.observe(record("create log", *(line for name in seen for line in (f"create {name}", f"rename {name} data"))))
+            globs = [names.generalize(name) for name in seen]
+            assert len(set(globs)) == 1 and names.generalize("log") == "./log"
+            assert all(re.search(translate_glob(glob), name) for glob, name in zip(globs, seen, strict=True))
+
+
+def test_two_kinds_of_temporary_names_stay_apart():
+    names, kinds = Names(RUN_ID), [make_names(prefix, ".tmp", string.ascii_lowercase, 8, 20, prefix) for prefix in ("data.", "meta.")]
+    names.observe(record(*(line for name in (*kinds[0], *kinds[1]) for line in (f"create {name}", f"unlink {name}"))))
+    assert [{names.generalize(name) for name in kind} for kind in kinds] == [{"./data.*.tmp"}, {"./meta.*.tmp"}]
+
+
+def test_ordinary_names_are_no_family():
+    names, files = Names(RUN_ID), ["CURRENT", "LOCK", "LOG", "control", "journal", "index", "data", "meta", "000012.log", "000013.ldb"]
+    names.observe(record(*(f"create {name}" for name in files), "unlink 000012.log", "unlink 000013.ldb"))
+    assert not names.families
 
 
 @pytest.mark.parametrize("is_synced", [False, True])
 def test_a_rename_can_lose_its_data_only_if_that_is_not_synced(is_synced):
     points = learn(record("write snap/1.tmp", *["fsync snap/1.tmp"] * is_synced, "rename snap/1.tmp snap/1", "fsync snap/"))
-    faults = list(points["after rename of `snap/*.tmp` to `snap/*`, before fsync of `snap/`"].list_faults())
+    faults = list_faults(points["after rename of `snap/*.tmp` to `snap/*`, before fsync of `snap/`"])
     assert ("metadata" in faults) is not is_synced
 
 
 def test_a_rare_pair_of_one_thread_is_a_point_with_its_own_patience():
     calls = record(*["write log", "fsync log"] * 50, "truncate log", *["write log", "fsync log"] * 20)
     gap = learn(calls)["after truncate of `log`, before write of `log`"]
-    assert not gap.is_chance
-    assert gap.measure_wait([call.time - 0.5 for call in calls if call.call == "fsync"])[:2] == (50, 50)
+    assert not gap.is_optional
+    assert measure_wait([step.time for step in gap.steps], [call.time - 0.5 for call in calls if call.call == "fsync"])[:2] == (50, 50)
 
 
 def test_unrelated_threads_make_no_pairs():
     calls = record("write wal/1", "fsync wal/1", "unlink old/1", "write wal/1", threads=[1, 1, 2, 1])
     assert set(learn(calls)) == {
         "after write of `wal/*`, before fsync of `wal/*`",
-        "after fsync of `wal/*`",
+        "right after fsync of `wal/*`",
         "before unlink of `old/*`",
-        "after unlink of `old/*`",
+        "right after unlink of `old/*`",
+        "right after write of `wal/*`",
         "before write of `wal/*`",
     }
 
 
 def test_syncs_of_unchanged_files_add_no_points_and_no_point_is_learned_twice():
-    learner, calls = PointLearner(RUN_ID), record("fsync a", "fsync b", "fsync c", "fsync d", "write log")
+    learner, calls = make_learner(), record("fsync a", "fsync b", "fsync c", "fsync d", "write log")
     assert [gap.before.path for gap in learner.learn(calls) if gap.after and gap.before] == ["./log"]
     assert learner.learn(calls) == []
 
 
 def test_points_of_the_first_start_are_learned_again_in_a_recovery():
-    learner, calls = PointLearner(RUN_ID), record("truncate snapshot", "write snapshot", "fsync snapshot")
-    first = learner.learn(calls, remember=False)
-    assert first and learner.learn(calls) == first
+    learner, calls = make_learner(), record("truncate snapshot", "write snapshot", "fsync snapshot")
+    first = learner.learn(calls, "first start")
+    assert first and learner.learn(calls, "recovery")[: len(first)] == first
 
 
 def test_a_pair_that_first_came_by_chance_is_learned_again_when_it_is_regular():
     lines = [*["write a", "fsync a"] * 20, *["write b", "fsync b"] * 20]
-    learner, mixed = PointLearner(RUN_ID), record(*lines, threads=[1] * 40 + [2] * 40)
-    [chance] = [gap for gap in learner.learn(mixed) if gap.is_chance]
+    learner, mixed = make_learner(), record(*lines, threads=[1] * 40 + [2] * 40)
+    [chance] = [gap for gap in learner.learn(mixed) if gap.is_optional and gap.after.path != gap.before.path]
     assert learner.learn(mixed) == []
-    [regular] = learner.learn(record("fsync a", "write b"))
-    assert (regular.after, regular.before, regular.is_chance) == (chance.after, chance.before, False)
+    regular, *_ = learner.learn(record("fsync a", "write b"))
+    assert (regular.after, regular.before, regular.is_optional) == (chance.after, chance.before, False)
 
 
 def fail(anomaly, fault, after=None, before=None, then=""):
@@ -161,6 +299,11 @@ def test_a_failure_during_recovery_belongs_to_a_first_crash_that_fails_alone():
     alone = fail("not-recovered", "reordered", WRITE, SYNC)
     twice = Failure("", Crash("recovery", "kill", before=RENAME, cause=alone.crash), "not-recovered", "", "2.jsonl")
     assert group_failures([twice, alone]) == [[alone, twice]]
+
+
+def test_a_restart_that_loses_data_without_a_fault_is_one_finding():
+    failures = [Failure(during, Crash(during), "lost-write", "", "1.jsonl") for during in ("shutdown", "start-up")]
+    assert group_failures(failures) == [failures]
 
 
 def test_a_loss_while_idle_explains_the_other_power_cuts_but_no_kill():
@@ -221,6 +364,7 @@ def test_a_crash_that_repeats_twice_in_a_row_is_preferred(monkeypatch, shown, ru
         (SweepLog(Coverage(10, 10, 20, 19, [Missed("p", "EIO", f"{NOT_INJECTED}: the disk is busy")])), None, "unknown"),
         (SweepLog(Coverage(1, 1, 2, 2), silent=True), None, "unknown"),
         (SweepLog(COVERED, silent=True), None, "unknown"),  # all its points are in start-up
+        (SweepLog(COVERED, blind=["power could not be tried"]), None, "unknown"),
         (SweepLog(), None, "unknown"),
     ],
 )
@@ -229,9 +373,15 @@ def test_verdict(log, finding, valid):
     assert (verdict, bool(reason)) == (valid, valid == "unknown")
 
 
+@pytest.mark.parametrize(("run", "reason"), [("", "1 anomaly was not confirmed yet"), ("run", "1 anomaly did not appear again")])
+def test_an_anomaly_that_was_never_repeated_is_not_called_flaky(run, reason):
+    assert decide_verdict(SweepLog(COVERED), [Finding("", "lost-write", [], run=run)])[1].startswith(reason)
+
+
+@pytest.mark.parametrize("anomaly", ["not-recovered", "unreadable-store"])
 @pytest.mark.parametrize("has_data", [False, True])
-def test_a_store_that_does_not_open_is_excused_only_before_its_first_acknowledged_write(has_data):
-    failure = Failure("", Crash("first start", fault="kill"), "not-recovered", "", "1.jsonl", has_data=has_data)
+def test_a_store_that_does_not_open_is_excused_only_before_its_first_acknowledged_write(has_data, anomaly):
+    failure = Failure("", Crash("first start", fault="kill"), anomaly, "", "1.jsonl", has_data=has_data)
     assert bool(_make_finding([failure], "").unpromised) is not has_data
 
 

@@ -20,7 +20,7 @@ def make_runner(injection):
     """Return a runner whose node runs, whose data is intact, and whose faults have this outcome."""
     runner = object.__new__(CrashRunner)
     runner.node, runner.cluster, runner.plane = "n1", SimpleNamespace(status=returning(SimpleNamespace(running=True))), None
-    runner.session = SimpleNamespace(load=returning(None), record=lambda *_: 0)
+    runner.session = SimpleNamespace(load=returning(None), record=lambda *_: 0, ops=[])
     runner._record_injection, runner._restart = returning(injection), returning(True)
     runner._read_and_check = returning(SimpleNamespace(valid=True))
     return runner
@@ -45,7 +45,8 @@ async def test_error_that_the_node_never_got_is_a_miss(call_failed):
     runner = make_runner(Outcome("injected"))
     fault = SimpleNamespace(heal=returning(Outcome("healed", evidence={"call_failed": call_failed})))
     runner._active, runner._stopped, runner._first_event, runner.session.acknowledged = [(0, fault)], "", 0, 1
-    runner._provoke, runner._take_calls, runner._check_writes = returning(""), returning([]), returning(None)
+    runner._provoke, runner._check_writes, runner.archive = returning(""), returning(None), None
+    runner.watch = SimpleNamespace(mark=int, list_calls=returning([]), beginnings=[], kinds=[])
     runner.sync_disks = returning(None)
     runner._restart = lambda is_first=False: runner._heal_all()
     outcome = await runner.try_crash(Crash(fault="eio", then="lost"))

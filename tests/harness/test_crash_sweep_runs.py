@@ -12,24 +12,9 @@ import pytest
 
 from testkit.nemeses.disk_lab import needs_disks
 from tests.harness.runs import find_marked_pids, splitbrain, start_command, wait_until_false
+from tests.harness.sweeps import EXAMPLES, IN_PLACE, RENAMING, list_arguments, make_log, sweep
 from tests.nemeses.docker_marks import DOCKER
 
-EXAMPLES = Path(__file__).parents[2] / "examples" / "crashes"
-
-IN_PLACE = """
-from pathlib import Path
-class Store:
-    survives = "kill"
-    def __init__(self, folder):
-        self.folder = Path(folder)
-    def put(self, key, value):
-        (self.folder / key).write_text(value)
-    def get(self, key):
-        return (self.folder / key).read_text() or None if (self.folder / key).exists() else None
-"""
-RENAMING = IN_PLACE.replace(
-    "(self.folder / key).write_text(value)", "(new := self.folder / 'new').write_text(value); new.rename(self.folder / key)"
-)
 SYNCED_IN_PLACE = "import os" + IN_PLACE.replace(
     "(self.folder / key).write_text(value)", "file = open(self.folder / key, 'w'); file.write(value); file.flush(); os.fsync(file)"
 )
@@ -40,32 +25,6 @@ COMMAND = "import subprocess" + IN_PLACE.replace(
     "(self.folder / key).write_text(value)",
     """subprocess.run(["sh", "-c", "cat > new; rm -f $0; mv new $0", key], input=value, text=True, cwd=self.folder, check=True)""",
 )
-# A log that ignores failed writes, and whose `rewrite` is not atomic.
-LOG = """
-import contextlib, os
-class Store:
-    survives = "{survives}"
-    def __init__(self, folder):
-        self.path = folder + "/log"
-        self.fd = os.open(self.path, os.O_CREAT | os.O_WRONLY | os.O_APPEND)
-        os.fsync(os.open(folder, os.O_RDONLY))
-        was_busy = os.path.exists(self.path + ".busy")
-        {opening}
-    def append(self, value):
-        open(self.path + ".busy", "w").close()
-        with contextlib.suppress(OSError):
-            os.write(self.fd, value.encode() + b"\\n")
-        os.fsync(self.fd)
-        os.unlink(self.path + ".busy")
-    def values(self):
-        return open(self.path).read().split("\\n")[:-1]
-    def compact(self):
-        {compaction}
-    def rewrite(self):
-        text = open(self.path, "rb").read()
-        os.ftruncate(self.fd, 0)
-        os.write(self.fd, text)
-"""
 MAPPED = """
 import mmap, os
 class Store:
@@ -103,28 +62,10 @@ class Store:
 """
 
 
-def make_log(survives="kill", opening="pass", compaction="pass"):
-    return LOG.format(survives=survives, opening=opening, compaction=compaction)
-
-
-def list_arguments(folder, store, *options):
-    if "\n" in store:
-        (folder / "store.py").write_text(store)
-        store = folder / "store.py"
-    return ["search", "embedded", "-o", f"store={store}", "--crash-points", "--seed", 1, "--store", folder / "runs", *options]
-
-
 def is_tracer(pid):
     with contextlib.suppress(OSError):
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
         return b"\0trace\0" in command and b"heartbeat.py" not in command
-
-
-def sweep(folder, store, *options):
-    done = splitbrain(*list_arguments(folder, store, "--json", *options), timeout=280)
-    result = json.loads(done.stdout)
-    assert done.returncode == {True: 0, False: 1, "unknown": 2}[result["valid"]]
-    return result
 
 
 @pytest.mark.slow
@@ -135,7 +76,7 @@ def sweep(folder, store, *options):
     [
         ("rename.py:Broken", "power", "power cut between two operations"),
         ("directory.py:Broken", "power", "power cut between two operations"),
-        ("append.py:Broken", "power", "power cut with a torn write after write of `log`, before fsync of `log`"),
+        ("append.py:Broken", "torn", "power cut with a torn write after write of `log`, before fsync of `log`"),
         ("fsync_error.py:Broken", "io_error", "EIO from fsync of"),
     ],
 )
@@ -152,7 +93,7 @@ def test_classic_mistake_is_found_and_confirmed(tmp_path, store, faults, summary
 def test_corrected_store_survives_every_fault_at_every_point(tmp_path):
     result = sweep(tmp_path, f"{EXAMPLES}/fsync_error.py:Fixed")
     assert result["valid"] is True and result["coverage"]["cases_tried"] == result["coverage"]["cases"]
-    assert result["points"]["after write of `tmp`, before fsync of `tmp`"] == ["kill", "lost", "torn", "reordered", "eio"]
+    assert result["points"]["after write of `tmp`, before fsync of `tmp`"] == ["kill", "lost", "journal", "torn", "reordered", "eio"]
 
 
 @pytest.mark.slow
@@ -160,7 +101,7 @@ def test_corrected_store_survives_every_fault_at_every_point(tmp_path):
 @pytest.mark.parametrize(
     ("store", "summary"),
     [
-        (SYNCED_IN_PLACE, "kill after fsync of `*-set-*`, before write of `*-set-*`"),
+        (SYNCED_IN_PLACE, "kill after truncating open of `*-set-*`, before write of `*-set-*`"),
         (COMMAND, "kill before rename of `new` to `*-set-*`"),
         (make_log(compaction="self.rewrite()"), "kill after truncate of `log`, before write of `log`, during compact"),
         (make_log(opening="self.rewrite()"), "kill after truncate of `log`, before write of `log`, during "),
@@ -179,6 +120,7 @@ def test_window_that_a_kill_must_hit_is_found(tmp_path, store, summary):
 def test_ignored_write_error_is_found(tmp_path):
     [finding] = sweep(tmp_path, make_log(survives="power"), "--nemesis", "enospc", "--stop-on-anomaly")["findings"]
     assert finding["confirmed"] and finding["summary"].startswith("ENOSPC from write of `log`")
+    assert "possible on ext4, when the disk is full" in finding["state"]
 
 
 @pytest.mark.slow
@@ -186,7 +128,7 @@ def test_ignored_write_error_is_found(tmp_path):
 def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
     result = sweep(tmp_path, STALE_FILE)
     assert result["valid"] == "unknown" and "no write succeeded after the restart; the last error was" in result["reason"]
-    assert "FileExistsError" in result["reason"] and "inconclusive after 2 crashes" in result["reason"]
+    assert "FileExistsError" in result["reason"] and "the check was inconclusive after" in result["reason"]
 
 
 @pytest.mark.slow
@@ -231,7 +173,9 @@ def test_sweep_is_a_run_like_any_other(tmp_path, splitbrain_run):
     judged, latest = splitbrain_run("embedded", crash_points=True, stop_on_anomaly=True, **settings), tmp_path / "runs" / "latest"
     assert judged.results.broken == ["lost-write"] and latest.resolve() == judged.folder
     assert 'name="embedded set (crash points)"' in (tmp_path / "junit.xml").read_text()
-    assert all("kill after write" in (latest / name).read_text() for name in ("report.txt", "report.md", "report.html", "results.json"))
+    assert all(
+        "kill after truncating open" in (latest / name).read_text() for name in ("report.txt", "report.md", "report.html", "results.json")
+    )
     repeated = splitbrain("run", latest, "--repeat", 1)
     assert repeated.returncode == 1 and "in 1 of 1 runs" in repeated.stdout
 
@@ -249,7 +193,7 @@ def test_another_load_is_no_fix(tmp_path):
 @pytest.mark.cluster
 def test_fix_that_removes_the_point_is_shown_by_the_hinted_sweep(tmp_path):
     [finding] = sweep(tmp_path, IN_PLACE, "--stop-on-anomaly")["findings"]
-    assert finding["summary"].startswith("kill after write of `*-set-*`, before write of `*-set-*`")
+    assert finding["summary"].startswith("kill after truncating open of `*-set-*`, before write of `*-set-*`")
     (tmp_path / "fixed.py").write_text(RENAMING)
     after = splitbrain("run", finding["run"], "-o", f"store={tmp_path / 'fixed.py'}", "--repeat", 1)
     assert after.returncode == 2

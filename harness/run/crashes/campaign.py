@@ -8,43 +8,54 @@ from __future__ import annotations
 
 import sys
 import time
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from random import Random
+from collections import Counter, defaultdict
 
 import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask
-from splitbrain.harness.core.protocols.points import Call
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.run.crashes.checks import describe_effect
-from splitbrain.harness.run.crashes.learning import PointLearner
+from splitbrain.harness.run.crashes.coverage import describe_load, describe_untraced
+from splitbrain.harness.run.crashes.planning import COSTS, PATIENCE, Planner
 from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashOutcome, CrashRunner
-from splitbrain.harness.store.crashes import FAULTS, INCONCLUSIVE, LOG_FILE, NOT_INJECTED, Crash, Failure, SweepLog, SweepSettings
+from splitbrain.harness.store.crashes import (
+    FAULTS,
+    INCONCLUSIVE,
+    LOG_FILE,
+    NOT_INJECTED,
+    NOT_PRODUCED,
+    Crash,
+    Failure,
+    Role,
+    SweepLog,
+    SweepSettings,
+)
 from splitbrain.harness.store.files import replace_file
 
-MAX_FIRST_START_POINTS = 30  # each case needs a new data folder, which takes seconds for a system with more points than this
-PATIENCE = 3  # a point is awaited this many times as long as it ever took while it was learned
-MIN_WAIT_S = 0.3
 OPS_BEFORE_MAINTENANCE = 50
-COSTS = {"load": 0, "maintenance": 1, "recovery": 2, "start-up": 3, "shutdown": 3, "first start": 4}
+OCCURRENCES_FOR_A_STATE = 3  # in each attempt, since the number and size of the unsynced writes vary
 
 
 class Campaign:
-    """Runs a sweep, and stores its `SweepLog` in the run's folder. Progress goes to stderr."""
+    """Runs a sweep, and stores its `SweepLog` in the run's folder, also after each anomaly. Progress goes to stderr."""
+
+    _planner: Planner
 
     def __init__(self, runner: CrashRunner, settings: SweepSettings) -> None:
         self._runner, self._settings, self._plan = runner, settings, runner.setup.plan
-        self._log, self._sweep, self._learner = SweepLog(), Sweep[Crash](runner.events.emit), PointLearner(runner.run_id)
-        self._begun, self._rng = time.monotonic(), Random(self._plan.seed)
+        self._log, self._sweep, self._begun = SweepLog(), Sweep[Crash](runner.events.emit), time.monotonic()
         self._sessions, self._renewal_s = 0, 0.0
         self._is_used, self._is_spoiled, self._is_evidence = False, False, False  # the state of the session
         self._previous: Crash | None = None  # the last crash of the session
-        self._misses: defaultdict[str, list[str]] = defaultdict(list)  # point -> why the latest attempts in a row did not reach it
-        self._needs_new_data: set[str] = set()  # points that occur only early in the life of a data folder
+        # (point, first crash) -> why the latest attempts in a row did not reach it
+        self._misses: defaultdict[tuple[str, Crash | None], list[str]] = defaultdict(list)
+        self._states: set[tuple[str, Crash | None, str]] = set()  # (point, first crash, what the crash took away, or "")
+        self._done: Counter[str] = Counter()  # the operations of the load that succeeded
 
     async def run(self) -> None:
         """Learn and sweep. The log is stored as far as the sweep got, even if this raises."""
@@ -53,6 +64,7 @@ class Campaign:
         log.cut_short = "it was interrupted"
         self._open_session()
         try:
+            await self._choose_faults()
             if await self._learn():
                 await self._sweep.run(self._try_case, self._has_time)
             if not self._runner.stop.is_set():
@@ -62,93 +74,136 @@ class Campaign:
             raise
         finally:
             await self._close_session()
-            stopped = "an anomaly ended the sweep" if log.failures and self._plan.stop_on_anomaly else "the time was up"
-            log.coverage = self._sweep.measure_coverage(log.cut_short or stopped)
-            replace_file(self._runner.folder / LOG_FILE, mask(msgspec.json.encode(log).decode()))
+            notes, blind = describe_untraced(self._runner.watch)
+            log.notes, log.blind = [*log.notes, *notes], [*log.blind, *blind]
+            log.covered.load = describe_load(self._runner.target, self._done)
+            self._store_log()
+
+    def _store_log(self) -> None:
+        log = self._log
+        stopped = "an anomaly ended the sweep" if log.failures and self._plan.stop_on_anomaly else "the time was up"
+        log.coverage = self._sweep.measure_coverage(log.cut_short or stopped)
+        log.covered.states, log.covered.lossy = len(self._states), sum(bool(state) for *_, state in self._states)
+        replace_file(self._runner.folder / LOG_FILE, mask(msgspec.json.encode(log).decode()))
+
+    async def _choose_faults(self) -> None:
+        """Leave out the faults that this cluster cannot inject. The kills can still find a bug, but cannot show that there is none."""
+        runner, settings = self._runner, self._settings
+        mechanisms = await runner.check_faults(settings.needs, ("kill", *settings.named))
+        if lacking := {FAULTS[name].kind: each for name, each in mechanisms.items() if not each.works}:
+            first = next(iter(lacking.values()))
+            hint = "; ".join(filter(None, (first.mend, "--nemesis kill asks for kills alone")))
+            self._log.blind.append(f"{' and '.join(lacking)} could not be tried: {first.why} ({hint})")
+        self._settings = settings._replace(faults=tuple(name for name in settings.faults if mechanisms[name].works))
+        if any(FAULTS[name].kind == "power" and each.works for name, each in mechanisms.items()):
+            self._log.covered.file_system = "ext4 with data=ordered" + (" and noauto_da_alloc" if "metadata" in settings.faults else "")
+        self._planner = Planner(self._sweep, self._settings, runner.watch, self._plan.seed, len(runner.serving) > 1)
 
     async def _learn(self) -> bool:
         """Do each activity without a fault, and add its cases. Return False if even the load has an anomaly."""
-        runner = self._runner
-        await runner.require_faults(self._settings.needs)
+        runner, planner = self._runner, self._planner
         await runner.sync_disks()
+        roles = await self._find_roles()
         load = Crash(max_ops=FEW_OPS, max_s=self._plan.time_limit)
-        outcome = await self._try(load)
+        loaded, invoked_at = await self._try(load), list(runner.session.invoked_at)
         if not runner.session.acknowledged:
             error = runner.session.describe_last_error()
             raise SetupError(f"no write succeeded without any fault{error}", way_out=f"read the logs in {runner.folder / 'logs'}")
         if self._is_spoiled:
             return False
-        self._sweep.add(self._make_cases(Crash(), ("kill", "lost"), cost=-1))
-        self._log.silent = not outcome.calls
-        self._add_points(load, outcome.calls, runner.session.invoked_at)
+        self._log.silent = not any(loaded.calls.values())
         # The first start leaves little data, so the others are learned with as much as each of their crashes can afford.
         actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in runner.target.maintenance()]
+        others = [replace(each, role=role) for role in roles for each in (*actions, Crash("shutdown"), Crash("start-up"))]
         recorded = []
-        for activity in (Crash("first start"), *actions, Crash("shutdown"), Crash("start-up")):
-            if runner.stop.is_set():
+        for activity in (Crash("first start"), *others):
+            if self._is_over():
                 break
             outcome = await self._try(activity)
+            if runner.watch.has_new_name and not outcome.missed and not self._is_spoiled:
+                outcome = await self._try(activity)
             if outcome.missed:
                 self._log.unchecked.append(f"{activity.describe()}: {outcome.missed}")
             elif not self._is_spoiled:
-                recorded.append((activity, outcome.calls))
-        for activity, calls in sorted(recorded, key=lambda each: COSTS[each[0].during]):  # a point belongs to its cheapest activity
-            self._add_points(activity, calls)
+                recorded.append((activity, outcome.calls[runner.node], outcome))
+        for role, node in roles.items():
+            planner.add_idle(replace(load, role=role))
+            planner.add_points(replace(load, role=role), loaded.calls[node], loaded, invoked_at)
+        for activity, calls, outcome in sorted(recorded, key=lambda each: COSTS[each[0].during]):
+            if planner.add_points(activity, calls, outcome) and activity.during != "shutdown":
+                planner.add_idle(activity)
+        self._log.notes += planner.notes
         coverage = self._sweep.measure_coverage("")
-        _say(f"learned {format_count(coverage.points, 'point')}; {format_count(coverage.cases, 'crash', 'crashes')} to try")
+        _say(f"learned {format_count(coverage.points, 'point')}; {format_count(coverage.cases, 'crash', 'crashes')} to try at first")
         return True
 
-    def _add_points(self, activity: Crash, calls: Sequence[Call], invoked_at: Sequence[int] = ()) -> None:
-        again = activity.during == "maintenance"  # the same calls, but they rewrite old data
-        gaps = self._learner.learn(calls, again, remember=activity.during != "first start")
-        is_slow = activity.during == "first start" and len(gaps) > MAX_FIRST_START_POINTS
-        if is_slow and not self._settings.thorough:
-            self._log.notes.append(f"the {len(gaps)} points of the first start, before any data exists, are tried only with --for")
-        for gap in gaps:
-            crash, cost = replace(activity, after=gap.after, before=gap.before, max_ops=0, max_s=0.0), COSTS[activity.during]
-            if activity.during == "load":
-                first_ops, most_ops, most_s = gap.measure_wait(invoked_at)
-                # Where it recurs, aim at a later occurrence: the second compaction replaces what the first one wrote.
-                warm_up = first_ops + 1 if len(gap.times) > 2 else 0
-                crash = replace(crash, warm_up=warm_up, max_ops=PATIENCE * (most_ops + 1), max_s=round(MIN_WAIT_S + PATIENCE * most_s, 2))
-                self._needs_new_data.update([crash.describe_point()] if len(gap.times) == 1 else [])
-            self._sweep.add(self._make_cases(crash, list(gap.list_faults()), cost, is_slow or gap.is_chance))
+    async def _find_roles(self) -> dict[Role, str]:
+        """Return a node for each role that is crashed. Without a leader, one node stands for all."""
+        runner = self._runner
+        has_leader = len(runner.serving) > 1 and type(runner.target).primaries is not Target.primaries
+        wanted: tuple[Role, ...] = ("leader", "follower") if has_leader else ()
+        roles = {role: node for role in wanted if (node := await runner.find_node(role))}
+        if len(runner.serving) > 1 and not roles:
+            self._log.notes.append(f"no node said that it is the leader, so the points are those of {runner.serving[0]}")
+        return roles or {"": runner.serving[0]}
 
-    def _make_cases(self, crash: Crash, faults: Sequence[str], cost: int, optional: bool = False) -> Iterator[Case[Crash]]:
-        for fault in (name for name in faults if name in self._settings.faults):
-            planned = replace(crash, fault=fault, then=self._settings.choose_follow_up(fault), seed=self._rng.randrange(1 << 31))
-            yield Case(crash.describe_point(), FAULTS[fault].words, cost, planned, optional)
+    def _is_over(self) -> bool:
+        return self._runner.stop.is_set() or (self._plan.stop_on_anomaly and bool(self._log.failures))
 
     def _has_time(self, case: Case[Crash]) -> bool:
-        is_over = self._runner.stop.is_set() or (self._plan.stop_on_anomaly and bool(self._log.failures))
-        return not is_over and (self._settings.thorough or not case.optional) and time.monotonic() - self._begun < self._settings.limit_s
+        is_wanted = self._settings.thorough or not case.optional
+        return is_wanted and not self._is_over() and time.monotonic() - self._begun < self._settings.limit_s
 
     async def _try_case(self, case: Case[Crash], attempt: int) -> str:
-        misses = self._misses[case.point]
+        misses, crash, planner = self._misses[case.point, case.plan.cause], case.plan, self._planner
         if len(misses) >= PATIENCE or (misses and self._runner.stop.is_set()):
             return misses[0]
-        crash = case.plan
-        needs_new_data = case.point in self._needs_new_data or attempt > 0
-        outcome = await self._try(crash, needs_new_data)
-        if outcome.missed.startswith(NOT_INJECTED):  # the point's other faults may work
+        for _ in range(OCCURRENCES_FOR_A_STATE):
+            outcome = await self._try(crash, case.point in planner.needs_new_data or (attempt > 0 and bool(misses)))
+            if not outcome.missed.startswith(NOT_PRODUCED) or not self._has_time(case):
+                break
+        if outcome.missed.startswith((NOT_INJECTED, NOT_PRODUCED)):  # the point's other faults may work
             return outcome.missed
         if outcome.missed:
             misses.append(outcome.missed)
             return misses[0]
+        if attempt > 0 and misses:
+            planner.needs_new_data.add(case.point)
         misses.clear()
         if outcome.results is not None and outcome.results.valid == "unknown":
             return f"{INCONCLUSIVE}: {outcome.results.reason}"
-        if attempt > 0:
-            self._needs_new_data.add(case.point)
-        self._log.points.setdefault(case.point, []).append(crash.fault)
+        self._count(case, outcome)
+        planner.add_revealed(case, outcome)
         if not self._is_spoiled and crash.during in ("load", "maintenance") and not crash.then:
-            self._add_points(Crash("recovery", cause=crash), outcome.recovery_calls)
+            await self._learn_recovery(crash, outcome)
         return ""
+
+    async def _learn_recovery(self, crash: Crash, outcome: CrashOutcome) -> None:
+        if self._runner.watch.has_new_name and self._is_in_recovery(outcome):
+            outcome = await self._try(crash, crash.describe_point() in self._planner.needs_new_data)
+        if not outcome.missed and not self._is_spoiled:
+            self._planner.add_recovery(crash, outcome)
+
+    @staticmethod
+    def _is_in_recovery(outcome: CrashOutcome) -> bool:
+        return any(call.call in ("create", "mkdir") and call.time < outcome.loaded_ns for call in outcome.recovery_calls)
+
+    def _count(self, case: Case[Crash], outcome: CrashOutcome) -> None:
+        """Record a crash that was injected and checked. Power cuts that lost nothing left the same state as a kill."""
+        crash, faults = case.plan, self._log.points.setdefault(case.point, [])
+        faults += [] if crash.fault in faults else [crash.fault]
+        self._log.covered.faults[crash.fault] = self._log.covered.faults.get(crash.fault, 0) + 1
+        if crash.then or crash.fault in ("torn", "reordered"):
+            state = f"{crash.fault} {crash.part or crash.seed}"
+        else:
+            state = outcome.state.get("loss", "")
+        self._states.add((case.point, crash.cause, state))
 
     async def _try(self, crash: Crash, needs_new_data: bool = False) -> CrashOutcome:
         """Carry out a crash, on a new data folder if need be, and record an anomaly."""
         runner = self._runner
         is_slow = runner.checking_s > 2 * (self._renewal_s + self._plan.time_limit)  # reads and checks grow with the data
+        needs_new_data |= crash.cause is not None and crash.cause.describe_point() in self._planner.needs_new_data
         if crash.during == "first start" or self._is_spoiled or is_slow or (needs_new_data and self._is_used):
             await self._renew(start=crash.during != "first start")
         crash = self._choose_warm_up(crash)
@@ -159,12 +214,17 @@ class Campaign:
         self._is_spoiled = results.valid is not True
         if results.valid is False:
             self._is_evidence = True
-            crash = replace(crash, fault="", then="") if outcome.missed and crash.cause is None else crash
+            if outcome.missed.startswith(NOT_PRODUCED):  # the fault was injected, and this is what it did instead
+                crash = replace(crash, fault="eio" if crash.then else "journal", part="") if crash.cause is None else crash
+            elif outcome.missed and crash.cause is None:
+                crash = replace(crash, fault="", then="")
             history = f"{runner.session.path.parent.name}/{runner.session.path.name}"
             has_data = bool(runner.session.acknowledged)
             failure = Failure(crash.describe(), crash, results.broken[0], describe_effect(results), history, self._previous, has_data)
+            if all(other.description != failure.description for other in self._log.failures):
+                _say(f"{failure.description}: {failure.effect}")
             self._log.failures.append(failure)
-            _say(f"{failure.description}: {failure.effect}")
+            self._store_log()
         elif results.valid == "unknown":
             self._is_evidence = True
             if not any(line.startswith(f"{crash.describe()}: ") for line in self._log.unchecked):  # a case gets a second attempt
@@ -176,9 +236,10 @@ class Campaign:
         """Return the crash with the number of operations that precede it, so that a run with only this crash has as much data."""
         if crash.cause is not None:
             return replace(crash, cause=self._choose_warm_up(crash.cause))
-        is_early = crash.during == "first start" or (crash.during == "load" and crash.describe_point() in self._needs_new_data)
         done = len(self._runner.session.invoked_at)
-        return replace(crash, warm_up=done if is_early else max(crash.warm_up, done + FEW_OPS))
+        if crash.during == "first start" or (crash.during == "load" and crash.describe_point() in self._planner.needs_new_data):
+            return replace(crash, warm_up=max(done, crash.warm_up if crash.during == "load" else 0))
+        return replace(crash, warm_up=max(crash.warm_up, done + FEW_OPS))
 
     async def _renew(self, start: bool) -> None:
         """Wipe the nodes and begin a new history."""
@@ -198,6 +259,8 @@ class Campaign:
         self._is_used, self._is_spoiled, self._is_evidence, self._previous = False, False, False, None
 
     async def _close_session(self) -> None:
+        session = self._runner.session
+        self._done.update(op.f for op in session.ops if op.is_client and op.type == OK and op.f not in session.workload.read_only)
         await self._runner.session.close()
         if not self._is_evidence:
             self._runner.session.path.unlink()

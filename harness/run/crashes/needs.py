@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from splitbrain.harness.core.protocols.fault import load_fault_class
-from splitbrain.harness.core.protocols.points import FILE_CALLS, list_point_effects
+from splitbrain.harness.core.protocols.points import DETAILS, FILE_CALLS, UNTRACED, list_point_effects
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.crashes import FAULTS
 
 
-def list_crash_effects(faults: Iterable[str], record: bool) -> frozenset[str]:
-    """Return the effects that these keys of FAULTS need. `record` is for learning points."""
-    effects = {"process", *list_point_effects(FILE_CALLS, record)}
+def list_crash_effects(faults: Iterable[str]) -> frozenset[str]:
+    """Return the effects that these keys of FAULTS need. The calls are always recorded, since they tell a point from similar ones."""
+    effects = {"process", *list_point_effects((*FILE_CALLS, UNTRACED, DETAILS), record=True)}
     for kind, params, _ in (FAULTS[name] for name in faults):
         fault = load_fault_class(kind)()
         effects |= {fault.effect, *fault.needs({**fault.params, **params})}

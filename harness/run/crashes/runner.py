@@ -1,8 +1,8 @@
 """Carries out crashes on a running cluster, one after the other.
 
-A crash has four steps: bring the node to the activity, hold it at the point and inject the fault, start it again, and read and check its
-data. The disks are then synced, so that what the next crash destroys is its own doing. A sweep and the run that repeats one of its crashes
-both use this class, so that they do the same.
+A crash has five steps: bring the node to the activity, hold it at the point and inject the fault, start it again, read and check its data,
+and look for damage that shows only later. The disks are then synced, so that what the next crash destroys is its own doing. A sweep and the
+run that repeats one of its crashes both use this class, so that they do the same.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported, summarize_error
-from splitbrain.harness.core.node_roles import list_serving_nodes
+from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
 from splitbrain.harness.core.op import INVOKE, NEMESIS
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
@@ -32,13 +32,16 @@ from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.crashes.checks import check_session
-from splitbrain.harness.run.crashes.names import belongs_to_glob
+from splitbrain.harness.run.crashes.coverage import classify_op
+from splitbrain.harness.run.crashes.loads import load_until_delete, load_until_point
 from splitbrain.harness.run.crashes.needs import get_effect
+from splitbrain.harness.run.crashes.scene import archive_folder, describe_calls, describe_step, list_write_outcomes
 from splitbrain.harness.run.crashes.session import Session
+from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.run.final_wait import wait_until_in_sync
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.store.crashes import FAULTS, NOT_INJECTED, Crash
+from splitbrain.harness.store.crashes import FAULTS, NOT_INJECTED, NOT_PRODUCED, Crash, LastCall, Scene
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.results import Results
 
@@ -47,7 +50,8 @@ FEW_OPS = 5  # before and after each activity, so that there is something to los
 STOP_LIMIT_S, ACTION_LIMIT_S = 10.0, 60.0
 WRITE_LIMIT_S, WRITE_POLL_S = 3.0, 0.2  # for the first write after a restart
 QUICK_POLL_S, QUICK_POLLS_FOR_S = 0.01, 3.0  # most stores are back long before the usual probe is repeated
-PLAIN_FAULTS = ("", "kill", "lost")  # they leave no partial write behind
+LINGER_S = 0.02  # for how long the other threads of a held node go on; one of them may acknowledge too early
+MAX_KNOWN_WRITES = 1000
 LINE = f"{NEMESIS}:0"
 
 
@@ -58,19 +62,38 @@ class CrashOutcome:
     missed          why its fault was not injected, or ""
     results         the verdict after it
     unwritable      why that is unknown although the data is intact, or ""
-    calls           the node's calls during the activity
-    recovery_calls  those from its restart until its data had been read
+    state           the fault's evidence about the node's disk
+    went_on         whether the node still served after its call had failed
+    calls           each node's calls during the activity, if there was no fault
+    recovery_calls  the crashed node's calls from its restart until its first writes
+    beginnings      when the operations and activities began, on the clock of the calls; `kinds` has their kinds
+    loaded_ns       when the load went on after the activity or the recovery
     """
 
     missed: str = ""
     results: Results | None = None
     unwritable: str = ""
-    calls: list[Call] = field(default_factory=list)
+    state: dict[str, Any] = field(default_factory=dict)
+    went_on: bool = False
+    calls: dict[str, list[Call]] = field(default_factory=dict)
     recovery_calls: list[Call] = field(default_factory=list)
+    beginnings: list[int] = field(default_factory=list)
+    kinds: list[str] = field(default_factory=list)
+    loaded_ns: int = 0
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the crash took place, and all was well afterwards."""
+        return not self.missed and self.results is not None and self.results.valid is True
 
 
 class CrashRunner:
-    """Crashes the first node that serves clients. Call `open_session` first. `stop` is set by an interruption."""
+    """Crashes the nodes that serve clients. Call `open_session` first.
+
+    stop            is set by an interruption
+    node            the one that the current crash is about
+    scene, archive  what led to the last crash; if `archive` is set, the folder that it left is packed into that file
+    """
 
     session: Session
 
@@ -82,7 +105,9 @@ class CrashRunner:
         self.serving = list_serving_nodes(self.target, self.cluster)
         self.node = self.serving[0]
         self.checking_s = 0.0  # spent on reading and checking this session
-        self._first_event = self._keys = 0
+        self.watch, self.scene = CallWatch(self.points, run_id), Scene()
+        self.archive: Path | None = None
+        self._first_event = 0
         self._active: list[tuple[int, Fault]] = []  # the faults to heal, by the index of their injection
         self._maintained: set[str] = set()  # the actions that this session's data has been through
         self._stopped = ""  # the fault id under which the nodes were stopped for a start-up
@@ -90,19 +115,38 @@ class CrashRunner:
 
     def open_session(self, path: Path) -> None:
         """Begin a history, for nodes that have no data of an earlier one."""
-        self.session = Session(self.setup, self.running, self.setup.make_workload(self.serving, self.run_id), path, self.events.now)
+        workload = self.setup.make_workload(self.serving, self.run_id)
+        self.session = Session(
+            self.setup, self.running, workload, path, self.events.now, lambda op: self.watch.mark(classify_op(self.target, op))
+        )
         self._first_event, self.checking_s, self._maintained = len(self.events.seen), 0.0, set()
 
-    async def require_faults(self, faults: Iterable[str]) -> None:
-        """Record the kinds of these keys of FAULTS. Raise SetupError if the cluster cannot inject one."""
-        mechanisms, kinds = await self.plane.mechanisms(), {}
+    async def check_faults(self, faults: Iterable[str], required: Collection[str]) -> dict[str, Mechanism]:
+        """Record the kinds of these keys of FAULTS, and return the mechanism of each. Raise SetupError if a required one does not work."""
+        mechanisms, kinds, found = await self.plane.mechanisms(), {}, {}
         for name in faults:
-            mechanism = mechanisms.get(get_effect(name)) or Mechanism("", works=False, why="this cluster does not support it")
-            if not mechanism.works:
+            found[name] = mechanism = mechanisms.get(get_effect(name)) or Mechanism("", works=False, why="this cluster does not support it")
+            if mechanism.works:
+                kinds[FAULTS[name].kind] = {"possible": True, "why": "", "mechanism": mechanism.name, "drawn": True}
+            elif name in required:
                 hint = "; or ".join(filter(None, (mechanism.mend, "sweep with --nemesis kill")))
                 raise SetupError(f"{FAULTS[name].kind} cannot be injected here: {mechanism.why}", "nothing was tested", hint)
-            kinds[FAULTS[name].kind] = {"possible": True, "why": "", "mechanism": mechanism.name, "drawn": True}
         self.events.emit("faults", {"faults": kinds})
+        return found
+
+    async def find_node(self, role: str) -> str:
+        """Return a node that has this role now, or "" if there is none. The role "" is that of the first node."""
+        if not role:
+            return self.serving[0]
+        deadline = time.monotonic() + scale_limit(2 * self.setup.failover_s)
+        while True:
+            with contextlib.suppress(Exception):  # the target's code may fail in any way during an election
+                asking = call_hook(self.target.primaries, make_target_site(self.cluster))
+                if leaders := await asyncio.wait_for(asking, scale_limit(PROBE_TIMEOUT_S)):
+                    return next((node for node in reversed(self.serving) if (node in leaders) == (role == "leader")), "")
+            if time.monotonic() > deadline:
+                return ""
+            await asyncio.sleep(WRITE_POLL_S)
 
     async def wipe(self) -> None:
         """Kill all nodes and delete their data. They stay down until `start_empty`, or a crash during the first start."""
@@ -123,24 +167,43 @@ class CrashRunner:
         """Make everything that was written so far durable."""
         with contextlib.suppress(SplitbrainError):  # nodes without a disk of their own
             await self.plane.settle_disks()
+        await self.watch.forget()
 
     async def try_crash(self, crash: Crash) -> CrashOutcome:
         """Carry out a crash and check the data. For a crash during the first start, the nodes must have been wiped."""
         outcome, self._unexercised = CrashOutcome(), ""
         missed = await self._provoke(crash, outcome)
+        await self._keep_folder()
+        restarted_ns = self.watch.mark()
         is_up = await self._restart(is_first=crash.during == "first start")
         outcome.missed = missed or self._unexercised
         if is_up and (crash.during == "first start" or not self.session.acknowledged):  # a queue may begin with several dequeues
             await self.session.load(4 * FEW_OPS)
+        read_ns, first_read = time.monotonic_ns(), len(self.session.ops)
         outcome.results = await self._read_and_check(is_up)
-        outcome.recovery_calls = await self._take_calls()
         if outcome.results.valid is True and crash.fault:
+            # A store may recover in its first read, as it would in a write. But a queue that is drained does more than recover.
+            is_drained = any(op.is_client and op.f not in self.session.workload.read_only for op in self.session.ops[first_read:])
+            outcome.loaded_ns = self.watch.mark()
             await self._check_writes(outcome)
-        # A partial write may be skipped by the first recovery, and hide what is written behind it from the second.
-        if outcome.results.valid is True and not outcome.missed and not set(crash.faults) <= set(PLAIN_FAULTS):
+            calls = await self.watch.list_calls(self.node, restarted_ns)
+            outcome.recovery_calls = [call for call in calls if not (is_drained and read_ns <= call.time < outcome.loaded_ns)]
+        outcome.beginnings, outcome.kinds = list(self.watch.beginnings), list(self.watch.kinds)
+        # The first recovery may skip a partial record, which then hides what is written behind it from the second.
+        if crash.fault and outcome.has_passed:
             await self.check_again(outcome)
+        if crash.fault and crash.point is not None and not crash.everywhere and outcome.has_passed:
+            await self._check_next_task(crash, outcome)
         await self.sync_disks()
         return outcome
+
+    async def _keep_folder(self) -> None:
+        if self.archive is None or (await self.cluster.status(self.node)).running:
+            return
+        if self.cluster.name == "local":
+            await asyncio.to_thread(archive_folder, Path((await self.plane.host.place(self.node)).data), self.archive, self.scene)
+        else:
+            self.scene.archive = "it is kept only with --cluster local"
 
     async def _check_writes(self, outcome: CrashOutcome) -> None:
         """Make the outcome unknown if no write succeeds any more, as with a stale lock file, or invalid if failed writes damaged data."""
@@ -151,47 +214,65 @@ class CrashRunner:
             await asyncio.sleep(WRITE_POLL_S if session.acknowledged == earlier else 0)
         if session.acknowledged > earlier or self.stop.is_set():
             return
-        problem = f"no write succeeded after the restart{session.describe_last_error()}"
+        await self._doubt(outcome, f"no write succeeded after the restart{session.describe_last_error()}")
+
+    async def _doubt(self, outcome: CrashOutcome, problem: str) -> None:
+        """Check the data of a node that no longer works. If it is intact, the outcome is unknown."""
         outcome.results = await self._read_and_check(is_up=True)
         if outcome.results.valid is True:
             outcome.results, outcome.unwritable = replace(outcome.results, valid="unknown", reason=problem), problem
 
     async def check_again(self, outcome: CrashOutcome) -> None:
-        """Write more, kill the idle node, check its data, and update the outcome."""
-        await self.session.load(FEW_OPS)
+        """Kill the idle node, check its data, and update the outcome."""
         missed = await self._crash_unless_down("kill", Crash())
         outcome.results = await self._read_and_check(await self._restart())
         outcome.missed = missed if outcome.results.valid is True else ""
+
+    async def _check_next_task(self, crash: Crash, outcome: CrashOutcome) -> None:
+        """Let the node do the interrupted task once more, and check its data. A leftover file may spoil the next compaction."""
+        if crash.during in ("maintenance", "shutdown"):
+            await self.session.load(FEW_OPS)
+            if problem := await self._act(crash, CrashOutcome()):
+                await self._doubt(outcome, f"after the restart, {problem}")
+            else:
+                await self.check_again(outcome)
+        elif crash.during == "load" and not await self.watch.has_recurred(crash, self.node, outcome.loaded_ns):
+            await load_until_point(self.session, self.watch, crash, self.node, self.stop)
+            await self.check_again(outcome)
 
     async def _provoke(self, crash: Crash, outcome: CrashOutcome) -> str:
         """Bring the node to the crash's point and inject its fault. Return "", or why that did not happen."""
         if missed := await self._prepare(crash):
             return missed
-        await self._take_calls()
+        begun_ns = self.watch.mark()
         if crash.point is None or not crash.fault:
-            missed = await self._act(crash)
-            outcome.calls = await self._take_calls()
-            return missed or (await self._inject(crash.fault, crash, None) if crash.fault else "")
-        key = await self._arm(crash)
-        activity = asyncio.create_task(self._act(crash))
+            missed = await self._act(crash, outcome)
+            if crash.fault:
+                return missed or await self._inject(crash, None, outcome)
+            outcome.calls = {node: await self.watch.list_calls(node, begun_ns) for node in self.serving}
+            return missed
+        key = await self.watch.arm(crash, self.node)
+        activity = asyncio.create_task(self._act(crash, outcome))
         try:
-            hit = await self._wait_for_hit(key, crash, activity)
-            missed = await self._strike(crash, hit, activity) if isinstance(hit, Hit) else hit
+            hit = await self.watch.wait_for_hit(key, crash, self.node, activity)
+            missed = await self._inject_at_hit(crash, hit, activity, outcome) if isinstance(hit, Hit) else hit
             problem = "" if activity.cancelled() else await activity
         finally:
             activity.cancel()
             self.session.halted = False
         if not isinstance(hit, Hit):
             return problem or missed
-        if crash.then and not missed:
-            missed = await self._follow_failed_call(crash)
-        await self._take_calls()
+        if crash.then and not missed.startswith(NOT_INJECTED):
+            missed = await self._follow_failed_call(crash, outcome) or missed
         return missed
 
     async def _prepare(self, crash: Crash) -> str:
         """Bring the node to where the activity begins. Return "", or why that failed."""
         if crash.cause is not None:
             return await self._provoke(crash.cause, CrashOutcome())
+        if not (node := await self.find_node(crash.role)):
+            return f"no node was the {crash.role}"
+        self.node = node
         if crash.during == "maintenance" and crash.action not in self._maintained:  # the second one replaces what the first one wrote
             await self.session.load(max(FEW_OPS, crash.warm_up - FEW_OPS - len(self.session.invoked_at)))
             if problem := await self._maintain(crash.action):
@@ -200,11 +281,13 @@ class CrashRunner:
             await self.session.load(FEW_OPS)
         if crash.during != "first start":
             await self.session.load(crash.warm_up - len(self.session.invoked_at))
+        if crash.during not in ("first start", "load"):
+            await load_until_delete(self.session, self.watch)
         if crash.during == "start-up":
             await self._stop_nodes([self.node], graceful=True)
         return ""
 
-    async def _act(self, crash: Crash) -> str:
+    async def _act(self, crash: Crash, outcome: CrashOutcome) -> str:
         """Make the node do the crash's activity. Return "", or what went wrong."""
         if crash.during == "load":
             await self.session.load(crash.max_ops, crash.max_s)
@@ -218,7 +301,10 @@ class CrashRunner:
             await self._heal()
             problem = "" if await self._poll_quickly(float(self.target.opt["ready_timeout"])) else "the node did not start"
             self.session.reconnect()
-        if not problem and crash.during != "first start":
+        outcome.loaded_ns = self.watch.mark()
+        if not problem and (crash.during != "first start" or (crash.fault and crash.point is None)):
+            if crash.during == "first start":
+                await self._restart(is_first=True)
             await self.session.load(FEW_OPS)
         return problem
 
@@ -232,48 +318,35 @@ class CrashRunner:
             return f"{name} failed: {summarize_error(error)}"
         return ""
 
-    async def _arm(self, crash: Crash) -> str:
-        assert crash.point is not None
-        self._keys += 1
-        await self.points.arm(key := f"crash-{self._keys}", crash.point, [self.node])
-        return key
-
-    async def _wait_for_hit(self, key: str, crash: Crash, activity: asyncio.Task[str]) -> Hit | str:
-        """Return the call at which the node is held or, if the activity ends first, what was seen instead."""
-        assert crash.point is not None
-        while True:
-            waiting = asyncio.create_task(self.points.wait(key))
-            try:
-                await asyncio.wait({waiting, activity}, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                is_held = not waiting.cancel()
-            if is_held and belongs_to_glob((hit := waiting.result()).path, self.run_id, crash.point.pattern.path):
-                return hit
-            key, old_key = await self._arm(crash) if is_held else "", key
-            instead = await self.points.release(old_key)
-            if not key:
-                return instead or "it came only after the activity had ended"
-
-    async def _strike(self, crash: Crash, hit: Hit, activity: asyncio.Task[str]) -> str:
+    async def _inject_at_hit(self, crash: Crash, hit: Hit, activity: asyncio.Task[str], outcome: CrashOutcome) -> str:
         """Inject the fault while the node is held, and end the activity."""
+        if not crash.then and any(call.thread != hit.thread for call in self.watch.calls[self.node] if call.start == hit.start):
+            await asyncio.sleep(LINGER_S)
         self.session.halted = True
         is_waiting_for_node = crash.during != "load" and not self.session.is_loading
         # A shutdown must not keep the node locked, and nothing else may start it or wait for it.
         if is_waiting_for_node and not crash.then:
             await _cancel(activity)
         try:
-            return await self._inject(crash.fault, crash, hit)
+            if crash.midway and (why := await self.points.begin_write(hit.key)):
+                return f"{NOT_INJECTED}: {why}"
+            missed = await self._inject(crash, hit, outcome)
+            if crash.midway and missed.startswith(NOT_INJECTED):  # the write must not run a second time
+                await self._stop_nodes([self.node], graceful=False)
+            return missed
         finally:
             await self.points.release(hit.key)
 
-    async def _follow_failed_call(self, crash: Crash) -> str:
+    async def _follow_failed_call(self, crash: Crash, outcome: CrashOutcome) -> str:
         """Crash the node before a later sync can make up for the one that failed. After a failed write, first write behind it.
 
         Return "", or why the node still runs.
         """
         is_write = crash.before is not None and crash.before.call == "write"
-        if is_write and crash.during != "first start" and (await self.cluster.status(self.node)).running:
-            await self.session.load(FEW_OPS)
+        if crash.during != "first start" and (await self.cluster.status(self.node)).running:
+            outcome.went_on = await self._is_ready()
+            if outcome.went_on and (is_write or crash.goes_on):
+                await self.session.load(FEW_OPS)
         return await self._crash_unless_down(crash.then, crash)
 
     async def _crash_unless_down(self, name: str, crash: Crash) -> str:
@@ -286,24 +359,37 @@ class CrashRunner:
         was_down = result.result == "skipped" and bool(reports) and not any(report.get("pids") for report in reports)
         return "" if was_down or not (await self.cluster.status(self.node)).running else _explain_miss(result)
 
-    async def _inject(self, name: str, crash: Crash, hit: Hit | None) -> str:
-        """Inject a fault on the node. Return "", or why it is not in effect."""
-        return _explain_miss(await self._record_injection(name, crash, hit))
+    async def _inject(self, crash: Crash, hit: Hit | None, outcome: CrashOutcome) -> str:
+        """Inject a crash's fault, and note its scene. Return "", or why it is not in effect, or did not leave the state that it names."""
+        await self.watch.update()
+        nodes, extra = self.serving if crash.everywhere else [self.node], {"part": crash.part, "focus": hit.path if hit else ""}
+        writes = {node: self.watch.list_unsynced(node, hit, crash.midway)[-MAX_KNOWN_WRITES:] for node in nodes}
+        places = {node: [[path, call.offset, call.size] for path, call in own] for node, own in writes.items()}
+        result = await self._record_injection(crash.fault, crash, hit, nodes, {**extra, "writes": places})
+        outcome.state = state = result.evidence.get("nodes", {}).get(self.node, {}).get("state", {})
+        by_write = list_write_outcomes([call for _, call in writes[self.node]], state if FAULTS[crash.fault].kind == "power" else {})
+        held = self.watch.find_held(hit) if hit is not None and hit.moment == "before" else None
+        of_held = by_write.get(id(held)) or ("failed" if crash.then else "not run")
+        last = LastCall(describe_step(held), of_held, has_run=False) if held is not None else None
+        self.scene = Scene(describe_calls(self.watch.list_done(self.node, hit), last, by_write))
+        return _explain_miss(result) or _explain_other_state(crash, state)
 
-    async def _record_injection(self, name: str, crash: Crash, hit: Hit | None) -> Outcome:
-        """Inject a fault on the node, and add it to the history."""
+    async def _record_injection(
+        self, name: str, crash: Crash, hit: Hit | None, nodes: Sequence[str] = (), extra: Mapping[str, Any] = {}
+    ) -> Outcome:
+        """Inject a fault on the nodes (default: the one of this crash), and add it to the history, without the `extra` parameters."""
         kind, given, _ = FAULTS[name]
         fault: Fault = find("faults", kind)()
-        params = {**fault.params, **given}
-        value: dict[str, Any] = {"line": 0, "target": [self.node], "params": params}
+        params, nodes = {**fault.params, **given}, list(nodes or [self.node])
+        value: dict[str, Any] = {"line": 0, "target": nodes, "params": params}
         index = self.session.record(LINE, INVOKE, kind, value)
         view = View(self.running.names, self.running.roles, _list_nothing, Random(crash.seed), 1.0, running=self.running, hit=hit)
         try:
-            result = await fault.inject(self.plane, self._make_token(index), [self.node], params, view.of(self.cluster))
+            result = await fault.inject(self.plane, self._make_token(index), nodes, {**params, **extra}, view.of(self.cluster))
         except Unsupported as refusal:
             result = Outcome("skipped", str(refusal))
         self._active.append((index, fault))
-        value = {**value, "nodes": [self.node], "result": result.result, "evidence": result.evidence}
+        value = {**value, "nodes": nodes, "result": result.result, "evidence": result.evidence}
         value |= {"point": {**msgspec.to_builtins(hit), "says": hit.says}} if hit is not None else {}
         self.session.record(LINE, result.op_type, kind, {**value, "mechanism": result.evidence.get("mechanism", "")}, result.why)
         return result
@@ -363,12 +449,16 @@ class CrashRunner:
         """Return True as soon as the node serves, and False if it exits or the time is up."""
         begun = time.monotonic()
         while (waited_s := time.monotonic() - begun) < scale_limit(limit_s):
-            with contextlib.suppress(Exception):  # the probe that follows reports the error
-                if await asyncio.wait_for(call_hook(self.target.ready, self.access(self.node)), scale_limit(PROBE_TIMEOUT_S)) is None:
-                    return True
+            if await self._is_ready():
+                return True
             if not (await self.cluster.status(self.node)).running:
                 break
             await asyncio.sleep(max(QUICK_POLL_S, waited_s / 8))
+        return False
+
+    async def _is_ready(self) -> bool:
+        with contextlib.suppress(Exception):  # the probe after a restart reports the error
+            return await asyncio.wait_for(call_hook(self.target.ready, self.access(self.node)), scale_limit(PROBE_TIMEOUT_S)) is None
         return False
 
     async def read(self) -> None:
@@ -387,12 +477,16 @@ class CrashRunner:
         self.checking_s += (self.events.now() - begun_ns) / 1e9
         return results
 
-    async def _take_calls(self) -> list[Call]:
-        return [call for call in await self.points.take_calls() if call.node == self.node]
-
 
 def _explain_miss(result: Outcome) -> str:
     return "" if result.result == "injected" else f"{NOT_INJECTED}: {result.why}"
+
+
+def _explain_other_state(crash: Crash, state: Mapping[str, Any]) -> str:
+    """Return why a fault that was injected did not leave the state that the crash names, or ""."""
+    if crash.aim is not None and crash.fault in ("torn", "reordered") and not state.get("partial"):
+        return f"{NOT_PRODUCED}: other writes were unsynced this time"
+    return f"{NOT_PRODUCED}: the file had no unsynced data" if state.get("dropped_bytes") == 0 else ""
 
 
 async def _list_nothing() -> list[str]:

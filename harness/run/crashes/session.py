@@ -28,12 +28,14 @@ class Session:
     """Runs the workload in portions.
 
     ops        the whole history
-    invoked_at when each operation of the load began, on the monotonic clock in ns
+    invoked_at when each operation of the load began, on the monotonic clock in ns, as `mark` returns it
     halted     set to end the current portion after the operations in flight
     """
 
-    def __init__(self, setup: Setup, running: Running, workload: Workload, path: Path, clock: Callable[[], int]) -> None:
-        self.workload, self.path = workload, path
+    def __init__(
+        self, setup: Setup, running: Running, workload: Workload, path: Path, clock: Callable[[], int], mark: Callable[[Op], int]
+    ) -> None:
+        self.workload, self.path, self._mark = workload, path, mark
         self.ops: list[Op] = []
         self.invoked_at: list[int] = []
         self.halted, self.acknowledged = False, 0
@@ -96,7 +98,7 @@ class Session:
     def _observe(self, op: Op) -> None:
         self.ops.append(op)
         if self.is_loading and op.type == INVOKE:
-            self.invoked_at.append(time.monotonic_ns())
+            self.invoked_at.append(self._mark(op))
         elif self.is_loading:
             is_answered = op.type != INFO and not str(op.error).startswith("no-client")  # an empty queue fails a dequeue too
             self._failed_in_a_row = 0 if is_answered else self._failed_in_a_row + 1

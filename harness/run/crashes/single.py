@@ -4,27 +4,33 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, OK
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
-from splitbrain.harness.run.crashes.runner import CrashRunner
-from splitbrain.harness.store.crashes import read_crash
+from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashRunner
+from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, SCENE_FILE, read_crash
+from splitbrain.harness.store.files import replace_file
 
 
 async def run_single_crash(runner: CrashRunner) -> None:
     """Carry out the plan's crash, and end with the heal and the final reads that the checkers of a run expect."""
     crash, events = read_crash(runner.setup.plan.crash), runner.events
     events.emit(CONDITIONS, msgspec.to_builtins(DeclaredConditions([])))
-    await runner.require_faults(crash.faults)
+    await runner.check_faults(crash.faults, crash.faults)
     runner.open_session(runner.folder / "history.jsonl")
-    session = runner.session
+    session, runner.archive = runner.session, runner.folder / CRASHED_ARCHIVE
     try:
         await (runner.wipe() if crash.during == "first start" else runner.sync_disks())
         events.phase("healthy")
         events.phase("fault")
         outcome = await runner.try_crash(crash)
-        if not outcome.missed and crash.fault and outcome.results is not None and outcome.results.valid is True:
-            await runner.check_again(outcome)  # damage may show only at the next restart, where a sweep has its next crash
+        if crash.fault and outcome.has_passed:  # damage may show only at a later restart, where a sweep has its next crash
+            await session.load(FEW_OPS)
+            await runner.check_again(outcome)
+        replace_file(runner.folder / SCENE_FILE, mask(msgspec.json.encode(runner.scene).decode()))
+        if outcome.results is not None and outcome.results.valid is True:
+            runner.archive.unlink(missing_ok=True)
         if outcome.missed:
             events.emit("lost", {"says": f"{crash.describe()} was not tested: {outcome.missed}"})
         elif outcome.unwritable:

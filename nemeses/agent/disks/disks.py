@@ -19,12 +19,13 @@ from ..processes.pauses import Pauses
 from ..undo.ledger import Ledger
 from . import damage, slow, volumes
 from .damageable import DamageableFiles
+from .dropped import drop_dirty_pages
 from .files import FileSnapshot, compare_snapshots, opened_folder, snapshot_files
 from .full import BLOCK_SIZE, DiskFiller
 from .ownership import NotPermitted, open_damageable_files
-from .shutdown import Finish, remount_disk, shut_down
+from .shutdown import Finish, remount_disk, require_own_device, shut_down
 from .slow import DiskThrottler
-from .unsynced import CachedFile, restore_part
+from .unsynced import CachedFile, Choice, restore_part
 
 Places = dict[str, dict[str, Any]]
 SCAN_TIMEOUT_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
@@ -49,6 +50,7 @@ class Disks:
             "disk_close": lambda ask: self.close(ask["token"]),
             "disk_revive": lambda ask: self.remount(ask["token"], ask["nodes"]),
             "disk_flush": lambda ask: self.flush(ask["nodes"]),
+            "disk_drop": lambda ask: self.drop(ask["token"], ask["nodes"], ask["path"]),
         }
 
     def mechanisms(self, volume_report: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
@@ -90,14 +92,16 @@ class Disks:
         """Freeze all nodes, then shut down all disks. The fault backend kills the frozen processes, so they never see an I/O error."""
         frozen = self._pauses.pause(token, places)["nodes"]
         unsynced = parameters.get("unsynced", "lost")
-        results = shut_down(self._ledger.run, places, parameters["journal"], seen=True, save=unsynced != "lost")
+        results = shut_down(self._ledger.run, places, parameters["journal"], seen=True, unsynced=unsynced)
         for node, each in results.items():
             state = {"unsynced": unsynced, volumes.NO_AUTO_FLUSH: each.pop(volumes.NO_AUTO_FLUSH, False)}
             before, saved = each.pop("before", {}), each.pop("saved", {})
             if each.get("returned") == 0:
                 # What was saved from a node that still ran may be older than what it has synced since.
                 saved = saved if frozen[node]["in_place"] else {}
-                self._finishes[node] = partial(_finish_power_loss, before, saved, state, f"{parameters.get('seed')} {node}")
+                writes = parameters.get("writes", {}).get(node, ())
+                choice = Choice(f"{parameters.get('seed')} {node}", parameters.get("part", ""), writes, parameters.get("focus", ""))
+                self._finishes[node] = partial(_finish_power_loss, before, saved, state, choice)
             each["pids"] = frozen[node]["pids"]
             if not frozen[node]["in_place"]:
                 each.update(in_place=False, why=frozen[node].get("why", f"{node} was not frozen"))
@@ -136,6 +140,19 @@ class Disks:
                 with contextlib.suppress(FileNotFoundError), opened_folder(place, "disk") as fd:
                     volumes.flush([f"/proc/self/fd/{fd}"])
         return {}
+
+    def drop(self, token: str, places: Places, path: str) -> dict[str, Any]:
+        """Drop the unsynced data of one node's file, as a failed sync does. Return {"dropped_bytes"}, or {"in_place": False, "why"}."""
+        ((node, place),) = places.items()
+        try:
+            if not (frozen := self._pauses.pause(token, places))["in_place"]:
+                return {"in_place": False, "why": frozen["why"]}
+            with opened_folder(place) as fd:
+                return {"dropped_bytes": drop_dirty_pages(fd, path, require_own_device(self._ledger.run, place, fd))}
+        except OSError as error:
+            return {"in_place": False, "why": f"{node}: the unsynced data of {path} could not be dropped: {error.strerror}"}
+        finally:
+            self._pauses.undo(token)
 
     def _fill(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
         fillers = self._full.setdefault(token, {})
@@ -323,9 +340,12 @@ class Disks:
 
 
 def _finish_power_loss(
-    before: dict[str, FileSnapshot], saved: dict[str, CachedFile], state: dict[str, Any], seed: str, folder: int
+    before: dict[str, FileSnapshot], saved: dict[str, CachedFile], state: dict[str, Any], choice: Choice, folder: int
 ) -> dict[str, Any]:
-    """Write back the unsynced data that survives, and return {"state", "lost"}."""
+    """Write back the unsynced data that survives, and return {"state", "lost"}. The state's "loss" counts the files that differ."""
     if state["unsynced"] != "lost":
-        state = {**state, **restore_part(folder, saved, state["unsynced"], seed)}
-    return {"state": state, "lost": compare_snapshots(before, snapshot_files(folder))}
+        state = {**state, **restore_part(folder, saved, state["unsynced"], choice)}
+    after = snapshot_files(folder)
+    lost, changed = compare_snapshots(before, after), sum(before.get(path) != after.get(path) for path in {*before, *after})
+    loss = f"{lost['files_lost']} missing, {len(after.keys() - before.keys())} back, {changed} changed"
+    return {"state": {**state, "loss": loss if changed or state.get("partial") else ""}, "lost": lost}

@@ -21,7 +21,7 @@ from typing import Any
 
 from . import loops, volumes
 from .files import opened_folder, snapshot_files
-from .unsynced import save_unsynced
+from .unsynced import save_unsynced, write_out_files
 
 SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN
 FLUSH_LOG, LOSE_LOG = 1, 2
@@ -38,12 +38,12 @@ def require_own_device(run: str, place: dict[str, Any], fd: int) -> str:
     return device
 
 
-def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: bool, save: bool = False) -> dict[str, dict[str, Any]]:
+def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: bool, unsynced: str = "lost") -> dict[str, dict[str, Any]]:
     """Shut down the nodes' disks in quick succession. Return node -> {"in_place", "returned", "at_ns", "before"?, "why"?}.
 
     `journal` is "lost" to discard the journal or "written" to flush it first. If `seen` is true, "before" is a snapshot of the files, for
-    finding out what was lost. If `save` is true, "saved" is their unsynced data. "at_ns" is the time of the shutdown on this machine's
-    monotonic clock.
+    finding out what was lost. If a part of the `unsynced` data is to survive, "saved" is all of it. "at_ns" is the time of the shutdown on
+    this machine's monotonic clock.
     """
     results: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
@@ -54,7 +54,10 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
                 open_fds[node] = stack.enter_context(opened_folder(place))
                 device = require_own_device(run, place, open_fds[node])
                 results[node] = {"before": snapshot_files(open_fds[node])} if seen else {}
-                results[node].update({"saved": save_unsynced(open_fds[node])} if save else {})
+                if unsynced == "data":
+                    write_out_files(open_fds[node])
+                elif unsynced != "lost":
+                    results[node]["saved"] = save_unsynced(open_fds[node])
                 results[node][volumes.NO_AUTO_FLUSH] = volumes.has_option(device, volumes.NO_AUTO_FLUSH)
                 results[node]["open_files"] = _count_open_files(place["pids"], open_fds[node])
             except OSError as error:

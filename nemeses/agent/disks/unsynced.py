@@ -2,7 +2,7 @@
 
 Idea: with the node frozen, save the parts of its files that are dirty in the page cache. Then commit the journal and cut the power, so that
 Linux itself decides on names and sizes. After the remount, the saved parts that differ from the files are exactly the unsynced data,
-including what was written through mmap. Write some of them back.
+including what was written through mmap. Write some of them back: those of a state that `states.py` names, or a random choice.
 
 Invariant: each byte is as it was on the disk, or as the program last saw it. So nothing synced is lost or changed. The one exception is the
 gap that a lost block leaves in an append, which reads as zeros.
@@ -19,15 +19,17 @@ import ctypes
 import errno
 import os
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
 from .files import list_files, open_file
+from .states import Unit, find_state, list_states, split_into_writes
 
 SECTOR, BLOCK, CHUNK = 512, 4096, 1 << 18
 MAX_SAVED_BYTES = 256 << 20  # per node; further files lose all their unsynced data
-MAX_LISTED_FILES = 20
+MAX_LISTED_FILES, MAX_LISTED_WRITES = 20, 64
+WRITE_AND_WAIT = 7  # the flags of sync_file_range(2)
 SYS_CACHESTAT = 451  # Linux 6.5; the same on x86-64 and arm64
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -39,11 +41,16 @@ class CachedFile(NamedTuple):
     chunks: dict[int, bytes]
 
 
-class Unit(NamedTuple):
-    """Unsynced bytes that survive together."""
+class Choice(NamedTuple):
+    """Which data survives: the state named `part`, or else a random one.
 
-    offset: int
-    data: bytes
+    `writes` are the unsynced (path, offset, size), oldest first, and `focus` is the file of the call at the crash point.
+    """
+
+    seed: str
+    part: str = ""
+    writes: Sequence[Sequence[Any]] = ()
+    focus: str = ""
 
 
 def save_unsynced(folder: int) -> dict[str, CachedFile]:
@@ -65,6 +72,21 @@ def save_unsynced(folder: int) -> dict[str, CachedFile]:
     return saved
 
 
+def list_dirty_chunks(fd: int) -> Iterator[tuple[int, bytes]]:
+    """Yield the offset and content of the chunks of a file that may have unsynced data."""
+    for offset in range(0, os.fstat(fd).st_size, CHUNK):
+        if _may_be_dirty(fd, offset, CHUNK):
+            yield offset, os.pread(fd, CHUNK, offset)
+
+
+def write_out_files(folder: int) -> None:
+    """Write the dirty pages of all files below a folder to the disk, as Linux may at any time. Unlike fsync, this commits no journal."""
+    for path in list_files(folder):
+        with open(open_file(folder, path, os.O_RDONLY), "rb", buffering=0) as file:
+            if _libc.sync_file_range(file.fileno(), ctypes.c_int64(0), ctypes.c_int64(0), WRITE_AND_WAIT) != 0:
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
 def _may_be_dirty(fd: int, offset: int, length: int) -> bool:
     """Return False if the range has no page that is dirty or being written. Without cachestat(2), every range may have one."""
     counts = ctypes.create_string_buffer(40)
@@ -74,40 +96,54 @@ def _may_be_dirty(fd: int, offset: int, length: int) -> bool:
     return bool(dirty or being_written)
 
 
-def restore_part(folder: int, saved: dict[str, CachedFile], state: str, seed: str) -> dict[str, Any]:
-    """Write back what survives in this state ("torn", "reordered" or "metadata"), and sync it.
+def restore_part(folder: int, saved: dict[str, CachedFile], state: str, choice: Choice) -> dict[str, Any]:
+    """Write back what survives in this state, and sync it.
 
     Return {"files": the first of those with unsynced data, "file_count", "partial": whether the state has what it is named for,
-    "gaps": whether an append has gaps}.
+    "gaps": whether an append has gaps, "parts": the named states that there were, "writes": what became of the last writes}.
     """
-    files = []
-    for number, (path, cached) in enumerate(saved.items()):
-        fd = open_file(folder, path, os.O_RDWR)
-        try:
-            before = os.fstat(fd)
-            units = list(_list_units(fd, before.st_size, cached))
-            # The path is not part of the seed, since it may contain the run's id.
-            kept = _close_last_sector(choose_survivors(units, state, Random(f"{seed} {number}")), units, before.st_size)
-            for unit in kept:
-                if os.pwrite(fd, unit.data, unit.offset) != len(unit.data):
-                    raise OSError(errno.ENOSPC, f"{path}: the disk is full")
-            if kept:
-                with contextlib.suppress(PermissionError):  # in a container, the agent may not do this to other users' files
-                    os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))
-                os.fsync(fd)
-            if units:
-                files.append({"path": path, **_describe(units, kept, before.st_size)})
-        finally:
-            os.close(fd)
+    units: dict[str, list[Unit]] = {}
+    sizes: dict[str, int] = {}
+    for path, cached in saved.items():
+        with open(open_file(folder, path, os.O_RDONLY), "rb", buffering=0) as file:
+            sizes[path] = os.fstat(file.fileno()).st_size
+            units[path] = list(_list_units(file.fileno(), path, sizes[path], cached))
+    writes, files = split_into_writes(units, choice.writes), []
+    states, survivors = list_states(writes, sizes, choice.focus), set[Unit]()
+    named = found.list_units(writes) if (found := find_state(choice.part, writes, sizes)) else set()
+    for number, (path, own) in enumerate(units.items()):
+        # The path is not part of the seed, since it may contain the run's id.
+        chosen = [unit for unit in own if unit in named] if choice.part else choose_survivors(own, state, Random(f"{choice.seed} {number}"))
+        survivors.update(kept := _close_last_sector(chosen, own, sizes[path]))
+        _write_back(folder, path, kept)
+        files += [{"path": path, **_describe(own, kept, sizes[path])}] if own else []
     files.sort(key=lambda file: not 0 < file["kept_bytes"] < file["unsynced_bytes"])
     is_partial = any(file["kept_bytes"] < file["unsynced_bytes"] for file in files) and (
-        state == "metadata" or any(file["kept_bytes"] for file in files)
+        state in ("metadata", "journal") or any(file["kept_bytes"] for file in files)
     )
     has_gaps = any(file["gaps"] for file in files)
-    return {"files": files[:MAX_LISTED_FILES], "file_count": len(files), "partial": is_partial, "gaps": has_gaps}
+    shares = [[each.number, len(survivors.intersection(each.units)) / len(each.units)] for each in writes if each.number >= 0]
+    report = {"files": files[:MAX_LISTED_FILES], "file_count": len(files), "partial": is_partial, "gaps": has_gaps}
+    return {**report, "parts": {name: each.is_optional for name, each in states.items()}, "writes": shares[-MAX_LISTED_WRITES:]}
 
 
-def _list_units(fd: int, durable_size: int, cached: CachedFile) -> Iterator[Unit]:
+def _write_back(folder: int, path: str, kept: list[Unit]) -> None:
+    if not kept:
+        return
+    fd = open_file(folder, path, os.O_RDWR)
+    try:
+        before = os.fstat(fd)
+        for unit in kept:
+            if os.pwrite(fd, unit.data, unit.offset) != len(unit.data):
+                raise OSError(errno.ENOSPC, f"{path}: the disk is full")
+        with contextlib.suppress(PermissionError):  # in a container, the agent may not do this to other users' files
+            os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def _list_units(fd: int, path: str, durable_size: int, cached: CachedFile) -> Iterator[Unit]:
     """Yield the units in which the file on disk differs from what the program saw, in order of offset."""
     if durable_size > cached.size:  # impossible after a commit of the journal, and nothing could be concluded
         return
@@ -127,7 +163,7 @@ def _list_units(fd: int, durable_size: int, cached: CachedFile) -> Iterator[Unit
             step = SECTOR if len(old) == len(new) and start + at in written else BLOCK
             for inside in range(0, len(new), step):
                 if old[inside : inside + step] != new[inside : inside + step]:
-                    yield Unit(start + at + inside, new[inside : inside + step])
+                    yield Unit(path, start + at + inside, new[inside : inside + step])
 
 
 def _has_data(fd: int, offset: int) -> bool:
@@ -139,8 +175,8 @@ def _has_data(fd: int, offset: int) -> bool:
 
 def choose_survivors(units: list[Unit], state: str, rng: Random) -> list[Unit]:
     """Choose the units of one file that survive. Of several, at least one does and one does not."""
-    if state == "metadata" or not units:
-        return []
+    if state not in ("torn", "reordered") or not units:
+        return units if state == "kept" else []
     if len(units) == 1:
         return units if rng.random() < 0.5 else []
     if state == "torn":

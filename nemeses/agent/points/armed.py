@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
+from .syscalls import Syscall
+
 MAX_SEEN = 1000  # distinct calls that a point remembers
-Call = tuple[str, str, str]  # (call, path, destination of a rename)
+Call = tuple[str, str, str]  # (call, path, destination of a rename or link)
 
 
 class Pattern:
@@ -30,7 +32,7 @@ class ArmedPoint:
     """The state of one point, from the command `arm` until `release`.
 
     thread   the thread that is held, or being stopped; 0 while the point waits
-    hit      the description of that thread's call
+    hit      the description of that thread's call; `syscall` is that call and its arguments
     stopped  whether the thread has stopped
     refused  why a thread that reached the point could not be held
     """
@@ -44,14 +46,19 @@ class ArmedPoint:
         self.seen: Counter[Call] = Counter()
         self.thread, self.stopped, self.refused = 0, False, ""
         self.hit: dict[str, Any] = {}
+        self.syscall: tuple[Syscall, Sequence[int]] | None = None
 
-    def is_reached(self, node: str, call: Call, previous: Call | None, read_text: Callable[[], str]) -> bool:
+    def select_previous(self, previous: Sequence[Call]) -> Call | None:
+        """Return the one of a process's previous calls that `following` matches, or without `following` the newest."""
+        return next((call for call in previous if self.following is None or self.following.matches(call)), None)
+
+    def is_reached(self, node: str, call: Call, previous: Sequence[Call], read_text: Callable[[], str]) -> bool:
         """Count a call of a watched node. Return True if it is the n-th match, or a later one because that could not be held."""
         if call in self.seen or len(self.seen) < MAX_SEEN:
             self.seen[call] += 1
         if not self.pattern.matches(call) or (self.text and self.text not in read_text()):
             return False
-        if self.following is not None and (previous is None or not self.following.matches(previous)):
+        if self.following is not None and self.select_previous(previous) is None:
             return False
         self.matches[node] += 1
         return bool(self.matches[node] >= self.nth)

@@ -90,16 +90,27 @@ class Session:
 
     def do_fail(self, request: dict[str, Any]) -> dict[str, Any]:
         """Make the call that is held at a point fail when it is released."""
-        point = self.tracer.points.get(request["key"])
-        is_held = point is not None and point.stopped and point.thread in self.tracer.held
-        if is_held:
-            self.tracer.errors[request["key"]] = request["errno"]
+        if is_held := self._is_held(request["key"]):
+            self.tracer.failures.planned[request["key"]] = request["errno"], request["effect"]
         return {"held": is_held}
 
     def do_failed(self, request: dict[str, Any]) -> dict[str, Any]:
         """Say whether a point's call has failed. If it has not, it no longer will."""
-        self.tracer.errors.pop(request["key"], None)
-        return {"failed": request["key"] in self.tracer.failed}
+        return {"failed": self.tracer.failures.end(request["key"])}
+
+    def do_begin(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Begin the write that is held at a point. "why" says why that was not possible."""
+        if not self._is_held(request["key"]):
+            return {"why": "the thread is no longer held"}
+        try:
+            self.tracer.begin_write(self.tracer.points[request["key"]])
+        except OSError as error:
+            return {"why": f"the write could not be begun: {error.strerror}"}
+        return {"why": ""}
+
+    def _is_held(self, key: str) -> bool:
+        point = self.tracer.points.get(key)
+        return point is not None and point.stopped and point.thread in self.tracer.held
 
     def do_suspend(self, request: dict[str, Any]) -> dict[str, Any]:
         """Stop or resume holding new threads, and return how many are held."""

@@ -30,17 +30,22 @@ from ..clock.ptrace import DETACH, GETREGSET, INTERRUPT, NT_PRSTATUS, SEIZE, WAI
 from ..processes.procfs import read_stat
 from ..processes.tracing import explain_child_refusal
 from .armed import ArmedPoint, Call
-from .calls import decode_call, locate_write, read_status, read_text
+from .calls import decode_call, read_status
+from .failures import Answer, Failures
 from .launcher import SYS_PIDFD_SEND_SIGNAL, adopt_launcher, call_linux
-from .syscalls import MACHINE, Syscall, select_syscalls
+from .syscalls import ALWAYS_FILTERED, AUDIT_ARCHES, MACHINE, Syscall, select_syscalls
+from .untraced import decode_untraced
+from .writes import Write, begin_write, locate_write, read_text
 
 RECEIVE, SEND, SET_FLAGS = 0xC0502100, 0xC0182101, 0x40082104  # SECCOMP_IOCTL_NOTIF_*
 CONTINUE, SYNC_WAKE_UP = 1, 1
-NOTIFICATION, RESPONSE = struct.Struct("<QI4xi12x6Q"), struct.Struct("<QqiI")  # (id, thread, number, arguments), (id, value, error, flags)
+NOTIFICATION = struct.Struct("<QI4xiI8x6Q")  # (id, thread, number, architecture, arguments)
+RESPONSE = struct.Struct("<QqiI")  # (id, value, error, flags)
 ERESTARTNOINTR, RESTART_RESULTS = 513, range(-516, -511)
 RESULT_OFFSET = 80 if MACHINE == "x86_64" else 0  # of rax or x0 in the register set
 KILLABLE_TIMEOUT_S = 0.02
 MAX_RECORDS, MAX_THREADS = 1_000_000, 4096
+MAIN_CALLS = ("write", *ALWAYS_FILTERED)  # `following` one of these passes over all other calls, so it does not depend on the filter
 
 
 class Service:
@@ -49,8 +54,9 @@ class Service:
     def __init__(self, node: str, start: int, data: str, listener: int, pidfd: int, output: list[str]) -> None:
         self.node, self.start, self.data, self.listener, self.pidfd, self.output = node, start, data, listener, pidfd, output
         self.processes: dict[int, int] = {}  # thread -> its process
-        self.previous: dict[int, Call] = {}  # process -> its last call on a file
-        self.repeats: dict[tuple[int, ...], str] = {}  # (thread, number, arguments) of a call that Linux will repeat -> its point
+        self.previous: dict[int, tuple[Call, ...]] = {}  # process -> its last call on a file, and if that is none of MAIN_CALLS, their last
+        self.repeats: dict[tuple[int, ...], str] = {}  # the notification of a call that Linux will repeat, without its id -> its point
+        self.untraced: set[tuple[str, str]] = set()  # what has been recorded of that
 
     def find_process(self, tid: int) -> int:
         """Return the process of a thread."""
@@ -65,9 +71,9 @@ class Service:
 class Tracer:
     """Traces the services of one run. All methods must be called from one thread, as ptrace requires.
 
-    recorded    the calls to record; `records` has them as (time, node, start, process, thread, call, path, destination)
+    recorded    the calls to record; `records` has them as (time, node, start, process, thread, call, path, destination),
+                and if "details" is among them, a write has the fields of `Write` too
     hits        the descriptions of held calls that the harness has not fetched yet
-    errors      point -> the errno with which its call will fail; `failed` has the points whose call did fail
     suspended   no new thread is held, because the clock fault needs ptrace
     unseen      why a call could not be read, so that records and counts are incomplete; "" if all could
     """
@@ -80,8 +86,7 @@ class Tracer:
         self.recorded: frozenset[str] = frozenset()
         self.records: list[tuple[Any, ...]] = []
         self.hits: list[dict[str, Any]] = []
-        self.errors: dict[str, int] = {}
-        self.failed: set[str] = set()
+        self.failures = Failures()
         self.suspended = False
         self.unseen = ""
 
@@ -112,49 +117,73 @@ class Tracer:
         except OSError:  # the thread was killed or interrupted first
             return
         notification = NOTIFICATION.unpack(buffer)
-        error, unseen = 0, ""
+        answer, unseen = None, ""
         try:
-            if service.repeats and (key := service.repeats.pop(notification[1:], None)) is not None:
-                if error := self.errors.pop(key, 0):
-                    self.failed.add(key)
-            elif self.points or self.recorded:
-                error = self._observe(service, notification[1], notification[2], notification[3:])
+            answer = self._decide(service, notification)
         except PermissionError:
             why = explain_child_refusal([notification[1]]) or f"the kernel forbids tracing its thread {notification[1]}"
             unseen = self.unseen or f"the tracer could not read a system call of {service.node} ({why}) and gave up"
         except OSError:  # the thread has died, or its arguments are invalid
             pass
         try:  # contextlib.suppress would cost a microsecond for each call
-            fcntl.ioctl(service.listener, SEND, RESPONSE.pack(notification[0], 0, -error, 0 if error else CONTINUE))
+            fcntl.ioctl(
+                service.listener, SEND, RESPONSE.pack(notification[0], *((answer[0], -answer[1], 0) if answer else (0, 0, CONTINUE)))
+            )
         except OSError:
             return
         if unseen:  # only now is it certain that the thread lives; a dying one's files are unreadable too
             self.unseen = unseen
 
-    def _observe(self, service: Service, tid: int, number: int, arguments: tuple[int, ...]) -> int:
-        """Record a call and count it for the armed points. Return the errno to answer with, or 0 to let it run."""
-        syscall = self.syscalls[number]
+    def _decide(self, service: Service, notification: tuple[int, ...]) -> Answer | None:
+        """Return the answer to a call, or None to let it run."""
+        tid, number, architecture, arguments = notification[1], notification[2], notification[3], notification[4:]
+        if architecture != AUDIT_ARCHES[MACHINE] or (syscall := self.syscalls.get(number)) is None:
+            is_new = architecture == AUDIT_ARCHES[MACHINE] and number < 1 << 30  # from there on, they are those of the ABI x32
+            self._record_untraced(service, tid, ("unknown call", str(number)) if is_new else ("32-bit calls", ""))
+        elif syscall.call == "untraced":
+            self._record_untraced(service, tid, decode_untraced(syscall, tid, arguments, service.data))
+        elif service.repeats and (key := service.repeats.pop(notification[1:], None)) is not None:
+            return self.failures.answer_held(key, syscall, service.find_process(tid), tid, arguments, set(service.processes.values()))
+        elif self.failures.following and (answer := self.failures.answer_following(syscall, service.find_process(tid), tid, arguments)):
+            return answer
+        elif (self.points or self.recorded) and (point := self._observe(service, syscall, tid, arguments)) is not None:
+            service.repeats[notification[1:]] = point.key
+            return 0, ERESTARTNOINTR
+        return None
+
+    def _record_untraced(self, service: Service, tid: int, found: tuple[str, str] | None) -> None:
+        if found is not None and found not in service.untraced and len(service.untraced) < MAX_THREADS:
+            service.untraced.add(found)
+            self.records.append((time.monotonic_ns(), service.node, service.start, service.find_process(tid), tid, "untraced", *found))
+
+    def _observe(self, service: Service, syscall: Syscall, tid: int, arguments: tuple[int, ...]) -> ArmedPoint | None:
+        """Record a call and count it for the armed points. Return the point at which it is held before it runs, if any."""
         if (call := decode_call(syscall, tid, arguments, service.data, service.output)) is None:
-            return 0
+            return None
         if not call[1] and not self.points and call[0] not in self.recorded:
-            return 0
+            return None
         pid = service.find_process(tid)
-        previous = service.previous.get(pid)
+        previous = service.previous.get(pid, ())
         if call[1]:
-            service.previous[pid] = call
+            service.previous[pid] = (call,) if call[0] in MAIN_CALLS else (call, *(each for each in previous if each[0] in MAIN_CALLS))
         if call[0] in self.recorded and len(self.records) < MAX_RECORDS:
-            self.records.append((time.monotonic_ns(), service.node, service.start, pid, tid, *call))
+            details = locate_write(syscall, tid, arguments) if call[0] == "write" and "details" in self.recorded else ()
+            self.records.append((time.monotonic_ns(), service.node, service.start, pid, tid, *call, *details))
         waiting = [point for point in self.points.values() if not point.thread and service.node in point.nodes]
         reached = [each for each in waiting if each.is_reached(service.node, call, previous, lambda: read_text(syscall, tid, arguments))]
         if not reached or self.suspended:
-            return 0
+            return None
         point = reached[0]  # the others take their next match
-        point.hit = {"node": service.node, "start": service.start, "pid": pid, "previous": previous}
-        point.hit.update(_describe_call(syscall, tid, arguments, call))
-        if not self._seize(point, tid) or point.moment == "after":
-            return 0
-        service.repeats[(tid, number, *arguments)] = point.key
-        return ERESTARTNOINTR
+        write = locate_write(syscall, tid, arguments) if call[0] == "write" else Write()
+        point.hit = {"node": service.node, "start": service.start, "pid": pid, "previous": point.select_previous(previous)}
+        point.hit.update(call=call[0], path=call[1], to=call[2], **write._asdict())
+        point.syscall = syscall, arguments
+        return point if self._seize(point, tid) and point.moment == "before" else None
+
+    def begin_write(self, point: ArmedPoint) -> None:
+        """Put the data of the write before which a thread is held into the page cache. The thread must never continue."""
+        assert point.syscall is not None
+        begin_write(point.syscall[0], point.thread, point.syscall[1])
 
     def _seize(self, point: ArmedPoint, tid: int) -> bool:
         """Make a waiting thread stop when its call returns. Return False if it cannot be traced."""
@@ -211,11 +240,6 @@ class Tracer:
         for service in self.services.values():
             with contextlib.suppress(OSError):
                 call_linux(SYS_PIDFD_SEND_SIGNAL, service.pidfd, signal.SIGKILL, 0, 0)
-
-
-def _describe_call(syscall: Syscall, tid: int, arguments: tuple[int, ...], call: Call) -> dict[str, Any]:
-    offset, size = locate_write(syscall, tid, arguments) if call[0] == "write" else (-1, -1)
-    return {"call": call[0], "path": call[1], "to": call[2], "offset": offset, "size": size}
 
 
 def _explain_refusal(tid: int) -> str:

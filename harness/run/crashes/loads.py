@@ -1,0 +1,31 @@
+"""Portions of a sweep's load that end at an event, and not after a number of operations."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+from splitbrain.harness.run.crashes.session import Session
+from splitbrain.harness.run.crashes.watch import CallWatch
+from splitbrain.harness.store.crashes import Crash
+
+OPS_PER_PORTION, MAX_OPS_TO_DELETE = 5, 60
+
+
+async def load_until_point(session: Session, watch: CallWatch, crash: Crash, node: str, stop: asyncio.Event) -> None:
+    """Continue the load until a point's calls have come again, but no further: a second compaction may undo the harm of the first."""
+    last_op, end, since_ns = len(session.invoked_at) + crash.max_ops, time.monotonic() + crash.max_s, watch.mark()
+    while (len(session.invoked_at) < last_op or time.monotonic() < end) and not stop.is_set():
+        earlier, portion_ns = session.acknowledged, time.monotonic_ns()
+        await session.load(OPS_PER_PORTION)
+        if session.acknowledged == earlier or await watch.has_recurred(crash, node, since_ns):
+            return
+        since_ns = portion_ns  # the two calls may lie in two portions
+
+
+async def load_until_delete(session: Session, watch: CallWatch) -> None:
+    """End the load with a delete, if it has any. A merge can revive only keys that were deleted since the last one."""
+    for _ in range(MAX_OPS_TO_DELETE if float(session.workload.context.options.get("removes", 0)) else 0):
+        await session.load(1)
+        if watch.kinds[-1:] in (["delete"], ["remove"]):
+            return
