@@ -24,7 +24,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
@@ -135,14 +135,14 @@ def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -
     }
 
 
-def _node_evidence(completed: Completed, secrets: Sequence[str]) -> dict[str, Any]:
+def _node_evidence(completed: Completed, secrets: Sequence[str]) -> NodeEvidence:
     out, err = completed.stdout, completed.stderr
     for secret in secrets:
         out, err = out.replace(secret, REDACTED), err.replace(secret, REDACTED)
     return {"code": completed.code, "out": out[-MAX_OUTPUT_CHARS:], "err": err[-MAX_OUTPUT_CHARS:], "in_place": completed.code == 0}
 
 
-def _failure_message(node: str, node_evidence: Mapping[str, Any]) -> str:
+def _failure_message(node: str, node_evidence: NodeEvidence) -> str:
     """Return an error message with the exit code and the last line of output."""
     last = (node_evidence["err"].strip() or node_evidence["out"].strip()).rpartition("\n")[2]
     return f"exit code {node_evidence['code']} in {node}" + (

@@ -25,7 +25,7 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
@@ -208,7 +208,7 @@ class MembershipChange:
                     why = str(error) or type(error).__name__
             await asyncio.sleep(POLL_INTERVAL_S)
         problem = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why
-        report = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
+        report: dict[str, NodeEvidence] = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
         evidence: UndoEvidence = {
             "exercised": self.has_left and not problem,
             "in_place": not problem,

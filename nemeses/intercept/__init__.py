@@ -7,6 +7,7 @@ It runs in a helper container or an agent pod, beside the fault agent, whose nam
     connection.py   one relayed connection, and what each fault does to it
     traffic.py      tells a trial's messages from background traffic, and fires traps
     protocols/      parsers that turn bytes into named exchanges
+    entrance/       records the requests that come from outside the project
     serve.py        the commands of the harness
     pods.py         the same for pods, which may be on several Kubernetes nodes
 

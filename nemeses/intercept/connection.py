@@ -1,13 +1,14 @@
 """One relayed connection: forwards its bytes unchanged, shows them to a parser, and carries out a trap's fault.
 
-    race           hold the message until the harness releases it
+    race           hold the message until the harness releases it; in HTTP/2, other calls overtake a request that has a body
     lost-request   drop the request and reset the connection
     lost-answer    forward the request, wait until the server has answered in full, drop the answer and reset the connection
     duplicate      HTTP: send a copy of the request first, on another connection; AMQP: lose the acknowledgement
     crash-before   like lost-request, but the sender is cut off and the connection stays silent until the harness has killed it
     crash-after    the same for lost-answer
 
-A fault applies to all the bytes that arrived together with the message, as it would on a real network.
+A fault applies to all the bytes that arrived together with the message, as it would on a real network, and a reset to all of a
+connection's calls.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from collections.abc import Awaitable, Callable
 
 from .protocols import create_parser
 from .protocols.exchange import Exchange
+from .protocols.http2_frames import StreamHold
 from .traffic import Route, Traffic, Trap
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -52,6 +54,7 @@ class Connection:
         self._recent: list[Exchange] = []
         self._losing: tuple[Exchange, Trap] | None = None  # the exchange whose answer is being dropped
         self._watcher: asyncio.Task[None] | None = None
+        self._hold: tuple[StreamHold, asyncio.Task[None]] | None = None  # with the task that releases it
 
     async def run(self) -> None:
         """Forward both directions until both have ended, or one has failed."""
@@ -61,7 +64,7 @@ class Connection:
         except (Reset, OSError):
             self.reset()
         finally:
-            for task in (*pumps, *filter(None, [self._watcher])):
+            for task in (*pumps, *filter(None, [self._watcher, self._hold and self._hold[1]])):
                 task.cancel()
             if self._losing is not None:
                 self._losing[1].fire(verified=False)  # no effect if it has fired
@@ -94,29 +97,42 @@ class Connection:
             self._recent = [*self._recent[-MAX_REMEMBERED:], *exchanges] if exchanges else self._recent
             triggered = [(each, trap) for each in exchanges if (trap := self._traffic.note_request(self.route, self.container, each))]
             if triggered:
-                await self._inject_at_request(*triggered[0], data, whole)
-            else:
-                writer.write(data)
+                await self._inject_at_request(*triggered[0], exchanges, data, whole)
+            self._forward(data)
             await writer.drain()
+        if self._hold is not None:
+            await self._hold[1]
         writer.write_eof()
 
-    async def _inject_at_request(self, exchange: Exchange, trap: Trap, data: bytes, whole: bool) -> None:
-        writer = self._server[1]
-        if trap.fault == "race":
+    def _forward(self, data: bytes) -> None:
+        self._server[1].write(data if self._hold is None else self._hold[0].pass_others(data))
+
+    async def _inject_at_request(self, exchange: Exchange, trap: Trap, exchanges: list[Exchange], data: bytes, whole: bool) -> None:
+        """Carry out a fault at one of the exchanges in `data`, and return if the data is to be forwarded."""
+        if trap.fault == "race" and exchange.stream and whole and self._hold is None:
+            hold = StreamHold(exchange.stream)
+            self._hold = hold, asyncio.create_task(self._release(hold, trap))
+            trap.fire()
+        elif trap.fault == "race":
             trap.fire()
             await trap.released.wait()
         elif trap.fault == "duplicate" and not exchange.acknowledges:
             answer = await self._send_copy(data) if whole else ""
             trap.fire(verified=bool(answer), answer=answer)
         elif trap.fault in ("lost-request", "duplicate", "crash-before"):
+            self._traffic.note_dropped([each for each in exchanges if each is not exchange])
             await self._cut(trap)
         elif exchange.expects_answer:
             self._losing = exchange, trap
             self._watcher = asyncio.create_task(self._reset_when_released(trap))
         else:
-            writer.write(data)
+            self._forward(data)
             await self._cut(trap)
-        writer.write(data)
+
+    async def _release(self, hold: StreamHold, trap: Trap) -> None:
+        await trap.released.wait()
+        self._hold = None
+        self._server[1].write(hold.release())
 
     async def _pump_answers(self) -> None:
         reader, writer = self._server[0], self._client[1]

@@ -77,6 +77,11 @@ class Table:
             )
         )
 
+    def redirect_visitors(self, port: int, relay_port: int) -> None:
+        """Send new connections to `port` to the relay, also if they come from outside the project."""
+        rule = f"tcp dport {port} redirect to :{relay_port}"
+        self._run("".join(f"add rule {self._table} intercept {family} daddr @members{version} {rule}\n" for family, version in FAMILIES))
+
     def redirect_calls(self, relay_ports: Mapping[int, int]) -> None:
         """Send new connections from this namespace to the callees to the relay, and reset those that already exist at their next packet.
 

@@ -17,8 +17,10 @@ from typing import Any
 
 from ..agent.network.netns import in_netns
 from .connection import Connection, Streams, reset
+from .entrance.visits import Entrance, Visit
 from .firewall import Table
 from .ports import list_listening_ports, open_diagnostics
+from .sqlite_files import list_sqlite_files
 from .traffic import Traffic
 
 TABLE = "splitbrain_intercept"
@@ -37,6 +39,7 @@ class Member:
         self._netns = f"/proc/self/fd/{self._handle}"
         self._servers: dict[int, asyncio.Server] = {}
         self._own_ports: set[int] = set()
+        self._entrance: Entrance | None = None
         self._starting: set[int] = set()  # ports that are redirected, but on which the restarted server does not listen yet
         self.table = Table(self._netns, TABLE, verdict)
         with in_netns(self._netns):
@@ -54,6 +57,10 @@ class Member:
         except OSError:
             return False
 
+    def list_sqlite_files(self) -> list[str]:
+        """Return the SQLite files that the container has open for writing."""
+        return list_sqlite_files(os.fstat(self._handle).st_ino)
+
     def read_ports(self) -> set[int]:
         """Return the ports on which the container listens for other containers."""
         ports = list_listening_ports(self._diagnostics)
@@ -69,21 +76,35 @@ class Member:
             self._own_ports.add(listener.getsockname()[1])
             self._servers[port] = await asyncio.start_server(partial(self._relay, port), sock=listener, backlog=1024)
             self.table.redirect(port, listener.getsockname()[1])
+            if self._entrance:
+                self.table.redirect_visitors(port, listener.getsockname()[1])
         if starting:
             self._starting.update(new)
         elif new and (others := [address for address in callers if address not in self.addresses]):
             return self._destroy_sockets(new, others)
         return set()
 
-    def _destroy_sockets(self, ports: list[int], peers: list[str], outgoing: bool = False) -> set[str]:
+    def open_entrance(self, entrance: Entrance) -> None:
+        """Pass the connections from outside the project to `entrance`, unless this is one of its direct services."""
+        if self.service not in entrance.direct:
+            self._entrance = entrance
+            for port, server in self._servers.items():
+                self.table.redirect_visitors(port, server.sockets[0].getsockname()[1])
+
+    def end_visits(self, members: Collection[str]) -> None:
+        """End the connections from outside the project that bypass the entrance, such as a browser's idle ones."""
+        if self._entrance and self._servers:
+            self._destroy_sockets(sorted(self._servers), [*members, "127.0.0.0/8", "::1"], others=True)
+
+    def _destroy_sockets(self, ports: list[int], peers: list[str], outgoing: bool = False, others: bool = False) -> set[str]:
         """End the connections with `peers` at both ends: those to our `ports`, or the `outgoing` ones. Return the peers that had one.
 
-        Where Linux cannot do that, the table resets them at their next packet.
+        With `others`, end those with all other peers. Where Linux cannot do that, the table resets members' at their next packet.
         """
         served = " or ".join(f"sport = :{port}" for port in ports or [0])
         callers = " or ".join(f"dst [{address}]" if ":" in address else f"dst {address}" for address in peers)
         with in_netns(self._netns):
-            command = ["ss", "-KHnt", f"( {'not ' * outgoing}( {served} ) ) and ( {callers} )"]
+            command = ["ss", "-KHnt", f"( {'not ' * outgoing}( {served} ) ) and ( {'not ' * others}( {callers} ) )"]
             listed = subprocess.run(command, capture_output=True, text=True, check=False, timeout=5).stdout
         # Each line ends with the peer, such as [::ffff:172.18.0.3]:40112.
         return {line.split()[-1].rpartition(":")[0].strip("[]").removeprefix("::ffff:") for line in listed.splitlines() if line.strip()}
@@ -104,6 +125,10 @@ class Member:
         peer, local = ((writer.get_extra_info(name) or [""])[0].removeprefix("::ffff:") for name in ("peername", "sockname"))
         container, service = self._find_caller(peer)
         connect = partial(self._connect, local, port)
+        visit = Visit("" if container == peer else service, self.service, port)
+        if self._entrance and self._entrance.takes(visit):
+            await self._entrance.serve(visit, (reader, writer), connect)
+            return
         try:
             server = await connect()
         except OSError:

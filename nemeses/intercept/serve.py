@@ -13,6 +13,7 @@ from typing import Any
 from ..agent.errors import Refused
 from ..agent.json_lines import serve_commands
 from .dns import parse_answer
+from .entrance.visits import Entrance
 from .firewall import Table
 from .member import Member
 from .outside import Outside
@@ -31,6 +32,7 @@ class Relay:
         self._members: dict[str, Member] = {}
         self._callers: dict[str, tuple[str, str]] = {}  # address -> container and service
         self._host: Table | None = None
+        self._entrance: Entrance | None = None
         self._were_connected: set[str] = set()  # the containers whose direct connections were ended
 
     async def do_open(self, run: str, members: list[dict[str, Any]], allow: list[str]) -> Answer:
@@ -121,6 +123,43 @@ class Relay:
         """Return the messages since the last call."""
         return {"messages": self._traffic.take_log()}
 
+    async def do_record(self, direct: list[str], proxies: list[str], end_visits: bool) -> Answer:
+        """Hold the requests that enter the project, except at the `direct` services, until `admit` lets them in.
+
+        Visitors are relayed until the run ends, so that the application sees the same address when a request is sent again.
+        """
+        self._entrance = Entrance(self._traffic, direct, proxies, self._end_calls)
+        for member in self._members.values():
+            member.open_entrance(self._entrance)
+            if end_visits:
+                member.end_visits(self._callers)
+        return {}
+
+    async def do_next(self, timeout: float) -> Answer:
+        """Return the request that is next at the entrance, or {}."""
+        assert self._entrance
+        return await self._entrance.turns.describe_next(timeout)
+
+    async def do_admit(self, patience: float, timeout: float, is_last: bool) -> Answer:
+        """Let the next request in. Return it with its answer, or {} if this must be called again."""
+        assert self._entrance
+        return await self._entrance.turns.admit(patience, timeout, is_last)
+
+    async def do_deliver(self, is_static: bool, is_repeated: bool) -> Answer:
+        """Give the admitted request's answer to its client, or drop it if the request `is_repeated`."""
+        assert self._entrance
+        self._entrance.turns.deliver(is_static, is_repeated)
+        return {}
+
+    async def do_stop(self) -> Answer:
+        """End the recording, and return what it left out."""
+        assert self._entrance
+        return self._entrance.stop()
+
+    async def do_sqlite(self) -> Answer:
+        """Return container -> the SQLite files that it has open for writing."""
+        return {name: await asyncio.to_thread(member.list_sqlite_files) for name, member in list(self._members.items())}
+
     async def do_report(self) -> Answer:
         """Return the blocked connections as (service, host, port)."""
         for table in self._list_tables():
@@ -139,9 +178,16 @@ class Relay:
         self._allow(self._outside.note_hosts_file(facts["pid"]))
         member = self._members[facts["name"]] = Member(facts, self._outside.verdict, self._traffic, self._find_caller)
         member.table.allow(self._outside.allowed)
+        if self._entrance:
+            member.open_entrance(self._entrance)
         self._callers = {address: each for address, each in self._callers.items() if each[0] != member.name}
         self._callers |= dict.fromkeys(member.addresses, (member.name, member.service))
         asyncio.get_running_loop().add_reader(member.udp_copies, self._read_dns, member)
+
+    def _end_calls(self, proxy: str) -> None:
+        for member in self._members.values():
+            for connection in [each for each in member.connections if each.route[0] == proxy]:
+                connection.reset()
 
     def _update_members(self) -> None:
         for table in self._list_tables():

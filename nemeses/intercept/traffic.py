@@ -109,6 +109,10 @@ class Traffic:
             each.expects_answer and "fault" not in entry and entry["receiver"] not in callers for each, entry in self._unanswered.items()
         )
 
+    def is_called(self, service: str) -> bool:
+        """Return True if a logged request to this service still waits for its answer."""
+        return any(entry["receiver"] == service for entry in self._unanswered.values())
+
     def is_armed(self, route: Route) -> bool:
         """Return True if a trap waits on this route."""
         return any((trap.sender, trap.receiver) == route and not trap.state for trap in self.traps)
@@ -143,6 +147,11 @@ class Traffic:
             return None
         return self._record(route, container, exchange, "answer", carried)
 
+    def note_dropped(self, exchanges: list[Exchange]) -> None:
+        """Log as refused the requests that a fault at another one has kept from their server."""
+        for exchange in exchanges:
+            self._unanswered.pop(exchange, {})["answer"] = "error not delivered"
+
     def note_closed(self, exchanges: list[Exchange]) -> None:
         """Stop waiting for the answers of a connection that has closed."""
         for exchange in exchanges:
@@ -174,7 +183,8 @@ class Traffic:
         entry: dict[str, Any] = {"at": now, "sender": route[0], "receiver": route[1], "name": name, "on": on, "values": carried}
         entry |= {"container": container, "background": background, "answer": exchange.answer, "answered": now if on == "answer" else None}
         entry["traits"] = [trait for trait in TRAITS if getattr(exchange, trait)]
-        entry["meanings"] = list(exchange.meanings)
+        entry |= {"meanings": list(exchange.meanings), "reads": list(exchange.reads), "writes": list(exchange.writes)}
+        entry["delivery_id"] = exchange.delivery_id
         if len(self._log) < MAX_LOGGED:
             self._log.append(entry)
             if on == "request":

@@ -15,7 +15,7 @@ from typing import Any
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, PlaneDefaults
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, PlaneDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
 
 TOTAL_TIMEOUT_S = 50.0  # for all nodes together, because an operation times out after a minute
@@ -41,7 +41,7 @@ async def restart_in_turn(
 
     `params` has "by" (a key of MECHANISMS), "limit" (seconds that a node may take to serve again) and "pause" (seconds between groups).
     """
-    reports: dict[str, Any] = {}
+    reports: dict[str, NodeEvidence] = {}
     why, began = "", time.monotonic()
     for index, group in enumerate(groups):
         try:
@@ -76,7 +76,7 @@ async def _restart_group(
     params: Mapping[str, Any],
     view: View,
     change: NodeChange | None,
-    reports: dict[str, Any],
+    reports: dict[str, NodeEvidence],
     deadline: float,
 ) -> str:
     """Restart one group of nodes. Return the reason for a failure, or ""."""
@@ -106,7 +106,11 @@ async def _restart_group(
         down_ms = (time.monotonic() - start) * 1e3
         allowed_s = limit_s()
         problem = await view.running.serves(node, allowed_s) if view.running is not None else ""
-        reports[node].update(in_place=not problem, started_after_ms=round(down_ms, 1), served_after_s=round(time.monotonic() - start, 2))
+        reports[node] |= {
+            "in_place": not problem,
+            "started_after_ms": round(down_ms, 1),
+            "served_after_s": round(time.monotonic() - start, 2),
+        }
         if problem:
             return f"{node} was not serving {allowed_s:.3g} s after its restart: {problem}"
     return ""

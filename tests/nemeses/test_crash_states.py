@@ -1,5 +1,6 @@
 """Tests of the states that a power loss leaves, on a real ext4 and against a model of what each byte may be."""
 
+import ctypes
 import mmap
 import os
 import signal
@@ -42,6 +43,78 @@ async def test_every_byte_is_one_that_the_model_allows(tmp_path, state):
             evidence = await cut_power(disk_lab, unsynced=state, seed=seed)
             assert evidence["nodes"]["n1"]["state"]["partial"]
             assert check_state(folder, files, remnants) == []
+
+
+async def test_every_named_state_is_one_that_the_model_allows(tmp_path):
+    async with lab(tmp_path, 1) as disk_lab:
+        folder, remnants = disk_lab.path("n1", "files"), {}
+        folder.mkdir()
+        parts = ["only:m-1", "without:m-1", "without-file:0", "before:m-2", "start:m-1", "most:m-1", "end:m-1", "ends:m-1"]
+        for seed, params in enumerate([*({"unsynced": "reordered", "part": part} for part in parts), {"unsynced": "kept"}]):
+            await prepare(disk_lab)
+            files = write_randomly(folder, Random(seed))
+            await cut_power(disk_lab, **params)
+            assert check_state(folder, files, remnants) == []
+        assert all((folder / name).read_bytes() == versions[-1] for name, versions in files.items())
+
+
+async def test_named_states_are_those_that_ext4_leaves_when_it_writes_back_the_same_pages(tmp_path):
+    """Linux may write any dirty page first, and sync_file_range(2) makes it do so. A plain power cut then shows the real state."""
+    writes = [["table", 4096, 8192], ["log", 8192, 12288], ["head", 0, 4096]]  # an overwrite, an append, and an overwrite
+    written_back = {
+        "only:-1": [writes[2]],
+        "without:-1": writes[:2],
+        "without:-2": [writes[0], writes[2]],
+        "without:-3": writes[1:],
+        "before:-2": writes[:1],
+        "start:-2": [writes[0], ["log", 8192, 4096]],
+        "cut:-2": [writes[0], ["log", 8192, 4096], writes[2]],
+        "most:-2": [writes[0], ["log", 8192, 8192]],
+    }
+    async with lab(tmp_path, 1) as disk_lab:
+
+        async def crash(ranges, **params):
+            for name, size in (("table", 16384), ("log", 8192), ("head", 4096)):
+                disk_lab.path("n1", name).write_bytes(b"a" * size)
+            await prepare(disk_lab)
+            for name, offset, size in writes:
+                with disk_lab.path("n1", name).open("r+b", buffering=0) as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # a large folio would be written back as a whole
+                    for at in range(offset, offset + size, 4096):
+                        os.pwrite(file.fileno(), b"b" * 4096, at)
+            for name, offset, size in ranges:
+                with disk_lab.path("n1", name).open("rb") as file:
+                    assert ctypes.CDLL(None).sync_file_range(file.fileno(), ctypes.c_int64(offset), ctypes.c_int64(size), 7) == 0
+            state = (await cut_power(disk_lab, **params))["nodes"]["n1"]["state"]
+            assert state["file_system"] == "ext4 with its default options"
+            return [disk_lab.path("n1", name).read_bytes() for name, _, _ in writes]
+
+        states = [await crash([], unsynced="reordered", part=part, writes={"n1": writes}) for part in written_back]
+        assert states == [await crash(ranges, journal="written") for ranges in written_back.values()]
+        assert len(set(map(tuple, states))) == len(states)
+
+
+async def test_overwrite_survives_although_an_earlier_rename_does_not(tmp_path):
+    async with lab(tmp_path, 1) as disk_lab:
+        disk_lab.path("n1", "old").write_text("aaa")
+        await prepare(disk_lab)
+        with disk_lab.path("n1", "old").rename(disk_lab.path("n1", "new")).open("r+") as file:
+            file.write("b")
+        await cut_power(disk_lab, unsynced="data")
+        assert disk_lab.path("n1", "old").read_text() == "baa" and not disk_lab.path("n1", "new").exists()
+
+
+async def test_dropped_pages_reach_the_disk_only_if_they_are_written_again(tmp_path):
+    async with lab(tmp_path, 1) as disk_lab:
+        (path := disk_lab.path("n1", "file")).write_bytes(b"a" * 8192)
+        await prepare(disk_lab)
+        with path.open("r+b", buffering=0) as file:
+            os.pwrite(file.fileno(), b"b" * 12288, 4096)
+            assert await disk_lab.plane._disks.drop("0", "n1", "file") == {"dropped_bytes": 12288}
+            os.pwrite(file.fileno(), b"b" * 4096, 12288)
+            os.fsync(file.fileno())
+        await cut_power(disk_lab)
+        assert path.read_bytes() == b"a" * 8192 + bytes(4096) + b"b" * 4096
 
 
 async def test_model_rejects_lost_synced_data_and_foreign_bytes(tmp_path):
@@ -95,7 +168,7 @@ async def test_gap_never_begins_inside_a_sector(tmp_path):
     content, folder = Random(1).randbytes(4 * 4096), os.open(tmp_path, os.O_RDONLY)
     for seed in range(30):
         (tmp_path / "file").write_bytes(content[:100])
-        unsynced.restore_part(folder, {"file": unsynced.CachedFile(len(content), {0: content})}, "reordered", str(seed))
+        unsynced.restore_part(folder, {"file": unsynced.CachedFile(len(content), {0: content})}, "reordered", unsynced.Choice(str(seed)))
         assert (tmp_path / "file").read_bytes()[:512] == content[:512]
     os.close(folder)
 
@@ -107,5 +180,5 @@ async def test_without_cachestat_whole_files_are_saved(tmp_path, monkeypatch):
     folder = os.open(tmp_path, os.O_RDONLY)
     saved = unsynced.save_unsynced(folder)
     assert b"".join(saved["file"].chunks.values()) == content
-    assert unsynced.restore_part(folder, saved, "torn", "1")["file_count"] == 0
+    assert unsynced.restore_part(folder, saved, "torn", unsynced.Choice("1"))["file_count"] == 0
     os.close(folder)

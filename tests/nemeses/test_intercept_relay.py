@@ -11,6 +11,7 @@ from splitbrain.nemeses.intercept.connection import Connection
 from splitbrain.nemeses.intercept.dns import parse_answer
 from splitbrain.nemeses.intercept.outside import Outside
 from splitbrain.nemeses.intercept.ports import list_listening_ports, open_diagnostics
+from splitbrain.nemeses.intercept.protocols import create_parser
 from splitbrain.nemeses.intercept.protocols.exchange import Exchange
 from splitbrain.nemeses.intercept.traffic import Traffic, Trap
 
@@ -20,7 +21,7 @@ ANSWER = b"HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\n[12]"
 
 
 @contextlib.asynccontextmanager
-async def relayed(fault):
+async def relayed(fault, following=b""):
     """Yield a client's streams, the trap, and the requests that reached a server which acts on the head of a request."""
     traffic, received = Traffic(), []
     trap = Trap(fault, *ROUTE, "PUT /charges/*", "request", 1, True)
@@ -45,7 +46,7 @@ async def relayed(fault):
         reader, writer = await asyncio.open_connection(*front.sockets[0].getsockname())
         writer.write(HEAD)
         await asyncio.sleep(0)
-        writer.write(BODY)
+        writer.write(BODY + following)
         with contextlib.closing(writer):
             yield reader, trap, received, traffic
 
@@ -71,6 +72,12 @@ async def test_a_lost_message_resets_the_connection_and_no_byte_of_the_answer_ar
         with pytest.raises(ConnectionResetError):
             await reading
         assert len(received) == deliveries and trap.state["verified"] and trap.state["answer"] == "201 Created" * deliveries
+
+
+async def test_a_request_that_is_lost_with_another_is_logged_as_refused():
+    async with relayed("lost-request", HEAD.replace(b"charges", b"mails") + BODY) as (_, trap, received, traffic):
+        await trap.fired.wait()
+        assert received == [] and [each["answer"] for each in traffic.take_log()] == ["", "error not delivered"]
 
 
 async def test_a_held_message_goes_on_when_it_is_released():
@@ -161,3 +168,13 @@ def test_ports_on_loopback_are_not_intercepted():
     with open_diagnostics() as diagnostics, socket.create_server(("127.0.0.1", 0)) as local, socket.create_server(("", 0)) as served:
         ports = list_listening_ports(diagnostics)
         assert served.getsockname()[1] in ports and local.getsockname()[1] not in ports
+
+
+def test_a_pop_that_returns_nothing_is_no_message_even_if_it_was_never_seen_idle():
+    traffic, parser = Traffic(), create_parser()
+    traffic.begin([], [], [])
+    for answer in (b"$-1\r\n", b"$3\r\njob\r\n"):
+        [exchange] = parser.feed_request(b"*2\r\n$4\r\nLPOP\r\n$4\r\njobs\r\n")
+        traffic.note_request(ROUTE, "worker_1", exchange)
+        traffic.note_answer(ROUTE, "worker_1", *parser.feed_answer(answer))
+    assert [(each["name"], each["on"], each["answer"]) for each in traffic.take_log()] == [("LPOP jobs", "answer", "a value")]

@@ -45,7 +45,7 @@ def test_formatted_point_parses_to_itself(text, tmp_path):
     [
         ("before", "nothing after `before`"),
         ("fsync wal", "before or after"),
-        ("before open wal", "names the call 'open'"),
+        ("before read wal", "names the call 'read'"),
         ("before fsync a b", "unexpected word, 'b'"),
         ("before fsync a to b", "unexpected word"),
         ("before send a", "unexpected word"),
@@ -74,7 +74,7 @@ def test_invalid_condition_is_one_sentence(when, problem, tmp_path):
         (schedule("before rename", "io_error"), "needs a point before a write or a sync"),
         (schedule("before fsync", key="at = 2\nuntil"), "only condition of `when`"),
         ('[[line]]\nwhen = ["heal", "before fsync"]\nfault = "kill"', "only condition of `when`"),
-        ('record = ["open"]', "not a list of calls"),
+        ('record = ["read"]', "not a list of calls"),
     ],
 )
 def test_misplaced_point_is_refused(text, problem, tmp_path):

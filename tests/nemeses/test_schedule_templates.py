@@ -10,7 +10,8 @@ from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.nemeses.schedule.schedule_file import schedule_path, shipped
 from tests.nemeses.schedule_drivers import S, make_driver
 
-HANDWRITTEN = sorted(set(shipped()) - {"default"})
+AT_CRASH_POINTS = "kill-during-apply"  # only a real process reaches its points; `track etcd/13766` runs it
+HANDWRITTEN = sorted(set(shipped()) - {"default", AT_CRASH_POINTS})
 
 
 def driver(name, nodes=3, seed=7, **changes):
@@ -37,7 +38,14 @@ def simulate_schedule(made, facts=(), load=()):
     ]
 
 
-@pytest.mark.parametrize("name", sorted(shipped()))
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_the_schedule_at_crash_points_loads_and_kills_only_there(nodes):
+    made = driver(AT_CRASH_POINTS, nodes)
+    assert [line.name for line in made.lines] == ["first", "second", "third"] and made.threads()
+    assert not simulate_schedule(made, load=(900, 0.05))
+
+
+@pytest.mark.parametrize("name", ["default", *HANDWRITTEN])
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_each_schedule_loads_and_begins_within_seconds(name, nodes):
     made = driver(name, nodes)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import errno
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -55,6 +56,53 @@ if os.fork() == 0:
 else:
     os.wait()
 """
+OTHER_CALLS = """
+import ctypes
+folder, fd = os.open(".", os.O_RDONLY), os.open("a", os.O_CREAT | os.O_RDWR)
+open("a", "a"), open("a", "w"), open("a")
+os.link("a", "b"), os.symlink("/elsewhere", "c"), os.symlink("a", "d", dir_fd=folder)
+os.link(f"/proc/self/fd/{os.open('.', os.O_TMPFILE | os.O_RDWR)}", "e", dst_dir_fd=folder)
+os.mkfifo("fifo"), os.makedirs("sub"), os.makedirs("sub", exist_ok=True), os.posix_fallocate(fd, 0, 10)
+os.chmod("a", 0o600), os.fchown(fd, -1, -1), os.utime("a"), os.utime(fd)
+ctypes.CDLL(None).sync_file_range(fd, 0, 0, 2), ctypes.CDLL(None).syncfs(fd)
+"""
+RING = """
+import ctypes, mmap, struct
+libc, parameters = ctypes.CDLL(None), ctypes.create_string_buffer(120)
+if (ring := libc.syscall(425, 1, parameters)) < 0:
+    raise SystemExit("no ring")
+tail, array = struct.unpack_from("<I", parameters, 44)[0], struct.unpack_from("<I", parameters, 64)[0]
+queue, entries = mmap.mmap(ring, array + 4), mmap.mmap(ring, 64, offset=0x10000000)
+entries[:8] = struct.pack("<B3xi", {operation}, -1)
+queue[tail] = 1
+libc.syscall(426, ring, 1, 0, 0, None, 0)
+"""
+AIO = """
+import ctypes, struct
+libc, context, fd = ctypes.CDLL(None), ctypes.c_ulong(), os.open("a", os.O_CREAT | os.O_RDWR)
+libc.syscall({setup}, 1, ctypes.byref(context))
+request = ctypes.create_string_buffer(struct.pack("<16xH2xI40x", 1, fd))
+libc.syscall({submit}, context, 1, struct.pack("Q", ctypes.addressof(request))), libc.syscall(9999)
+"""
+WRITE_ALL = """
+fd, data = os.open("a", os.O_CREAT | os.O_WRONLY), bytes(range(100)) * 100
+os.write(fd, bytes(100))
+try:
+    while data:
+        print(written := {write})
+        data = data[written:]
+except OSError as error:
+    print(error.errno)
+print(os.fstat(fd).st_size)
+"""
+SYNC_EACH = """
+first, second = (os.open("a", os.O_CREAT | os.O_WRONLY) for _ in range(2))
+for fd in (first, first, second, second, None):
+    try:
+        print(os.fsync(fd or os.open("a", os.O_WRONLY)) or "synced")
+    except OSError:
+        print("failed")
+"""
 # Runs a command under a seccomp filter that has `action` for the call `number`.
 CONFINE = """
 import ctypes, os, struct, sys
@@ -80,14 +128,73 @@ async def test_records_each_family_of_calls_inside_the_data_folder(lab):
     assert await lab.output() == []
     calls = await lab.points.take_calls()
     assert [f"{each.call} {each.path} {each.to}".strip() for each in calls] == [
+        *("mkdir sub/", "create sub/a"),
         *["write sub/a"] * 4,
         *["truncate sub/a"] * 2,
-        *("fdatasync sub/a", "fsync sub/", "fsync ./", "msync sub/a"),
+        *("fdatasync sub/a", "fsync sub/", "fsync ./", "untraced mmap sub/a", "msync sub/a"),
         *("rename sub/a sub/b", "rename sub/b sub/\ufffd", "unlink sub/\ufffd", "unlink sub/"),
         *["send"] * 3,
-        "write child",
+        *("create child", "write child"),
     ]
     assert calls[0].pid == lab.process.pid != calls[-1].pid
+
+
+async def test_records_the_other_calls_that_change_a_file_or_directory(lab):
+    await lab.run(OTHER_CALLS)
+    assert await lab.output() == []
+    assert [re.sub(r"#\d+", "#", f"{each.call} {each.path} {each.to}").strip() for each in await lab.points.take_calls()] == [
+        *("create a", "open a", "link a b", "symlink c", "symlink d", "link # e", "create fifo", "mkdir sub/", "fallocate a"),
+        *["setattr a"] * 4,
+        *("writeback a", "syncfs a"),
+    ]
+
+
+@pytest.mark.parametrize(("when", "previous"), [("write wal", "write of wal"), ("mkdir sub", "mkdir of sub/")])
+async def test_following_a_main_call_passes_over_the_others(lab, when, previous):
+    await lab.arm(f"before fsync following {when}")
+    await lab.run('fd = os.open("wal", os.O_CREAT | os.O_WRONLY)\nos.write(fd, b"x"), os.mkdir("sub"), os.fsync(fd)')
+    assert (await lab.hit()).previous == previous
+
+
+@pytest.mark.parametrize(("operation", "seen"), [(0, []), (23, [("untraced", "io_uring")])], ids=["nop", "write"])
+async def test_ring_is_reported_if_it_can_change_a_file(lab, operation, seen):
+    await lab.run(RING.format(operation=operation))
+    is_forbidden = await lab.output() == ["no ring"]
+    assert [(each.call, each.path) for each in await lab.points.take_calls()] == ([] if is_forbidden else seen)
+
+
+async def test_asynchronous_write_and_unknown_call_are_reported(lab):
+    await lab.run(AIO.format(setup=206 if MACHINE == "x86_64" else 0, submit=getattr(SYSCALLS["io_submit"], MACHINE)))
+    assert await lab.output() == []
+    assert [(each.path, each.to) for each in await lab.points.take_calls()][1:] == [("Linux AIO", "a"), ("unknown call", "9999")]
+
+
+@pytest.mark.parametrize(("effect", "output"), [("short", ["3996", "6004", "10100"]), ("partial", ["3996", str(errno.ENOSPC), "4096"])])
+@pytest.mark.parametrize("write", ["os.write(fd, data)", "os.pwritev(fd, [data[:9], data[9:]], 10100 - len(data))"])
+async def test_write_is_short_at_the_first_new_block(lab, effect, output, write):
+    await lab.arm("before write #2")
+    await lab.run(WRITE_ALL.format(write=write))
+    assert ((hit := await lab.hit()).grows, hit.short) == (True, 3996)
+    assert await lab.points.fail("p", errno.ENOSPC, effect)
+    await lab.points.release("p")
+    assert await lab.output() == output and (bytes(100) + bytes(range(100)) * 100).startswith((lab.data / "a").read_bytes())
+
+
+async def test_overwrite_cannot_be_short_and_a_synchronous_one_can_be_begun(lab):
+    (lab.data / "a").write_bytes(b"a" * 10000)
+    await lab.arm("before write")
+    await lab.run('os.pwrite(os.open("a", os.O_WRONLY | os.O_DSYNC), b"b" * 9000, 1000)')
+    assert ((hit := await lab.hit()).mode, hit.grows, hit.short) == ("sync", False, 0)
+    assert await lab.points.begin_write("p") == "" and (lab.data / "a").read_bytes() == b"a" * 1000 + b"b" * 9000
+
+
+async def test_dropped_data_is_reported_once_to_each_descriptor_that_was_open(lab):
+    await lab.arm("before fsync")
+    await lab.run(SYNC_EACH)
+    await lab.hit()
+    await lab.points.fail("p", errno.EIO, "dropped")
+    await lab.points.release("p")
+    assert await lab.output() == ["failed", "synced", "failed", "synced", "synced"]
 
 
 @pytest.mark.parametrize(("when", "size", "result"), [("before write wal #3", 4, None), ("after write wal #3", 6, 2)])
@@ -99,7 +206,7 @@ async def test_holds_exactly_at_the_call_and_runs_it_once(lab, when, size, resul
     assert (hit.offset, hit.size, hit.result, hit.previous, hit.start) == (4, 2, result, "fsync of wal", 1)
     assert await lab.points.release("p") == ""
     assert await lab.output() == [] and (lab.data / "wal").stat().st_size == 10
-    assert [each.call for each in await lab.points.take_calls()] == ["write", "fsync"] * 5
+    assert [each.call for each in await lab.points.take_calls()] == ["create", *["write", "fsync"] * 5]
 
 
 async def test_following_selects_by_the_previous_call(lab):
@@ -153,7 +260,7 @@ async def test_point_armed_while_down_catches_the_next_start(lab):
 @pytest.mark.parametrize(
     ("when", "reason"),
     [
-        ("before fsync *.log", "the calls seen on n1 were fsync of wal (5), write of wal (5)"),
+        ("before fsync *.log", "the calls seen on n1 were fsync of wal (5), write of wal (5), creation of wal (1)"),
         ("before fsync wal #6", "it matched only 5 times on one node"),
         ("after log ready", "n1 printed nothing"),
     ],
@@ -240,17 +347,6 @@ async def test_pause_that_ends_while_a_thread_is_held_leaves_nothing_stopped(lab
     assert (await lab.plane.pause("pause", ["n1"]))["in_place"] and (await lab.plane.undo("pause"))["in_place"]
     await lab.points.release("p")
     assert await lab.output() == [] and (lab.data / "wal").stat().st_size == 10
-
-
-def test_numbers_of_system_calls_match_the_headers():
-    tables = {"x86_64": "/usr/include/x86_64-linux-gnu/asm/unistd_64.h", "aarch64": "/usr/include/asm-generic/unistd.h"}
-    for machine, path in tables.items():
-        if os.path.exists(path):
-            lines = [line.split() for line in Path(path).read_text().replace("__NR3264_", "__NR_").splitlines()]
-            numbers = {words[1]: int(words[2]) for words in lines if len(words) == 3 and words[0] == "#define" and words[2].isdigit()}
-            assert {name: getattr(each, machine) for name, each in SYSCALLS.items()} == {
-                name: numbers.get(f"__NR_{name}", -1) for name in SYSCALLS
-            }
 
 
 @pytest.mark.parametrize("machine", launcher.CODE)

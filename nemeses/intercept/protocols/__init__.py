@@ -9,13 +9,19 @@ from .exchange import Exchange, Parser
 from .framing import FramedParser, Unreadable
 from .http import HttpParser
 from .http2 import Http2Parser
+from .kafka import KafkaParser
+from .mongodb import MongodbParser
 from .mysql import MysqlParser
 from .opaque import OpaqueParser, TlsParser
 from .postgres import PostgresParser
 from .redis import RedisParser
+from .smtp import SmtpParser
 
 # The first that recognizes a connection gets it, so `GET /` is HTTP and any other `GET ` is Redis.
-PARSERS: tuple[type[FramedParser], ...] = (PostgresParser, MysqlParser, TlsParser, AmqpParser, Http2Parser, HttpParser, RedisParser)
+PARSERS: tuple[type[FramedParser], ...] = (
+    *(PostgresParser, MysqlParser, TlsParser, AmqpParser, Http2Parser, HttpParser, RedisParser),
+    *(SmtpParser, KafkaParser, MongodbParser),
+)
 
 
 def detect_parser(data: bytes, from_client: bool) -> type[FramedParser] | None:

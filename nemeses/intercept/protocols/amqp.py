@@ -14,6 +14,7 @@ from typing import Any
 
 from pamqp import commands, frame
 
+from .deliveries import find_body_id, hash_id
 from .exchange import MAX_TEXT, Exchange, Meaning
 from .framing import MAX_KEPT, MAX_PENDING, MAX_REMEMBERED, FramedParser, Reading, Stream, Text, Unreadable, enqueue, remember
 from .names import build_group_name, build_name, mask_key
@@ -39,6 +40,7 @@ class Content:
 
     method: Any
     remaining: int = 0
+    delivery_id: str = ""
     text: Text = field(default_factory=Text)
 
 
@@ -50,6 +52,7 @@ class Channel:
     unconfirmed: dict[int, Exchange] = field(default_factory=dict)
     transaction: dict[str, Meaning] | None = None  # the messages since the last commit, by name; None outside tx mode
     transaction_text: Text = field(default_factory=Text)
+    transaction_id: str = ""  # the delivery id of its first message
     calls: deque[tuple[Exchange | None, str]] = field(default_factory=deque)  # basic.get with its queue, and tx.commit
     consuming: deque[str] = field(default_factory=deque)  # the queues of consumers that wait for their tag
     queues: dict[str, str] = field(default_factory=dict)  # by consumer tag
@@ -75,16 +78,16 @@ class AmqpParser(FramedParser):
         yield from self.requests.read(len(PROTOCOL_HEADER))
         while True:
             number, content = yield from _read_message(self.requests, self._sending)
-            self._take_request(number, content.method, str(content.text))
+            self._take_request(number, content.method, str(content.text), content.delivery_id)
 
     def read_answers(self) -> Reading[None]:
         receiving: dict[int, Content] = {}
         while True:
             number, content = yield from _read_message(self.answers, receiving)
             if number in self._channels:
-                self._take_answer(number, content.method, str(content.text))
+                self._take_answer(number, content.method, str(content.text), content.delivery_id)
 
-    def _take_request(self, number: int, method: Any, text: str) -> None:
+    def _take_request(self, number: int, method: Any, text: str, delivery_id: str) -> None:
         if isinstance(method, commands.Channel.Open):
             if len(self._channels) >= MAX_REMEMBERED:
                 raise Unreadable
@@ -92,7 +95,7 @@ class AmqpParser(FramedParser):
         if (channel := self._channels.get(number)) is None:
             return
         if isinstance(method, Basic.Publish):
-            self._take_publish(channel, method, text)
+            self._take_publish(channel, method, text, delivery_id)
         elif isinstance(method, Basic.Ack | Basic.Nack | Basic.Reject):
             queue, text = self._deliveries.pop((number, method.delivery_tag or 0), ("", ""))
             name, is_ack = build_name(method.name.lower(), queue), isinstance(method, Basic.Ack)
@@ -114,10 +117,12 @@ class AmqpParser(FramedParser):
         elif isinstance(method, commands.Tx.Commit | commands.Tx.Rollback):
             self._end_transaction(channel, commits=isinstance(method, commands.Tx.Commit))
 
-    def _take_publish(self, channel: Channel, method: Any, text: str) -> None:
+    def _take_publish(self, channel: Channel, method: Any, text: str, delivery_id: str) -> None:
         name = build_name("basic.publish", *dict.fromkeys((mask_key(method.exchange), mask_key(method.routing_key))))
         text = f"{method.routing_key} {text}"[:MAX_TEXT]
-        exchange = Exchange(name, text, ("publish",), effect=True, expects_answer=channel.published is not None)
+        exchange = Exchange(
+            name, text, ("publish",), effect=True, expects_answer=channel.published is not None, reads=(), delivery_id=delivery_id
+        )
         if channel.published is not None:
             if len(channel.unconfirmed) >= MAX_PENDING:
                 raise Unreadable
@@ -130,6 +135,7 @@ class AmqpParser(FramedParser):
         if channel.transaction is not None:
             exchange.effect = exchange.acknowledges = False
             channel.transaction_text.add(exchange.text)
+            channel.transaction_id = channel.transaction_id or exchange.delivery_id
             if len(channel.transaction) < MAX_MEMBERS:
                 channel.transaction[exchange.name] = exchange.meanings[0]
         self.completed.append(exchange)
@@ -138,13 +144,13 @@ class AmqpParser(FramedParser):
         exchange = None
         if commits and channel.transaction:
             name, meanings = build_group_name("tx.commit", channel.transaction), tuple(sorted(set(channel.transaction.values())))
-            exchange = Exchange(name, str(channel.transaction_text), meanings, effect=True)
+            exchange = Exchange(name, str(channel.transaction_text), meanings, effect=True, reads=(), delivery_id=channel.transaction_id)
             self.completed.append(exchange)
         if commits:
             enqueue(channel.calls, (exchange, ""))
-        channel.transaction, channel.transaction_text = {}, Text()
+        channel.transaction, channel.transaction_text, channel.transaction_id = {}, Text(), ""
 
-    def _take_answer(self, number: int, method: Any, text: str) -> None:
+    def _take_answer(self, number: int, method: Any, text: str, delivery_id: str) -> None:
         channel = self._channels[number]
         if isinstance(method, Basic.Deliver | Basic.GetOk):
             if isinstance(method, Basic.GetOk):
@@ -153,6 +159,8 @@ class AmqpParser(FramedParser):
                 queue = channel.queues.get(method.consumer_tag or "", "")
                 exchange = Exchange(build_name("basic.deliver", queue), effect=True, waits=True)
             text = f"{method.routing_key} {text}"[:MAX_TEXT]
+            if exchange is not None:
+                exchange.delivery_id = delivery_id
             remember(self._deliveries, (number, method.delivery_tag or 0), (queue, text[:MAX_DELIVERY_TEXT]))
             self._answer(exchange, "redelivered" if method.redelivered else "delivered", text)
         elif isinstance(method, Basic.GetEmpty | commands.Tx.CommitOk):
@@ -195,17 +203,18 @@ def _read_message(stream: Stream, contents: dict[int, Content]) -> Reading[tuple
             if kind == BODY:
                 content.remaining -= size
                 content.text.add(payload)
+                content.delivery_id = content.delivery_id or find_body_id(payload.decode(errors="replace"))
             else:
                 content.remaining = int.from_bytes(payload[4:12])
-                content.text.add(_format_properties(head + payload + FRAME_END))
+                _read_properties(head + payload + FRAME_END, content)
             if content.remaining <= 0:
                 return number, contents.pop(number)
 
 
-def _format_properties(header_frame: bytes) -> str:
-    """Return the ids and headers of a message as text, or "" if pamqp cannot decode them: the framing does not depend on them."""
+def _read_properties(header_frame: bytes, content: Content) -> None:
+    """Note the ids and headers of a message, unless pamqp cannot decode them: the framing does not depend on them."""
     with contextlib.suppress(Exception):
         header: Any = frame.unmarshal(header_frame)[2]
-        values = (header.properties.message_id, header.properties.correlation_id, *(header.properties.headers or {}).values())
-        return " ".join(str(value) for value in values if value)
-    return ""
+        properties, headers = header.properties, header.properties.headers or {}
+        content.text.add(" ".join(str(value) for value in (properties.message_id, properties.correlation_id, *headers.values()) if value))
+        content.delivery_id = hash_id(properties.message_id or headers.get("id"))  # Celery's task id is a header

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Literal, Protocol
 
 MAX_TEXT = 16384  # characters of a payload that are searched for a trial's values
+UNKNOWN_TABLES, MAX_TABLES = ("*",), 200
 # What a message does, in any protocol. The patterns of findings are recognized by these.
 Meaning = Literal[
     "read",  # returns data and changes none
@@ -27,12 +28,16 @@ class Exchange:
     text            the request's values as text, with binary numbers decoded; for a commit, those of the whole transaction
     meanings        what it does; a batch of commands has the meanings of all of them
     effect          other clients can see what it does: a commit, a write outside a transaction, a POST, taking a job
-    waits           only its answer is an event: a blocking pop, or a pushed message
+    waits           only its answer is an event: a pop, or a pushed message
     expects_answer  False if the protocol sends none
     repeatable      the protocol lets a proxy or client send it twice (HTTP PUT and DELETE), and its bytes were all in one `feed_request`
                     call or in consecutive ones with `incomplete` set between them
     acknowledges    if it is lost, the server delivers a message again (AMQP basic.ack)
     opaque          the bytes could not be read (TLS, an unknown protocol), so only its position identifies it
+    reads, writes   the tables, collections or keys that it may read and write, with ids masked as in names; "*" is any. A commit has the
+                    writes of its transaction. What views, triggers and foreign keys reach is not listed
+    delivery_id     a hash of the id by which its receiver could recognize a repeated delivery, or ""
+    stream          its HTTP/2 stream, which the connection's other requests can overtake; otherwise 0
 
     Set when the answer is complete:
 
@@ -50,9 +55,22 @@ class Exchange:
     repeatable: bool = False
     acknowledges: bool = False
     opaque: bool = False
+    reads: tuple[str, ...] = UNKNOWN_TABLES
+    writes: tuple[str, ...] = UNKNOWN_TABLES
+    delivery_id: str = ""
+    stream: int = 0
     answer: str = ""
     answer_text: str = ""
     empty: bool = True
+
+    def include(self, member: Exchange) -> None:
+        """Add the tables of a member of this transaction, and take its delivery id if it is the first."""
+        self.reads, self.writes = _unite(self.reads, member.reads), _unite(self.writes, member.writes)
+        self.delivery_id = self.delivery_id or member.delivery_id
+
+
+def _unite(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(sorted({*some, *others})) if len(some) < MAX_TABLES else UNKNOWN_TABLES
 
 
 class Parser(Protocol):

@@ -16,6 +16,7 @@ Reading = Generator[None, None, T]
 Signature = dict[int, bytes]  # the bytes that a connection's first message has at some offsets
 MAX_LINE = 1 << 16
 MAX_KEPT = 1 << 18  # bytes of a statement or script that are read; the rest is skipped
+MAX_MESSAGE = 1 << 26  # bytes of a message that can only be decoded as a whole
 MAX_PENDING = 20_000  # unanswered requests of one connection
 MAX_REMEMBERED = 4096  # prepared statements, consumers or deliveries of one connection
 
@@ -69,6 +70,15 @@ class Stream:
             yield
         self._at += size
         return kept
+
+    def read_whole(self, size: int) -> Reading[bytes]:
+        """Consume and return `size` bytes."""
+        if not 0 <= size <= MAX_MESSAGE:
+            raise Unreadable
+        parts = []
+        for at in range(0, size, MAX_KEPT):
+            parts.append((yield from self.read(min(size - at, MAX_KEPT))))
+        return b"".join(parts)
 
     def read_line(self) -> Reading[bytes]:
         """Consume a line, and return it without its ending."""

@@ -13,6 +13,7 @@ from urllib.parse import unquote_plus
 
 import h11
 
+from .deliveries import find_body_id, find_header_id, hash_id
 from .exchange import MAX_TEXT, Exchange
 from .framing import MAX_LINE, FramedParser, Reading, Stream, Unreadable, enqueue
 from .names import build_name, mask_path
@@ -64,17 +65,13 @@ class HttpParser(FramedParser):
                 raise Unreadable
             headers, method = dict(head.headers), head.method
             target = AUTHORITY.sub("", head.target.decode("latin-1"))
-            name = build_name(method.decode(), "" if method == b"CONNECT" else mask_path(re.split(r"[?#;]", target)[0] or "/"))
+            exchange = describe_head(method, target)
             # The body of a request that waits for 100 Continue cannot be copied together with its head.
-            repeatable, effect = method in (b"PUT", b"DELETE") and b"expect" not in headers, method not in SAFE_METHODS
-            exchange = Exchange(name, meanings=("write" if effect else "read",), effect=effect, repeatable=repeatable)
+            exchange.repeatable = method in (b"PUT", b"DELETE") and b"expect" not in headers
             request = Request(exchange, _build_stand_in(method if method in (b"HEAD", b"CONNECT") else b"GET", b"upgrade" in headers))
             enqueue(self._pending, request)
             self._awaits_continue = connection.they_are_waiting_for_100_continue
-            body = yield from self._read_body(connection, stream, headers)
-            if b"urlencoded" in headers.get(b"content-type", b""):
-                body = unquote_plus(body)
-            exchange.text = f"{unquote_plus(target)} {headers.get(b'idempotency-key', b'').decode('latin-1')} {body}"[:MAX_TEXT]
+            describe_body(exchange, target, headers, (yield from self._read_body(connection, stream, headers)))
             request.sent = True
             self.completed.append(exchange)
 
@@ -95,9 +92,7 @@ class HttpParser(FramedParser):
             headers, status, exchange = dict(head.headers), head.status_code, request.exchange
             switches = connection.their_state is h11.SWITCHED_PROTOCOL
             body = "" if switches else (yield from self._read_body(connection, stream, headers))
-            exchange.answer = f"{status} {PHRASES.get(status, '')}".strip()
-            exchange.answer_text = f"{headers.get(b'location', b'').decode('latin-1')} {body}".strip()[:MAX_TEXT]
-            exchange.empty = status >= HTTPStatus.BAD_REQUEST or body.strip() in EMPTY_BODIES
+            describe_answer(exchange, status, headers, body)
             self._pending.popleft()
             if request.sent:
                 self.completed.append(exchange)
@@ -114,10 +109,38 @@ class HttpParser(FramedParser):
             body += event.data[: MAX_TEXT - len(body)]
         self._awaits_continue &= stream is not self.requests
         stream.put_back(connection.trailing_data[0] + stream.take_all())
-        if headers.get(b"content-encoding", b"").lower() in (b"gzip", b"deflate"):
-            with contextlib.suppress(zlib.error):
-                body = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(body, MAX_TEXT)
-        return body.decode(errors="replace")
+        return decode_body(body, headers)
+
+
+def describe_head(method: bytes, target: str) -> Exchange:
+    """Return the exchange of a request, in any version of HTTP."""
+    name = build_name(method.decode(), "" if method == b"CONNECT" else mask_path(re.split(r"[?#;]", target)[0] or "/"))
+    return Exchange(name, meanings=("read",), writes=()) if method in SAFE_METHODS else Exchange(name, meanings=("write",), effect=True)
+
+
+def describe_body(exchange: Exchange, target: str, headers: dict[bytes, bytes], body: str) -> None:
+    """Fill in the text and the delivery id of a request."""
+    if b"urlencoded" in headers.get(b"content-type", b""):
+        body = unquote_plus(body)
+    exchange.text = f"{unquote_plus(target)} {headers.get(b'idempotency-key', b'').decode('latin-1')} {body}"[:MAX_TEXT]
+    if exchange.effect:
+        is_idempotent = exchange.name.startswith(("PUT ", "DELETE "))
+        exchange.delivery_id = find_header_id(headers) or (hash_id(target) if is_idempotent else find_body_id(body))
+
+
+def describe_answer(exchange: Exchange, status: int, headers: dict[bytes, bytes], body: str) -> None:
+    """Fill in the answer of a request."""
+    exchange.answer = f"{status} {PHRASES.get(status, '')}".strip()
+    exchange.answer_text = f"{headers.get(b'location', b'').decode('latin-1')} {body}".strip()[:MAX_TEXT]
+    exchange.empty = status >= HTTPStatus.BAD_REQUEST or body.strip() in EMPTY_BODIES
+
+
+def decode_body(body: bytes, headers: dict[bytes, bytes]) -> str:
+    """Return the start of a body as text, decompressed if possible."""
+    if headers.get(b"content-encoding", b"").lower() in (b"gzip", b"deflate"):
+        with contextlib.suppress(zlib.error):
+            body = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(body, MAX_TEXT)
+    return body.decode(errors="replace")
 
 
 def _read_event(connection: h11.Connection, stream: Stream) -> Reading[object]:

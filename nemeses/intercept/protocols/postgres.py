@@ -168,7 +168,7 @@ class PostgresParser(FramedParser):
         elif kind == b"A":
             channel, _, payload = body[4:].decode(errors="replace").partition("\0")
             name, text = build_name("NOTIFY", mask_identifier(channel)), f"{channel} {payload.rstrip(chr(0))}"
-            self.completed.append(Exchange(name, waits=True, answer="notification", answer_text=text, empty=False))
+            self.completed.append(Exchange(name, waits=True, writes=(), answer="notification", answer_text=text, empty=False))
         elif kind == b"E":
             code = SQLSTATE.search(body)
             # The error also undoes the statements before it in the same implicit transaction.

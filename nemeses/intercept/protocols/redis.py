@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from .exchange import MAX_TEXT, Exchange, Meaning
 from .framing import MAX_KEPT, FramedParser, Reading, Text, Unreadable, enqueue, remember
@@ -53,6 +53,7 @@ class Transaction:
     reads: dict[str, None] = field(default_factory=dict)
     meanings: set[Meaning] = field(default_factory=set)
     text: Text = field(default_factory=Text)
+    whole: Exchange = field(default_factory=lambda: Exchange("EXEC", reads=(), writes=()))
 
 
 class RedisParser(FramedParser):
@@ -118,9 +119,10 @@ class RedisParser(FramedParser):
         if verb in ("EXEC", "DISCARD", "RESET"):
             self._transaction = None
             if verb == "EXEC" and (members := transaction.writes or transaction.reads):
-                meanings = tuple(sorted(transaction.meanings))
-                return Exchange(build_group_name("EXEC", members), str(transaction.text), meanings, effect=bool(transaction.writes))
+                name, meanings = build_group_name("EXEC", members), tuple(sorted(transaction.meanings))
+                return replace(transaction.whole, name=name, text=str(transaction.text), meanings=meanings, effect=bool(transaction.writes))
         elif exchange is not None:
+            transaction.whole.include(exchange)
             transaction.text.add(exchange.text)
             transaction.meanings.update(exchange.meanings)
             if len(members := transaction.writes if exchange.effect else transaction.reads) < MAX_MEMBERS:
@@ -166,7 +168,7 @@ class RedisParser(FramedParser):
             event = reply.first[0][:20].decode("latin-1").upper() if reply.first else ""
             if event in MESSAGES:
                 name = build_name("MESSAGE", mask_key(reply.first[1].decode(errors="replace")))
-                self.completed.append(Exchange(name, waits=True, answer="message", answer_text=str(reply.text), empty=False))
+                self.completed.append(Exchange(name, waits=True, writes=(), answer="message", answer_text=str(reply.text), empty=False))
             elif event in SUBSCRIPTIONS:
                 self._subscribed = reply.kind == b"*" and reply.first[2] != b"0"
                 if command is not None and command.verb == event:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import hashlib
 import re
 
-from .exchange import Exchange, Meaning
+from .deliveries import find_body_id, hash_id
+from .exchange import UNKNOWN_TABLES, Exchange, Meaning
 from .framing import Text
-from .names import build_name, mask_key, split_words
+from .names import UUID_OR_EMAIL, build_name, mask_key, split_words
 
 HOUSEKEEPING = split_words(
     "PING HELLO AUTH SELECT CLIENT INFO WATCH UNWATCH ECHO QUIT RESET COMMAND CONFIG SCRIPT FUNCTION TIME ROLE READONLY READWRITE "
@@ -22,7 +23,9 @@ READS = split_words(
     "ZINTERCARD ZDIFF XLEN XRANGE XREVRANGE XREAD XINFO XPENDING PFCOUNT GEOPOS GEODIST GEOHASH GEOSEARCH EVAL_RO EVALSHA_RO FCALL_RO "
     "JSON.GET JSON.MGET JSON.TYPE FT.SEARCH FT.AGGREGATE TS.GET TS.RANGE BF.EXISTS"
 )
-BLOCKING = split_words("BLPOP BRPOP BZPOPMIN BZPOPMAX BLMOVE BRPOPLPUSH BLMPOP BZMPOP XREADGROUP")
+TAKES = split_words(  # blocking or polled, they do nothing unless they return something
+    "BLPOP BRPOP BZPOPMIN BZPOPMAX BLMOVE BRPOPLPUSH BLMPOP BZMPOP XREADGROUP LPOP RPOP ZPOPMIN ZPOPMAX LMOVE RPOPLPUSH LMPOP ZMPOP"
+)
 SCRIPTS = split_words("EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO")
 # Other writes, such as ZADD and scripts, are how job queues keep their books.
 MEANINGS: dict[str, Meaning] = {
@@ -39,6 +42,15 @@ KEY_POSITIONS = {
     **dict.fromkeys(["XGROUP", "XINFO", "OBJECT", "BITOP", "LMPOP", "ZMPOP", "SINTERCARD", "ZUNION", "ZINTER", "ZINTERCARD", "ZDIFF"], 2),
     **dict.fromkeys(("BLMPOP", "BZMPOP"), 3),
 }
+# The arguments that are keys, for commands with several.
+KEY_RANGES = {
+    **dict.fromkeys(split_words("MGET DEL UNLINK EXISTS TOUCH SINTER SUNION SDIFF PFCOUNT PFMERGE RENAME RENAMENX"), slice(1, None)),
+    **dict.fromkeys(split_words("BLPOP BRPOP BZPOPMIN BZPOPMAX JSON.MGET"), slice(1, -1)),
+    **dict.fromkeys(split_words("LMOVE BLMOVE RPOPLPUSH BRPOPLPUSH SMOVE COPY LCS"), slice(1, 3)),
+    **dict.fromkeys(split_words("MSET MSETNX"), slice(1, None, 2)),
+}
+# Scripts, patterns, and whatever else can reach keys beyond its first argument.
+ANY_KEYS = re.compile(r"EVAL.*|FCALL.*|KEYS|SORT.*|.*STORE|GEORADIUS.*|XREAD.*|(?:JSON\.)?MSET.*|(?!JSON).*\..*")
 # A script's first argument is part of its name only if it is such a verb: any other word may be a value.
 SCRIPT_VERB = re.compile(
     rb"(?:en|de|re)queue|fetch|n?ack|purge|qsize|push|pop|peek|put|get|set|add|remove|delete|create|update|incr|decr|acquire|release|"
@@ -53,7 +65,7 @@ def describe_command(command: str, words: list[bytes]) -> Exchange | None:
     """Return the exchange of a command, or None for housekeeping. `words` includes the command itself."""
     if command in HOUSEKEEPING:
         return None
-    values, waits = words[1:], command in BLOCKING
+    values, waits = words[1:], command in TAKES
     if command in SCRIPTS and len(words) > 2:
         name, values = _name_script(command, words), words[3:]
     elif command in ("XREAD", "XREADGROUP"):
@@ -70,7 +82,27 @@ def describe_command(command: str, words: list[bytes]) -> Exchange | None:
     text = Text()
     for value in values:
         text.add(value)
-    return Exchange(name, str(text), (MEANINGS.get(command, "other"),), effect=command not in READS, waits=waits)
+    meaning, effect, keys = MEANINGS.get(command, "other"), command not in READS, _list_keys(command, words)
+    exchange = Exchange(name, str(text), (meaning,), effect=effect, waits=waits, reads=keys, writes=keys if effect else ())
+    if meaning == "publish" or (effect and command in SCRIPTS):
+        exchange.delivery_id = _find_job_id(words[2:MAX_KEYS], is_push=command in ("LPUSH", "RPUSH"))
+    return exchange
+
+
+def _list_keys(command: str, words: list[bytes]) -> tuple[str, ...]:
+    """Return the patterns of the keys that a command can reach."""
+    if command not in KEY_RANGES and (command in KEY_POSITIONS or ANY_KEYS.fullmatch(command)):
+        return UNKNOWN_TABLES
+    keys = words[KEY_RANGES.get(command, slice(1, 2))]
+    return tuple(sorted({_name_keys([key]) for key in keys})) if 0 < len(keys) <= MAX_KEYS else UNKNOWN_TABLES
+
+
+def _find_job_id(arguments: list[bytes], is_push: bool) -> str:
+    """Return the hash of the id in a job's JSON, or of a pushed UUID, by which RQ refers to a job."""
+    for text in (argument.decode(errors="replace") for argument in arguments):
+        if found := hash_id(text) if is_push and "@" not in text and UUID_OR_EMAIL.fullmatch(text[:99]) else find_body_id(text):
+            return found
+    return ""
 
 
 def _name_keys(keys: list[bytes]) -> str:

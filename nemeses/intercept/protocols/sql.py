@@ -7,11 +7,14 @@ from enum import Enum, auto
 from functools import lru_cache
 from typing import NamedTuple
 
-from .exchange import MAX_TEXT
+from .exchange import MAX_TEXT, UNKNOWN_TABLES
+from .framing import MAX_KEPT
 from .names import build_name, split_words
 from .sql_functions import is_read_only
+from .sql_tables import WRITES, find_tables
 
 MAX_CACHED = 4096  # characters of a query whose description is cached
+MAX_WHOLE = MAX_KEPT - 1024  # a longer query may have been cut off
 # A string or comment that is cut off extends to the end, so that its content is never taken for a name.
 _WORDS = r"[^\W\d][\w$]*+|\d[\w.]*+|\S"
 _ESCAPED = r"'(?:[^'\\]++|\\.|'')*+'?"
@@ -27,7 +30,6 @@ GENERATED = re.compile(r"(?:[0-9a-f]{8,}|\d{3,})(?:[-_]?[0-9a-f]*\d[0-9a-f]*)*")
 CATALOG = re.compile(r"pg_.*|information_schema|performance_schema|mysql|sys|dual")
 LOCKS = re.compile(r"pg_(?:try_)?advisory_\w+|get_lock|release_lock|release_all_locks|nextval|setval")
 MODIFIERS = split_words("INTO FROM ONLY IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK TABLE TABLES LATERAL IF NOT EXISTS")
-WRITES = frozenset(("INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"))
 QUERIES = frozenset(("SELECT", "WITH", "TABLE", "VALUES"))
 CTE_STARTS = QUERIES | WRITES | {"(", "MATERIALIZED"}  # the second token after the AS of a common table expression
 SCHEMA_CHANGES = frozenset(("CREATE", "ALTER", "DROP", "RENAME", "GRANT", "REVOKE", "REFRESH"))
@@ -59,6 +61,8 @@ class Statement(NamedTuple):
     text: str = ""  # its literals
     placeholders: int = 0  # the number of its parameters
     prepares: Statement | None = None
+    reads: tuple[str, ...] = UNKNOWN_TABLES
+    writes: tuple[str, ...] = UNKNOWN_TABLES
 
 
 HOUSEKEEPING = Statement(Kind.OTHER)
@@ -81,7 +85,8 @@ def _parse(query: bytes, mysql: bool) -> tuple[Statement, ...]:
         elif token == "\0" or (token == ";" and depth <= 0):
             if tokens:
                 text, placeholders = " ".join(literals)[:MAX_TEXT], tokens.count("?") - len(literals)
-                statements.append(_describe(tokens, literals, mysql)._replace(text=text, placeholders=placeholders))
+                statement = _describe(tokens, literals, mysql)._replace(text=text, placeholders=placeholders)
+                statements.append(_add_tables(statement, tokens, mysql) if len(query) < MAX_WHOLE else statement)
             tokens, literals, depth = [], [], 0
         elif first.isdigit() or first in ("'", '"') or token[-1:] in ("'", "$") or token[1:2] == "'":
             literals.append(token)
@@ -93,6 +98,24 @@ def _parse(query: bytes, mysql: bool) -> tuple[Statement, ...]:
 
 
 _parse_cached = lru_cache(maxsize=1024)(_parse)
+
+
+def _add_tables(statement: Statement, tokens: list[str], mysql: bool) -> Statement:
+    """Return a statement with the tables that it reads and writes, if they can be told."""
+
+    def may_write(at: int) -> bool:
+        function = _read_call(tokens, at, mysql) if at and statement.kind is not Kind.READ else ""
+        return bool(function) and not LOCKS.fullmatch(function)
+
+    if statement.prepares is not None:
+        return statement._replace(prepares=_add_tables(statement.prepares, tokens[tokens.index("AS") + 1 :], mysql))
+    reads: tuple[str, ...] = ()
+    writes: tuple[str, ...] = ()
+    if statement.name.partition(" ")[0] in (*WRITES, "SELECT") and "()" not in statement.name:
+        reads, writes = find_tables(tokens, mysql, lambda token: _format_identifier(token).lower(), may_write)
+    if statement.kind is Kind.READ:
+        return statement._replace(reads=reads or UNKNOWN_TABLES, writes=())
+    return statement._replace(reads=reads, writes=writes) if writes else statement
 
 
 def _describe(tokens: list[str], literals: list[str], mysql: bool) -> Statement:

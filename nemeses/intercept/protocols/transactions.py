@@ -9,8 +9,8 @@ from __future__ import annotations
 import contextlib
 from dataclasses import dataclass, field
 
-from .exchange import MAX_TEXT, Exchange, Meaning
-from .framing import Text, remember
+from .exchange import MAX_TEXT, UNKNOWN_TABLES, Exchange, Meaning
+from .framing import MAX_REMEMBERED, Text, remember
 from .names import build_group_name
 from .sql import Kind, Statement
 
@@ -50,6 +50,7 @@ class Session:
         self._mysql = mysql
         self._open = self._failed = False
         self._writes: list[Exchange] = []  # the first of each name
+        self._tables: set[str] = set()  # those that it may have written
         self._text = Text()
         self._savepoints: dict[str, int] = {}  # name -> the number of writes before it
         self._prepared: dict[str, Statement] = {}  # by the PREPARE statement
@@ -71,16 +72,18 @@ class Session:
         if not statement.name:
             return self._control(statement)
         meaning: Meaning = "read" if kind is Kind.READ else "write"
+        exchange = Exchange(statement.name, text, (meaning,), reads=statement.reads, writes=statement.writes)
         if kind is Kind.SCHEMA and self._mysql:
             self._end()
         elif self._open or not self.autocommit:
             self._open = True
             self._text.add(text)
-            exchange = Exchange(statement.name, text, (meaning,))
+            self._tables.update(statement.writes if len(self._tables) < MAX_REMEMBERED else UNKNOWN_TABLES)
             if kind is not Kind.READ and len(self._writes) < MAX_WRITES and all(write.name != exchange.name for write in self._writes):
                 self._writes.append(exchange)
             return exchange
-        return Exchange(statement.name, text, (meaning,), effect=kind is not Kind.READ)
+        exchange.effect = kind is not Kind.READ
+        return exchange
 
     def _control(self, statement: Statement) -> Exchange | None:
         kind, label, commit = statement.kind, statement.label, None
@@ -91,7 +94,7 @@ class Session:
                 for write in self._writes:  # a worker's `UPDATE jobs ... RETURNING` has the job only in its answer
                     self._text.add(write.answer_text)
                 name = build_group_name("COMMIT", (write.name for write in self._writes))
-                commit = Exchange(name, str(self._text), ("commit",), effect=True)
+                commit = Exchange(name, str(self._text), ("commit",), effect=True, reads=(), writes=tuple(sorted(self._tables)))
             self._end()
         elif kind is Kind.ROLLBACK:
             self._end()
@@ -108,4 +111,4 @@ class Session:
 
     def _end(self) -> None:
         self._open = self._failed = False
-        self._writes, self._text, self._savepoints = [], Text(), {}
+        self._writes, self._tables, self._text, self._savepoints = [], set(), Text(), {}
