@@ -6,8 +6,9 @@
     application.py            the containers, and the relay between them (nemeses/intercept/)
     containers.py, pods.py    the same in Docker and in Kubernetes; attaching.py chooses
     observer.py, trials.py    one trial: its steps and rules; its faults and messages
+    stores/, tracker.py       the rows that change in the databases, and whose they are; cells.py masks them, sends.py adds messages
     learning.py, points.py    the fault-free trials; the points and faults that they give
-    campaign.py, runs.py      all trials of a run; its steps and its folder
+    campaign.py, runs.py      all trials of a run, with confirming.py for the repeats; its steps and its folder
 
 harness/check/scenarios/ computes the verdict from the stored trials.
 """

@@ -42,6 +42,7 @@ class Application(ABC):
         self._states: dict[str, dict[str, Any]] = {}  # what the relay last reported for each running container
         self.notes = [f"{each.name} is not part of the test: {each.why}" for each in left_out]
         self.left_behind: list[str] = []
+        self.sqlite_files: dict[str, list[str]] = {}  # container -> those that it had open for writing when the run began
 
     @abstractmethod
     async def open(self, allow: Sequence[str]) -> None:
@@ -99,6 +100,18 @@ class Application(ABC):
         """Return service -> the number of its containers."""
         return dict(Counter(self._services.values()))
 
+    def get_service(self, name: str) -> str:
+        """Return a container's service, which is the receiver of the messages to it."""
+        return self._services[name]
+
+    def has_host(self, host: str) -> bool:
+        """Return True if a name or an address leads to one of the containers."""
+        return any(host in (name, self._services[name], *each.networks.values()) for name, each in self.containers.items())
+
+    def locate_container(self, name: str, port: int) -> tuple[str, int]:
+        """Return the address of a container's port. Call this from another thread than the event loop's."""
+        return self._find_endpoint(name, port)
+
     def locate(self, service: str, port: int) -> tuple[str, int]:
         """Return the address of one of a service's containers; they take turns. Call this from another thread than the event loop's."""
         name = self._choose_container(service)
@@ -118,13 +131,18 @@ class Application(ABC):
         """Return the ports that a service listens on, for a hint."""
         return ", ".join(map(str, self.containers[self._list_containers(service)[0]].ports)) or "no port"
 
+    def list_proxies(self) -> set[str]:
+        """Return the services that only pass requests on."""
+        return {service for name, service in self._services.items() if self._is_proxy(name)}
+
+    def _is_proxy(self, name: str) -> bool:
+        container = self.containers[name]
+        return bool(container.process(*PROXIES)) and len({os.path.basename(argv[0]) for argv in container.processes}) == 1
+
     def explain_no_crash(self, service: str) -> str:
         """Return why a service's containers are not crashed, or "" if they may be."""
         for name in self._list_containers(service):
-            if (
-                self.containers[name].process(*PROXIES)
-                and len({os.path.basename(argv[0]) for argv in self.containers[name].processes}) == 1
-            ):
+            if self._is_proxy(name):
                 return "it is a proxy, whose crash is a lost request or a lost answer"
             if why := self._explain_no_restart(name):
                 return why

@@ -27,6 +27,7 @@ async def open_application(attach: Attach, run_id: str, allow: Sequence[str], of
             ensure_images(engine, None, offline, say)
         try:
             await application.open(allow)
+            application.sqlite_files = await application.call("sqlite")
             yield application
         finally:
             await asyncio.shield(application.close())

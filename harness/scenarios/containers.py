@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from docker.errors import APIError
@@ -60,6 +60,12 @@ class ContainerApplication(Application):
     async def call(self, do: str, /, **fields: Any) -> dict[str, Any]:
         return await self._call(self._link, do, **fields)
 
+    def has_host(self, host: str) -> bool:
+        with self._engine.translate_errors("inspecting the containers"):
+            settings = [self._engine.api.inspect_container(name)["NetworkSettings"] for name in self.containers]
+        networks = (network for each in settings for network in (each.get("Networks") or {}).values())
+        return super().has_host(host) or any(host in (network.get("Aliases") or ()) for network in networks)
+
     def describe_logs(self, service: str) -> str:
         return f"docker compose logs {service}"
 
@@ -86,6 +92,31 @@ class ContainerApplication(Application):
         code = await asyncio.to_thread(kill)
         await self.call("detach", name=name, killed=True)
         return f"{name} was killed and exited with code {code}"
+
+    def explain_no_reboot(self, name: str) -> str:
+        """Return why `reboot` must not be used for a container, or ""."""
+        return self._explain_no_restart(name)
+
+    @contextlib.contextmanager
+    def reboot(self, name: str, keep_mounted: bool) -> Iterator[None]:
+        """Kill a container for a block, and then start it without the relay, which suits only the end of a run. This blocks.
+
+        With `keep_mounted`, it is paused during the block and killed afterwards, so that its own file system can be reached.
+        """
+
+        def kill() -> None:
+            with self._engine.translate_errors(f"killing {name}"):
+                with contextlib.suppress(APIError):  # it is down
+                    self._engine.api.kill(name)
+                self._engine.api.wait(name, timeout=START_TIMEOUT_S)
+
+        try:
+            with self._engine.translate_errors(f"halting {name}"):
+                self._engine.api.pause(name) if keep_mounted else kill()
+            yield
+        finally:
+            kill()
+            self._start(name)
 
     def _read_last_line(self, name: str) -> str:
         with self._engine.translate_errors(f"inspecting {name}"):
@@ -154,6 +185,10 @@ class ContainerApplication(Application):
             await asyncio.to_thread(self._restore)
         except SplitbrainError as error:
             self.left_behind.append(f"{error.seen}; run `splitbrain heal`")
+
+    def close_routes(self) -> None:
+        """End what `locate_container` has started, for an application that was never opened."""
+        self._endpoints.close()
 
     def _restore(self) -> None:
         engine = self._engine

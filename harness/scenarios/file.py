@@ -14,14 +14,15 @@ from typing import Any
 
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.scenarios.bodies import check_files
 from splitbrain.harness.scenarios.rules import BUILT_IN_NAMES, FUNCTIONS, LITERALS, parse_rule, suggest
 from splitbrain.harness.scenarios.scenario import Scenario, Step, Suite
-from splitbrain.harness.scenarios.templates import QueryTemplate, StepError, list_placeholders, parse_service, parse_step
+from splitbrain.harness.scenarios.templates import HttpTemplate, QueryTemplate, StepError, list_placeholders, parse_service, parse_step
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL
 
-TOP_KEYS = {"service": str, "ready": str, "within": float, "allow": list, "given": dict, "headers": dict}
-SCENARIO_KEYS = {"given": dict, "do": dict, "see": dict, "rule": dict, "within": float, "headers": dict}
+TOP_KEYS = {"service": str, "ready": str, "within": float, "allow": list, "ignore": list, "given": dict, "headers": dict}
+SCENARIO_KEYS = {"given": dict, "do": dict, "see": dict, "rule": dict, "within": float, "headers": dict, "ignore": list, "accept": dict}
 TYPE_NAMES = {str: "a string", float: "a number", list: "a list of strings", dict: "a table"}
 RESERVED = {*BUILT_IN_NAMES, *FUNCTIONS, *LITERALS, SERIAL, ALL_OR_NOTHING, "env", "cookie", "header", "address", "url", "values"}
 UNIQUE_FORMS = ("unique", "unique.number", "unique.uuid")
@@ -57,7 +58,7 @@ def load_suite(path: Path) -> Suite:
         ) from error
     suite = Suite([], source=str(path))
     for name, value in tables.items():
-        if name not in TOP_KEYS and isinstance(value, dict):
+        if isinstance(value, dict) and (name not in TOP_KEYS or (name == "ignore" and "do" in value)):  # older files may have [ignore]
             for key, each in value.items():
                 _check_type(suite, f"{name}.{key}", each, key, SCENARIO_KEYS)
             suite.scenarios.append(Scenario(name, **{"do": {}, **value}))
@@ -88,6 +89,14 @@ def report_at(suite: Suite, key: str, left: str = "") -> Iterator[None]:
         raise UsageError(f"{suite.locate(key)} {error}", left, error.hint or "correct that line") from error
 
 
+def check_settings(suite: Suite) -> None:
+    """Raise UsageError for a mistake in `allow` or `ignore`."""
+    with report_at(suite, "allow"):
+        for host in suite.allow:
+            _check_host(host)
+    _check_ignored(suite, "ignore", suite.ignore)
+
+
 def validate_suite(suite: Suite) -> None:
     """Raise UsageError for the first mistake that can be seen without running anything. Register the secrets that steps use."""
     if not suite.scenarios:
@@ -97,9 +106,7 @@ def validate_suite(suite: Suite) -> None:
     with report_at(suite, "service"):
         if suite.service:
             parse_service(suite.service)
-    with report_at(suite, "allow"):
-        for host in suite.allow:
-            _check_host(host)
+    check_settings(suite)
     _check_steps(suite, "given", suite.given, [], grows=True)
     if suite.ready:
         with report_at(suite, "ready"):
@@ -128,6 +135,16 @@ def _check_host(host: Any) -> None:
     raise StepError(f"has {host!r}, which is not a host", 'give names or addresses without a port: ["api.example.com", "10.0.0.0/8"]')
 
 
+def _check_ignored(suite: Suite, key: str, patterns: Any) -> None:
+    hint = 'write ignore = ["table", "table.column", "analytics_*"]'
+    with report_at(suite, key):
+        if isinstance(patterns, str) or not isinstance(patterns, Collection):
+            raise StepError("must be a list of strings", hint)
+        for pattern in patterns:
+            if not isinstance(pattern, str) or not pattern.strip():
+                raise StepError(f"has {pattern!r}, which names no table or column", hint)
+
+
 def _check_scenario(suite: Suite, scenario: Scenario) -> None:
     name, within = scenario.name, suite.get_within(scenario)
     with report_at(suite, "within" if scenario.within is None else f"{name}.within"):
@@ -136,12 +153,16 @@ def _check_scenario(suite: Suite, scenario: Scenario) -> None:
     with report_at(suite, name):
         if not 0 < len(scenario.do) <= MAX_STEPS:
             raise StepError(f"has {len(scenario.do)} `do` steps", f"give it 1 to {MAX_STEPS} requests to test: do.NAME = 'POST /path'")
-        if not scenario.see and not scenario.rule:
-            raise StepError("has neither `see` nor `rule`, so nothing would be checked", "add see.NAME = 'GET /path' and a rule about it")
+    _check_ignored(suite, f"{name}.ignore", scenario.ignore)
+    for finding, reason in scenario.accept.items():
+        with report_at(suite, f'{name}.accept."{finding}"'):
+            if not isinstance(reason, str) or not reason.strip():
+                raise StepError("gives no reason", 'write accept."the finding\'s name" = "why it is acceptable", with the name in quotes')
     given = [*suite.given, *scenario.given]
     _check_steps(suite, f"{name}.given", scenario.given, list(suite.given), grows=True)
     _check_steps(suite, f"{name}.do", scenario.do, given, named=False)
     _check_steps(suite, f"{name}.see", scenario.see, given)
+    _check_users(suite, scenario)
     for words, rule in scenario.rule.items():
         with report_at(suite, f'{name}.rule."{words}"'):
             if not isinstance(rule, str) and not callable(rule):
@@ -152,6 +173,21 @@ def _check_scenario(suite: Suite, scenario: Scenario) -> None:
                 parse_rule(rule, [*given, *scenario.see], scenario.do)
 
 
+def _check_users(suite: Suite, scenario: Scenario) -> None:
+    """Raise UsageError for a user who appears in no `given` step, and so would have no cookies."""
+
+    def get_user(step: Step) -> str:
+        return template.user if isinstance(step, str) and isinstance(template := parse_step(step), HttpTemplate) else ""
+
+    users = sorted({get_user(step) for step in (*suite.given.values(), *scenario.given.values())} - {""})
+    for table, steps in (("do", scenario.do), ("see", scenario.see)):
+        for name, step in steps.items():
+            with report_at(suite, f"{scenario.name}.{table}.{name}"):
+                if (user := get_user(step)) and user not in users:
+                    hint = suggest(user, users) if users else f"log in first: given.login = 'as {user}: POST /login ...'"
+                    raise StepError(f"is sent as {user}, but no `given` step is", hint)
+
+
 def _check_steps(suite: Suite, key: str, steps: Mapping[str, Step], known: list[str], grows: bool = False, named: bool = True) -> None:
     """Validate a table of steps. With `grows`, a step may use the earlier ones; with `named`, rules can use its name."""
     known = list(known)
@@ -159,7 +195,7 @@ def _check_steps(suite: Suite, key: str, steps: Mapping[str, Step], known: list[
         with report_at(suite, f"{key}.{name}"):
             if not NAME.fullmatch(name) or (named and (name in RESERVED - FUNCTIONS.keys() or name in known)):
                 raise StepError("has a name that is taken or not a word", "choose another name, of letters, digits and _")
-            _check_step(suite, step, known, reads=key.endswith(".see"))
+            _check_step(suite, step, known, reads=not key.endswith(".do"))
         known += [name] if grows else []
 
 
@@ -170,10 +206,12 @@ def _check_step(suite: Suite, step: Any, known: Collection[str], reads: bool = F
         raise StepError("must be a string", "write a request such as 'GET /orders'")
     template = parse_step(step)
     if isinstance(template, QueryTemplate) and not reads:
-        raise StepError("is a query, which only `see` can be", "use an HTTP request, or write the scenario in Python")
+        raise StepError("is a query, which only `given` and `see` can be", "use an HTTP request, or write the scenario in Python")
     if template.service is None and not suite.service:
         raise StepError("names no service, and there is no default", 'add service = "api:8000" at the top')
     _check_placeholders(step, known)
+    if isinstance(template, HttpTemplate):
+        check_files(template, suite.folder)
 
 
 def _check_placeholders(text: str, known: Collection[str]) -> None:

@@ -1,33 +1,33 @@
-"""The fault-free trials of a scenario: they show that it works, which messages each step causes, and how it may end."""
+"""The fault-free trials of a scenario: they show that it works, which messages and effects each step has, and how it may end."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Mapping
 from itertools import permutations
-from typing import NamedTuple
 
+from splitbrain.harness.check.scenarios.effects import Effects
+from splitbrain.harness.check.scenarios.facts import collect_facts
+from splitbrain.harness.check.scenarios.gaps import expects_no_effect
+from splitbrain.harness.check.scenarios.roles import is_queue_table, is_side_table
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.scenarios.observer import Observer, OpenTrial
-from splitbrain.harness.scenarios.points import Plan, find_stable_messages
+from splitbrain.harness.scenarios.observer import Observer, call_in_thread, count_outcomes
+from splitbrain.harness.scenarios.points import Learned, Plan, find_stable_messages
 from splitbrain.harness.scenarios.scenario import Scenario, Suite
-from splitbrain.harness.scenarios.trials import TrialRunner
-from splitbrain.harness.store.trials import Message, Request, TrialRecord
+from splitbrain.harness.scenarios.sensitivity import find_blind_rules
+from splitbrain.harness.scenarios.stores.discovery import Unseen
+from splitbrain.harness.scenarios.trials import LateWork, TrackedTrial, TrialRunner
+from splitbrain.harness.store.trials import Message, Request, TrialLog, TrialRecord
 
 # The relay's start resets pooled connections, and each may fail one request or lose one job. So many trials are discarded for that.
 MAX_UNSURE, MAX_BROKEN = 12, 2
-LINGER_S = 3.0  # how long to watch for work that begins late, such as that of a polled outbox
+# How long to watch for work that begins late, such as that of a polled outbox: with rules, which wait for it themselves, and without.
+LINGER_S, LONG_LINGER_S = 3.0, 30.0
 MAX_PERMUTED_STEPS, MAX_NOTED = 3, 3
 
 
-class Learned(NamedTuple):
-    """The messages of each step, and the longest time that a step took."""
-
-    messages: dict[str, list[Message]]
-    request_s: float
-
-
 class Learner:
-    """Runs the fault-free trials of one scenario. `keep` adds a trial to the log, and `notes` is the log's."""
+    """Runs the fault-free trials of the scenario that was last added to `log`. `keep` adds a trial to the log."""
 
     def __init__(
         self,
@@ -35,53 +35,171 @@ class Learner:
         scenario: Scenario,
         runner: TrialRunner,
         observer: Observer,
-        keep: Callable[[Plan, OpenTrial], None],
-        notes: list[str],
+        keep: Callable[[Plan, TrackedTrial], None],
+        log: TrialLog,
     ) -> None:
-        self._suite, self._scenario, self._runner, self._observer, self._keep, self._notes = suite, scenario, runner, observer, keep, notes
+        self._suite, self._scenario, self._runner, self._observer, self._keep, self._log = suite, scenario, runner, observer, keep, log
+        self._record, self._notes, self._within_s = log.scenarios[-1], log.notes, suite.get_within(scenario)
         self._trials: list[TrialRecord] = []
-        self._holds = True
+        self._holds, self._has_idled, self._linger_s = True, False, 0.0
+        self.has_late_work = False
 
-    async def learn(self) -> Learned | None:
+    async def learn(self, unseen: Mapping[str, Unseen]) -> Learned | None:
         """Return what was learned, or None if a rule is broken without any fault. Raise UsageError if the scenario cannot test anything."""
-        steps, linger_s = tuple(self._scenario.do), min(LINGER_S, self._suite.get_within(self._scenario))
-        await self._run_until_definite(Plan(self._scenario, steps), watch=False)  # fills pools and caches
+        steps = tuple(self._scenario.do)
+        first = await self._run_until_definite(Plan(self._scenario, steps), watch=False)  # fills pools and caches
+        self._runner.tracker.release(first.ledger)
         await self._runner.listen_if_noisy()
+        survey = await self._survey(steps)
+        if self._scenario.rule or self._scenario.see:
+            await self._probe()
         await self._run(())
-        await self._run(steps, linger_s)
-        messages = await self._learn_steps(0.0)
-        if self._holds and self._list_unlearned(messages):
-            messages = await self._learn_steps(linger_s)
-        orders = (order for size in range(2, len(steps) + 1) for order in permutations(steps, size) if order != steps)
-        for order in orders if len(steps) <= MAX_PERMUTED_STEPS else ():
+        messages = await self._learn_steps()
+        if self._holds and not all(self._list_unlearned(messages, survey.record).values()):
+            last_s = max((each.at_s for each in survey.record.messages if "effect" in each.traits), default=0.0)
+            self._linger_s = min(self._within_s, max(LINGER_S, min(last_s + 1, 2 * LINGER_S)))
+            messages = await self._learn_steps()
+        orders = [order for size in range(2, len(steps) + 1) for order in permutations(steps, size)]
+        for order in orders if len(steps) <= MAX_PERMUTED_STEPS else [steps[:size] for size in range(2, len(steps) + 1)]:
             if self._holds:
                 await self._run(order, watch=False)
         if not self._holds:
             return None
-        requests = [request for trial in self._trials for request in trial.requests]
-        for step in steps:
-            if all(each.outcome == "refused" for each in requests if each.step == step):
-                raise self._explain_failure(next(each for each in requests if each.step == step), "is always refused")
-        for point in self._list_unlearned(messages)[:MAX_NOTED]:
-            self._notes.append(f"{self._scenario.name}: {point} got no fault, because no step causes it every time that it runs alone")
-        return Learned(messages, max(each.answered_s - each.at_s for each in requests))
+        self._check_usable(unseen)
+        for point, is_second in list(self._list_unlearned(messages, survey.record).items())[:MAX_NOTED]:
+            why = "no step causes it every time that it runs alone"
+            why = "a step sends it only after another one; to test it, put that one into `given`" if is_second else why
+            self._notes.append(f"{self._scenario.name}: {point} got no fault, because {why}")
+        self.has_late_work |= any({"late", "effect"} <= set(each.traits) for trace in messages.values() for each in trace)
+        request_s = max(each.answered_s - each.at_s for trial in self._trials for each in trial.requests)
+        return Learned(messages, request_s, self._list_changed_tables())
 
-    async def _learn_steps(self, linger_s: float) -> dict[str, list[Message]]:
-        messages = {}
+    async def refresh(self, steps: tuple[str, ...], watches_idle: bool) -> None:
+        """Run these steps without a fault again, before a trial is blamed for differing: what varies or has drifted is then masked."""
+        if watches_idle and not self._has_idled:
+            self._has_idled = True
+            await self._run((), min(self._within_s, LONG_LINGER_S))
+        is_symmetric = len({self._scenario.do[step] for step in steps}) == 1
+        for order in (
+            [steps] * 4 if len(steps) == 1 else [steps] if is_symmetric or len(steps) > MAX_PERMUTED_STEPS else permutations(steps)
+        ):
+            await self._run(order, watch=False)
+
+    async def _survey(self, steps: tuple[str, ...]) -> TrackedTrial:
+        """Watch one trial for a long time, to learn what its steps change late. Its effects may include late ones of `given`."""
+        linger_s, tracker = min(self._within_s, LINGER_S if self._scenario.rule else LONG_LINGER_S), self._runner.tracker
+        survey = await self._run_until_definite(Plan(self._scenario, steps, linger_s=linger_s), watch=False)
+        if not self._list_own_tables(survey) & survey.late:
+            return survey
+        # The same without `do` steps shows which of it comes from `given`, or from background work.
+        idle = await self._run_until_definite(Plan(self._scenario, (), linger_s=linger_s), watch=False)
+        await tracker.learn_background(idle.ledger)
+        self._has_idled = linger_s == min(self._within_s, LONG_LINGER_S)
+        late = self._list_own_tables(survey) & survey.late
+        rows = {row: change for row, change in idle.ledger.rows.items() if row in idle.ledger.linked}
+        added = {row for row, change in rows.items() if change.before is None and change.after is not None}
+        prepared = Counter(row[1] for row in idle.ledger.prepared | added if row[1] in late)
+        given_s = min(LINGER_S, 2 * (idle.ledger.linked_at - idle.begun)) if rows.keys() - added else 0.0
+        self._runner.late_work[self._scenario.name] = LateWork(prepared, given_s, {step: set(late) for step in steps}, linger_s)
+        self.has_late_work = bool(late)
+        return survey
+
+    def _list_own_tables(self, trial: TrackedTrial) -> set[str]:
+        """Return the tables and messages of the application's own data that a trial has changed, as far as is known yet."""
+        background = collect_facts(self._log.background)
+        places = (place for place in collect_facts(trial.latest.changes or ()) if not place.is_side)
+        return {place.table for place in places if place.is_linked or (place not in background and place.rows not in background)}
+
+    async def _probe(self) -> None:
+        """Run each step between two looks at the result: to learn which redirects are successes, and which rules notice its effect."""
+        scenario, blind = self._scenario, list[set[str]]()
+        for text in dict.fromkeys(scenario.do.values()):
+            step = next(step for step, each in scenario.do.items() if each == text)
+            trial = await self._run_until_definite(Plan(scenario, (step,)), watch=False, look_first=True)
+            after = {name: trial.session.trial.values.get(name) for name in scenario.see}
+            is_seen = trial.before is not None and trial.before != after
+            self._learn_redirect(trial, is_seen)
+            if is_seen and trial.before is not None and not trial.latest.undecided:
+                blind.append(set(await call_in_thread(find_blind_rules, trial, trial.before, after)))
+        for rule in (each for each in scenario.rule if blind and all(each in rules for rules in blind)):
+            self._notes.append(f'{scenario.name}: "{rule}" would also hold if the effect of a `do` step were missing, or doubled')
+
+    def _learn_redirect(self, trial: TrackedTrial, is_seen: bool = False) -> None:
+        """If a step that ran alone was redirected and had an effect, count that redirect as a success, in this trial and from now on."""
+        [request], do, stores = trial.record.requests, self._scenario.do, self._runner.tracker.stores
+        unobserved = (table for each in trial.record.messages if each.point.receiver not in stores for table in each.writes)
+        if request.answer.startswith("3") and (is_seen or self._list_own_tables(trial) or any(map(_is_own_table, unobserved))):
+            for step in (step for step in do if do[step] == do[request.step]):
+                self._observer.successes.setdefault((self._scenario.name, step), set()).add(request.shape)
+            request.outcome = "ok"
+            count_outcomes(trial)
+
+    async def _learn_steps(self) -> dict[str, list[Message]]:
+        messages, late = dict[str, list[Message]](), self._runner.late_work[self._scenario.name]
         for step in self._scenario.do:
             if self._holds:
-                messages[step] = find_stable_messages(await self._run((step,), linger_s), await self._run((step,), linger_s))
+                first = await self._run((step,))
+                late.tables[step] = late.tables.get(step, set()) & first.late
+                if same := next((each for each in messages if self._scenario.do[each] == self._scenario.do[step]), None):
+                    messages[step] = messages[same]
+                else:
+                    messages[step] = find_stable_messages(first.record, (await self._run((step,))).record, self._is_foreign)
         return messages
 
-    def _list_unlearned(self, messages: dict[str, list[Message]]) -> list[str]:
-        """Return the effects that some trial had, but that are no step's point."""
-        learned = {str(each.point) for trace in messages.values() for each in trace}
-        seen = (each for trial in self._trials for each in trial.messages if "effect" in each.traits and "opaque" not in each.traits)
-        return list(dict.fromkeys(str(each.point) for each in seen if each.point.occurrence == 1 and str(each.point) not in learned))
+    def _is_foreign(self, message: Message) -> bool:
+        """Return True if a message writes only to tables of an observed database in which no trial has had an effect."""
+        if message.point.receiver not in self._runner.tracker.stores or not message.writes or "*" in message.writes:
+            return False
+        if not {"write", "commit"} & set(message.list_meanings()) or any(map(is_queue_table, message.writes)):
+            return False  # a queue is as empty after a trial as before
+        return self._list_changed_tables().isdisjoint(message.writes)
 
-    async def _run(self, steps: tuple[str, ...], linger_s: float = 0.0, watch: bool = True) -> TrialRecord:
+    def _list_changed_tables(self) -> set[str]:
+        """Return the tables in which the steps have effects, as messages name them."""
+        return {table.lower().rpartition(".")[2] for table in Effects(self._record, self._trials, self._log.background).list_tables()}
+
+    def _list_unlearned(self, messages: dict[str, list[Message]], survey: TrialRecord) -> dict[str, bool]:
+        """Return the effects that some trial had, but that are no step's point. Polls and periodic jobs are none of the trial's.
+
+        Each has True if it was sent only while a second or later step was being answered, so that it is no late work of a step alone.
+        """
+        learned = {str(each.point) for trace in messages.values() for each in trace}
+        answering = {each.point.sender for trace in messages.values() for each in trace if "late" not in each.traits}
+        unlearned: dict[str, bool] = {}
+        for trial in (each for each in (survey, *self._trials) if each.steps):
+            for each in find_stable_messages(trial, trial, self._is_foreign):
+                point = str(each.point)
+                if "effect" in each.traits and "opaque" not in each.traits and each.point.occurrence == 1 and point not in learned:
+                    is_second = any(one.at_s <= each.at_s <= one.answered_s for one in trial.requests[1:])
+                    unlearned[point] = unlearned.get(point, True) and is_second and each.point.sender in answering
+        return unlearned
+
+    def _check_usable(self, unseen: Mapping[str, Unseen]) -> None:
+        """Raise UsageError if a step never works, or if nothing could show what the steps do."""
+        scenario, requests = self._scenario, [request for trial in self._trials for request in trial.requests]
+        for step in () if expects_no_effect(self._record) else scenario.do:
+            own = [each for each in requests if each.step == step]
+            if all(each.outcome == "refused" for each in own):
+                raise self._explain_failure(own[0], "is always refused")
+        if scenario.rule or scenario.see:
+            return
+        effects, where = Effects(self._record, self._trials, self._log.background), self._suite.locate(f"{scenario.name}.do")
+        messages = [each for trial in self._trials for each in trial.messages if each.point.sender not in self._runner.proxies]
+        written = {each.point.receiver for each in messages if "opaque" in each.traits or any(map(_is_own_table, each.writes))}
+        has_rows = any(each.action != "send" for trial in self._trials for each in (trial.quiet and trial.quiet.changes) or ())
+        # A mock that keeps its calls in SQLite does not matter, since the calls are seen.
+        mocks = {each.point.receiver for each in messages if "effect" in each.traits} - {each.point.sender for each in messages}
+        for service in (each for each in unseen if each in written or not (has_rows or each in mocks)):
+            problem = f"{where} has effects that cannot be observed, and no `see` step or rule: {unseen[service].reason}"
+            raise UsageError(problem, way_out=unseen[service].hint or "add see.NAME = 'GET /path', which reads the result")
+        if not effects.list_tables() and not effects.unstable:
+            answers = ", ".join(dict.fromkeys(each.shape.partition(" {")[0] or each.answer for each in requests))
+            hint = "check that the requests are logged in and accepted; if their effects are elsewhere, add see.NAME = 'GET /path'"
+            raise UsageError(f"{where} got {answers} and had no effect that could be observed", way_out=hint)
+
+    async def _run(self, steps: tuple[str, ...], linger_s: float = 0.0, watch: bool = True) -> TrackedTrial:
         """Run these steps in order, and keep the trial."""
-        plan = Plan(self._scenario, steps, linger_s=linger_s)
+        plan = Plan(self._scenario, steps, linger_s=linger_s or (self._linger_s if steps else 0.0))
         for discarded in range(MAX_BROKEN + 1):
             trial = await self._run_until_definite(plan, watch)
             if not trial.latest.broken or not self._holds:
@@ -91,16 +209,18 @@ class Learner:
                 break
         else:
             self._holds = False
+        if len(steps) == 1:
+            self._learn_redirect(trial)
         for key, problem in trial.latest.undecided.items() if steps else ():
             raise UsageError(f"{self._suite.locate(key)} {problem}", way_out=self._observer.hints[key])
         self._keep(plan, trial)
         self._trials.append(trial.record)
-        return trial.record
+        return trial
 
-    async def _run_until_definite(self, plan: Plan, watch: bool) -> OpenTrial:
+    async def _run_until_definite(self, plan: Plan, watch: bool, look_first: bool = False) -> TrackedTrial:
         for _ in range(MAX_UNSURE):
-            trial = await self._runner.run(plan, watch=watch)
-            if not (unsure := [each for each in trial.record.requests if each.outcome == "unsure" and not each.answer.startswith("302")]):
+            trial = await self._runner.run(plan, watch=watch, look_first=look_first)
+            if not (unsure := [each for each in trial.record.requests if each.outcome == "unsure" and not each.answer.startswith("3")]):
                 return trial
         raise self._explain_failure(unsure[0], "fails")
 
@@ -112,3 +232,7 @@ class Learner:
         if request.answer.startswith(("401", "403")):
             hint = "log in with a `given` step, and send its token with `headers`"
         return UsageError(f"{key} {verb} without any fault: {request.answer}", way_out=hint)
+
+
+def _is_own_table(table: str) -> bool:
+    return table != "*" and not is_side_table(table)

@@ -101,7 +101,7 @@ class PodApplication(Application):
 
     async def call(self, do: str, /, **fields: Any) -> dict[str, Any]:
         links = list(self._links.values())
-        if do not in ("refresh", "report", "update"):
+        if do not in ("refresh", "report", "update", "sqlite"):
             return await self._call(links[0], do, **fields)
         answers = await asyncio.gather(*(self._call(link, do, **fields) for link in links))
         if do == "report":
@@ -120,6 +120,10 @@ class PodApplication(Application):
         name, target = self._choose_container(service), ports[0].get("targetPort", ports[0]["port"])
         named = {each.get("name"): each["containerPort"] for spec in self._pods[name].containers for each in spec.get("ports") or ()}
         return self._find_endpoint(name, target if isinstance(target, int) else named.get(target, ports[0]["port"]))
+
+    def has_host(self, host: str) -> bool:
+        service = re.fullmatch(rf"(?:[\w-]+\.)??([\w-]+)(?:\.{self._kubectl.namespace}(?:\.svc(?:\..*)?)?)?", host)  # or a pod of it
+        return super().has_host(host) or host in self._map_callees() or bool(service and service[1] in self._kube_services)
 
     def is_among(self, service: str, names: Collection[str]) -> bool:
         selected = (pod for name in names for pod in self._list_selected(self._kube_services.get(name, {})))

@@ -1,19 +1,29 @@
-"""Turns the messages of fault-free trials into the cases of a sweep: which faults are tried at which points.
+"""Turns the messages of fault-free trials into the cases of a sweep: which faults are tried at which points, and in what order.
 
-Every message gets a race (if the scenario has other steps) and a lost answer. Only a message with an effect also gets a lost request and
-the two crashes. At a read, or at a write inside a transaction, those leave the same state as a lost answer there, or as a crash after the
-previous effect.
+Every message can get a race (if the scenario has other steps) and a lost answer. Only a message with an effect can also get a lost request
+and the two crashes. Most of these cases are equivalent to another one, and are tried only by an exhaustive run:
+
+    a race at a read of tables that no other step writes     the read returns the same on either side of the other requests
+    a race at a proxy's request, or at bookkeeping           a serial order, or the race at the next message
+    a race of a step that is the same as an earlier one      the same race with the roles exchanged
+    a lost answer between two effects, except the last one   the same effects have happened
+    a crash before an effect, while the request is open      the crash after the previous effect
+    a crash or a lost answer at bookkeeping                  the same for the application's own data
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.scenarios.roles import is_side_table
 from splitbrain.harness.core.sweep import Case
 from splitbrain.harness.scenarios.scenario import Scenario, Step
 from splitbrain.harness.scenarios.templates import HttpTemplate, parse_step
@@ -21,6 +31,9 @@ from splitbrain.harness.store.trials import FaultName, Message, Point, TrialReco
 
 COSTS: dict[FaultName, int] = {"race": 0, "lost-answer": 1, "lost-request": 2, "duplicate": 3, "crash-before": 4, "crash-after": 4}
 MAX_OCCURRENCES = 12  # of one name in one trial; more are a loop, or the exchanges of a chatty protocol that cannot be read
+RACES_PER_TURN, TURN_COST = 3, 10  # in each turn, every scenario gets so many races, and one fault of each other kind
+CHAINED_S = 0.25  # a message that follows another within this time may be caused by it
+WRITING = frozenset({"write", "commit", "set", "invalidate", "publish"})
 
 
 @dataclass(frozen=True)
@@ -28,7 +41,8 @@ class Plan:
     """A trial to run: its steps in order, and each fault with the message that it waits for, as an earlier trial had it.
 
     `request_s` is how long the steps took without a fault, and `span_s` how long their last message took to appear. A fault-free
-    trial is watched for at least `linger_s`.
+    trial is watched for at least `linger_s`. Races with the same `transaction` hold a message of the same one. A race at its last
+    write shows whatever those at its earlier messages show, and may show more.
     """
 
     scenario: Scenario
@@ -37,6 +51,8 @@ class Plan:
     request_s: float = 0.0
     span_s: float = 0.0
     linger_s: float = 0.0
+    transaction: int | None = None
+    is_last_write: bool = False
 
     @property
     def name(self) -> str:
@@ -46,14 +62,47 @@ class Plan:
         return ".".join([self.scenario.name, *hashes])
 
 
-def find_stable_messages(first: TrialRecord, second: TrialRecord) -> list[Message]:
-    """Return the messages that two fault-free trials have in common, with their common traits."""
-    earlier = {message.point: message for message in first.messages}
-    stable = [
-        Message(each.point, max(each.at_s, twin.at_s), traits=[trait for trait in each.traits if trait in twin.traits])
-        for each in second.messages
-        if (twin := earlier.get(each.point)) and each.point.occurrence <= MAX_OCCURRENCES
-    ]
+class Learned(NamedTuple):
+    """The messages of each step, the longest time that a step took, and the tables that the steps were seen to change."""
+
+    messages: dict[str, list[Message]]
+    request_s: float
+    changed: Collection[str] = ()
+
+
+class Planned(NamedTuple):
+    """A case, and whether another one stands for it."""
+
+    case: Case[Plan]
+    is_equivalent: bool
+
+
+def find_stable_messages(first: TrialRecord, second: TrialRecord, is_foreign: Callable[[Message], bool] = lambda _: False) -> list[Message]:
+    """Return the messages that two fault-free trials have in common, with their common traits, and "late" if they follow the answer.
+
+    A periodic job can be in both by chance. So a message after the answer that carries no value of the trial counts only if it follows
+    another one closely, or brings or writes something; and never if `is_foreign` says that it writes where the trial has no effect.
+
+    The relay takes a query that the health check also sends for a poll, and may know it only by its answer. Within a request, that is no
+    delivery of a job.
+    """
+    earlier, stable = {message.point: message for message in first.messages}, list[Message]()
+    answered_s = last_s = max((each.answered_s for each in second.requests), default=0.0)
+    for each in second.messages:
+        if not (twin := earlier.get(each.point)) or each.point.occurrence > MAX_OCCURRENCES:
+            continue
+        traits = [trait for trait in each.traits if trait in twin.traits]
+        is_query = each.point.on == "answer" and "effect" not in traits and each.list_meanings() == ["read"]
+        is_busy = any(one.point.sender == each.point.sender and one.point.on == "request" for one in stable)
+        if is_query and is_busy and each.at_s <= answered_s:
+            continue
+        if each.at_s > answered_s and "by_value" not in traits:
+            is_poll = each.point.on == "request" and not _is_write(each) and "opaque" not in traits
+            if is_foreign(each) or (is_poll and each.at_s > last_s + CHAINED_S):
+                continue
+        last_s = max(last_s, each.at_s, each.answered_s or 0.0)
+        late = ["late"] * (each.at_s > answered_s or all(twin.at_s > one.answered_s for one in first.requests))
+        stable.append(replace(each, at_s=max(each.at_s, twin.at_s), traits=traits + late))
     return list(_renumber(stable))
 
 
@@ -72,23 +121,77 @@ def list_faults(message: Message) -> Iterator[FaultName]:
         yield "crash-after"
 
 
-def plan_cases(
-    scenario: Scenario, messages: dict[str, list[Message]], request_s: float, may_crash: Callable[[str], bool]
-) -> Iterator[Case[Plan]]:
+def plan_cases(scenario: Scenario, learned: Learned, may_crash: Callable[[str], bool], proxies: Collection[str]) -> Iterator[Planned]:
     """Yield a scenario's cases from each step's messages. Of steps that are the same operation, only the first gets more than races."""
+    messages, request_s, changed = learned
     span_s = max((message.at_s for trace in messages.values() for message in trace), default=0.0)
     operations: list[object] = []
+    found: list[tuple[bool, int, Plan]] = []  # with whether it is equivalent, and its rank
     for step, trace in messages.items():
         operation = _describe_shape(scenario.do[step]), {message.point for message in trace}
-        for message in trace:
-            faults: list[FaultName] = ["race"] if len(scenario.do) > 1 else []
-            faults += list_faults(message) if operation not in operations else ()
-            for fault in faults:
+        others = [each for other in messages if other != step for each in messages[other]]
+        ranks = [_rank_race(message, others, changed, proxies) for message in trace]
+        if trace and all(rank is None for rank in ranks):  # what the steps share cannot be seen, so hold whatever there is
+            ranks[-1] = 0
+        for position, message in enumerate(trace):
+            if len(scenario.do) > 1:
+                steps, rank = (step, *(other for other in scenario.do if other != step)), ranks[position]
+                plan = Plan(scenario, steps, (("race", message),), request_s, span_s, 0.0, *_find_transaction(trace, position))
+                found.append((rank is None or operation in operations, rank or 0, plan))
+            for fault in list_faults(message) if operation not in operations else ():
                 if not fault.startswith("crash") or may_crash(message.point.sender):
-                    steps = (step, *(other for other in scenario.do if other != step and fault == "race"))
-                    plan = Plan(scenario, steps, ((fault, message),), request_s, span_s)
-                    yield Case(f"{scenario.name}: {message.point}", fault, COSTS[fault], plan)
+                    rank = 0 if "effect" in message.traits and message.point.sender not in proxies else 1
+                    found.append(
+                        (_is_equivalent(fault, trace, position), rank, Plan(scenario, (step,), ((fault, message),), request_s, span_s))
+                    )
         operations.append(operation)
+    # The steps take turns too: the n-th case of each step and kind comes before any (n+1)-th.
+    counts: Counter[tuple[str, str]] = Counter()
+    for is_equivalent, _, plan in sorted(found, key=lambda each: each[:2]):
+        (fault, message), step = plan.faults[0], plan.steps[0]
+        turn = counts[step, fault] // (RACES_PER_TURN if fault == "race" else 1)
+        counts[step, fault] += 1
+        yield Planned(Case(f"{scenario.name}: {message.point}", fault, TURN_COST * turn + COSTS[fault], plan), is_equivalent)
+
+
+def _is_write(message: Message) -> bool:
+    return not WRITING.isdisjoint(message.list_meanings())
+
+
+def _is_bookkeeping(message: Message) -> bool:
+    tables = message.writes or message.reads
+    return bool(tables) and all(map(is_side_table, tables))
+
+
+def _rank_race(message: Message, others: Sequence[Message], changed: Collection[str], proxies: Collection[str]) -> int | None:
+    """Return 0 for a race at a write, 1 at a read that one of the `others` can affect, and None if another race stands for it."""
+    if message.point.sender in proxies or _is_bookkeeping(message):
+        return None
+    if _is_write(message) or message.writes or "effect" in message.traits or "opaque" in message.traits:
+        return 0
+    written = {table for each in others if each.point.receiver == message.point.receiver for table in each.writes}
+    written |= set(changed) if written else set()  # by a trigger or a cascade, which no message names
+    return 1 if any(fnmatchcase(one, other) or fnmatchcase(other, one) for one in message.reads for other in written) else None
+
+
+def _find_transaction(trace: Sequence[Message], position: int) -> tuple[int, bool]:
+    """Return the position of the next effect on a message's link, and whether the message is the last write up to there."""
+    route = trace[position].point.sender, trace[position].point.receiver
+    rest = [(at, each) for at, each in enumerate(trace) if at >= position and (each.point.sender, each.point.receiver) == route]
+    end = next((at for at, each in rest if "effect" in each.traits), len(trace))
+    writes = [at for at, each in rest if at <= end and each.writes and "commit" not in each.list_meanings() and not _is_bookkeeping(each)]
+    return end, writes == [position]
+
+
+def _is_equivalent(fault: FaultName, trace: Sequence[Message], position: int) -> bool:
+    message = trace[position]
+    if "effect" in message.traits or message.point.on == "answer" or "opaque" in message.traits:
+        is_open = "late" not in message.traits and "opaque" not in message.traits
+        return (fault == "crash-before" and is_open) or (fault != "lost-request" and _is_bookkeeping(message))
+    # Of the messages to one server between two effects of their sender, the last stands for all.
+    later = (each for each in trace[position + 1 :] if each.point.sender == message.point.sender)
+    following = next((each for each in later if "effect" in each.traits or each.point.receiver == message.point.receiver), None)
+    return fault == "lost-answer" and following is not None and "effect" not in following.traits
 
 
 def plan_pairs(plan: Plan, trial: TrialRecord) -> Iterator[Case[Plan]]:
@@ -118,7 +221,7 @@ def _renumber(messages: Sequence[Message]) -> Iterator[Message]:
         traits = {*message.traits, *["after_value"] * (message.point.sender in involved)}
         same = by_name[first] = [*by_name.get(first, ()), traits]
         lacking = {trait for trait in ("by_value", "after_value") if not all(trait in each for each in same)}
-        yield Message(replace(first, occurrence=len(same)), message.at_s, traits=sorted(traits - lacking))
+        yield replace(message, point=replace(first, occurrence=len(same)), traits=sorted(traits - lacking))
 
 
 def _describe_shape(step: Step) -> object:

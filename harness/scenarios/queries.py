@@ -38,7 +38,7 @@ POSTGRES_LOGIN = re.compile(r"authentication failed|no password supplied|pg_hba\
 POSTGRES_UNAVAILABLE = ("08", "53", "57P", "40")  # SQLSTATE classes: connection, resources, shutdown, conflict
 MYSQL_LOGIN, MYSQL_DATABASE, MYSQL_TIMEOUT = (1045, 1130, 1698), (1044, 1046, 1049), (1969, 3024)
 MYSQL_UNAVAILABLE = (1040, 1047, 1053, 1205, 1213, 1927, 2002, 2003, 2006, 2013, 2055)
-READ_ONLY_HINT = "a `see` step only reads; make changes through the application, in `given` or `do`"
+READ_ONLY_HINT = "a query only reads; make changes through the application, with a request in `given` or `do`"
 
 
 class Server(NamedTuple):
@@ -57,11 +57,7 @@ def run_query(template: QueryTemplate, lookup: Lookup, container: Container, loc
     Raise StepError if the step cannot work as it is written, and OSError if the server is unavailable.
     """
     server = _find_server(template, container, locate)
-    try:
-        driver = importlib.import_module(DRIVERS[server.target])
-    except ImportError as error:
-        problem = f"needs the Python package {DRIVERS[server.target]}, which is not installed"
-        raise StepError(problem, install_hint(PACKAGES[server.target], server.target)) from error
+    driver = import_driver(server.target)
     if server.target == "redis":
         return _query_redis(driver, server, template.database, fill_words(template.text, lookup))
     if not READING_SQL.match(template.text):
@@ -78,22 +74,42 @@ def run_query(template: QueryTemplate, lookup: Lookup, container: Container, loc
 def _find_server(template: QueryTemplate, container: Container, locate: Callable[[int], tuple[str, int]]) -> Server:
     systems = detect_systems({container.name: container})
     for system in systems:
-        if KINDS.get(system.target) == template.kind:
+        target = "mariadb" if system.target == "mysql" else system.target  # one driver serves both
+        if KINDS.get(target) == template.kind:
             instance = system.instances[container.name]
-            return Server(system.target, template.service, *locate(instance.ports["client"]), instance.options)
+            return Server(target, template.service, *locate(instance.ports["client"]), instance.options)
     found = f"runs {systems[0].title}" if systems else describe_undetected(container)
     wanted = "PostgreSQL, MySQL or MariaDB" if template.kind == "SQL" else "Redis or Valkey"
     raise StepError(f"queries {template.service}, which {found}", f"name the service that runs {wanted}")
 
 
-def _query_postgres(psycopg: Any, server: Server, database: str, sql: str, parameters: list[Any]) -> list[dict[str, Any]]:
+def import_driver(target: str) -> Any:
+    """Return the client library of a target. Raise StepError if it is not installed."""
+    try:
+        return importlib.import_module(DRIVERS[target])
+    except ImportError as error:
+        problem = f"needs the Python package {DRIVERS[target]}, which is not installed"
+        raise StepError(problem, install_hint(PACKAGES[target], target)) from error
+
+
+def connect_postgres(server: Server, database: str, **options: Any) -> Any:
+    """Return a psycopg connection to a database, or to the one named like the user. Raise the driver's errors."""
     user = server.options.get("user") or "postgres"
     login = {"user": user, "password": server.options.get("password", ""), "dbname": database or user}
     # Without hostaddr, PGHOSTADDR in the user's environment would send the query elsewhere.
     address = {"host": server.host, "hostaddr": socket.getaddrinfo(server.host, server.port)[0][4][0], "port": server.port}
     limits = {"connect_timeout": TIMEOUT_S, "tcp_user_timeout": 1000 * (TIMEOUT_S + GRACE_S), "keepalives_idle": TIMEOUT_S}
+    return import_driver("postgres").connect(**address, **login, **limits, client_encoding="utf8", **options)
+
+
+def describe_postgres_error(error: Any) -> str:
+    """Return the message of a psycopg error as one clause."""
+    return _shorten(error.diag.message_primary or str(error).rpartition("FATAL:")[2])
+
+
+def _query_postgres(psycopg: Any, server: Server, database: str, sql: str, parameters: list[Any]) -> list[dict[str, Any]]:
     try:
-        with contextlib.closing(psycopg.connect(**address, **login, **limits, client_encoding="utf8")) as connection:
+        with contextlib.closing(connect_postgres(server, database)) as connection:
             connection.read_only = True
             connection.execute(f"SET LOCAL statement_timeout = {int(1000 * TIMEOUT_S)}")
             cursor = connection.cursor()
@@ -101,9 +117,9 @@ def _query_postgres(psycopg: Any, server: Server, database: str, sql: str, param
                 rows = _limit_rows(stream)
             return _build_rows([column.name for column in cursor.description] if rows else [], rows)
     except psycopg.Error as error:
-        state, message = error.sqlstate or "", _shorten(error.diag.message_primary or str(error).rpartition("FATAL:")[2])
+        state, message = error.sqlstate or "", describe_postgres_error(error)
         if not state and POSTGRES_LOGIN.search(str(error)):
-            raise _build_login_error(server, user) from error
+            raise build_login_error(server, server.options.get("user") or "postgres") from error
         if not state and re.search(r'database ".*" does not exist', message):
             raise _build_database_error(server, message) from error
         if state.startswith(POSTGRES_UNAVAILABLE) or (not state and isinstance(error, psycopg.OperationalError)):
@@ -111,23 +127,40 @@ def _query_postgres(psycopg: Any, server: Server, database: str, sql: str, param
         raise _build_query_error(server, message, timed_out=state == "57014", writes=state == "25006") from error
 
 
-def _query_mysql(pymysql: Any, server: Server, database: str, sql: str, parameters: list[Any]) -> list[dict[str, Any]]:
-    user = server.options.get("user") or "root"
-    login = {"user": user, "password": server.options.get("password", "").encode(), "database": database or None}
-    limits = {"connect_timeout": TIMEOUT_S, "read_timeout": TIMEOUT_S + GRACE_S, "write_timeout": TIMEOUT_S}
+def connect_mysql(server: Server, database: str, timeout_s: float, **options: Any) -> Any:
+    """Return a PyMySQL connection whose statements only read, and end after `timeout_s`. Raise the driver's errors."""
+    login = {"user": server.options.get("user") or "root", "password": server.options.get("password", "").encode()}
+    limits = {"connect_timeout": TIMEOUT_S, "read_timeout": timeout_s + GRACE_S, "write_timeout": TIMEOUT_S}
+    connection = import_driver("mariadb").connect(
+        host=server.host, port=server.port, database=database or None, **login, **limits, **options
+    )
     try:
-        with contextlib.closing(pymysql.connect(host=server.host, port=server.port, **login, **limits)) as connection:
-            is_mariadb = "MariaDB" in connection.get_server_info()
-            timeout = f"max_statement_time = {TIMEOUT_S}" if is_mariadb else f"max_execution_time = {int(1000 * TIMEOUT_S)}"
+        is_mariadb = "MariaDB" in connection.get_server_info()
+        timeout = f"max_statement_time = {timeout_s}" if is_mariadb else f"max_execution_time = {int(1000 * timeout_s)}"
+        connection.query(f"SET SESSION {timeout}")
+        connection.query("SET SESSION TRANSACTION READ ONLY")
+    except BaseException:
+        connection.close()
+        raise
+    return connection
+
+
+def describe_mysql_error(error: Exception) -> tuple[int, str]:
+    """Return the code of a PyMySQL error, and its message as one clause."""
+    return (error.args or (0,))[0], _shorten(str(error.args[-1] if error.args else error))
+
+
+def _query_mysql(pymysql: Any, server: Server, database: str, sql: str, parameters: list[Any]) -> list[dict[str, Any]]:
+    try:
+        with contextlib.closing(connect_mysql(server, database, TIMEOUT_S)) as connection:
             cursor = connection.cursor()
-            cursor.execute(f"SET SESSION {timeout}, sql_select_limit = {MAX_ROWS + 1}")
-            cursor.execute("SET SESSION TRANSACTION READ ONLY")
+            cursor.execute(f"SET SESSION sql_select_limit = {MAX_ROWS + 1}")
             cursor.execute(sql, parameters)
             return _build_rows([column[0] for column in cursor.description or ()], _limit_rows(cursor))
     except pymysql.Error as error:
-        code, message = (error.args or (0,))[0], _shorten(str(error.args[-1] if error.args else error))
+        code, message = describe_mysql_error(error)
         if code in MYSQL_LOGIN:
-            raise _build_login_error(server, user) from error
+            raise build_login_error(server, server.options.get("user") or "root") from error
         if code in MYSQL_DATABASE:
             raise _build_database_error(server, message) from error
         if code in MYSQL_UNAVAILABLE or isinstance(error, pymysql.InterfaceError | pymysql.InternalError):
@@ -159,7 +192,7 @@ def _query_redis(redis: Any, server: Server, database: str, words: list[str]) ->
             raise StepError(f"uses {words[0].upper()}, which is not a read-only command", READ_ONLY_HINT)
         reply = convert_value(call(*words))
     except redis.AuthenticationError as error:
-        raise _build_login_error(server, login["username"] or "default") from error
+        raise build_login_error(server, login["username"] or "default") from error
     except (redis.ConnectionError, redis.TimeoutError) as error:
         raise ConnectionError(_shorten(str(error))) from error
     except redis.RedisError as error:
@@ -205,8 +238,9 @@ def _shorten(message: str) -> str:
     return message.strip().partition("\n")[0][:300].rstrip(".")
 
 
-def _build_login_error(server: Server, user: str) -> StepError:
-    hint = f"the login comes from the container's {LOGIN_SOURCES[server.target]}; for another one, use a Python `see` function"
+def build_login_error(server: Server, user: str, remedy: str = "for another one, use a Python `see` function") -> StepError:
+    """Return the error for a refused login, whose hint says where the login came from."""
+    hint = f"the login comes from the container's {LOGIN_SOURCES[server.target]}; {remedy}"
     return StepError(f"cannot log in to {server.service} as {user}", hint)
 
 

@@ -12,7 +12,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,12 +21,13 @@ import msgspec
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.masking import get_registered_secrets, mask_distinctive, register_secrets
-from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.cluster import Emit, Say
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.live import LiveView, is_terminal
 from splitbrain.harness.run.supervise import ProcessExit
+from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.attaching import open_application
 from splitbrain.harness.scenarios.campaign import Campaign, Settings
 from splitbrain.harness.scenarios.rules import suggest
@@ -119,13 +120,16 @@ class ScenarioRun:
             view = LiveView(plan, text_only=self.quiet or not is_terminal(), silent=True)
             events.listeners.append(view.on_event)
             events.phase("trials")
-            campaign = Campaign(self._suite, application, self._settings, log, self._say, events.emit)
             storing = asyncio.create_task(self._store_regularly(folder))
             try:
-                async with view.display():
+                async with self._open_campaign(application, run_id, events.emit) as campaign, view.display():
                     await campaign.run()
             finally:
                 storing.cancel()
+
+    @contextlib.asynccontextmanager
+    async def _open_campaign(self, application: Application, run_id: str, emit: Emit) -> AsyncIterator[Campaign]:
+        yield Campaign(self._suite, application, self._settings, self._log, self._say, emit)
 
     async def _store_regularly(self, folder: Path) -> None:
         while True:
@@ -160,7 +164,7 @@ def _list_attach_options(plan: Plan) -> list[str]:
 
 def _add_blocked(error: SplitbrainError, log: TrialLog) -> SplitbrainError:
     """Point to the blocked connections, which are the likely cause if the application fails without any fault."""
-    if not log.blocked:
+    if not log.blocked or log.recorded:
         return error
     service, host, port = log.blocked[0]
     hint = f'if it may really be called, add allow = ["{host}"] at the top; otherwise put a mock of it into the project'

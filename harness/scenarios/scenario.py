@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.scenarios.templates import HttpTemplate, parse_service, parse_step
@@ -53,6 +54,8 @@ class Scenario:
     see      steps that read the result
     rule     the rule in your words -> what must be true `within` seconds after the trial
     headers  HTTP headers for the steps that are strings
+    ignore   tables and columns whose changes are not compared: "table", "table.column" or "analytics_*"
+    accept   a finding's name -> why it is acceptable
     """
 
     name: str
@@ -62,6 +65,8 @@ class Scenario:
     rule: Mapping[str, Step] = field(default_factory=dict)
     within: float | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
+    ignore: Sequence[str] = ()
+    accept: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass
@@ -76,6 +81,12 @@ class Suite:
     given: Mapping[str, Step] = field(default_factory=dict)
     headers: Mapping[str, str] = field(default_factory=dict)
     source: str = ""
+    ignore: Sequence[str] = ()
+
+    @property
+    def folder(self) -> Path:
+        """Where the paths of uploaded files begin."""
+        return Path(self.source).parent
 
     def locate(self, key: str) -> str:
         """Return how messages name a key: `market.toml: checkout.do.ann`."""

@@ -6,8 +6,8 @@ says, and nothing may leave the project.
 
 from __future__ import annotations
 
+import contextlib
 import http.client
-import json
 import os
 import re
 import secrets
@@ -15,20 +15,25 @@ import ssl
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Any, Protocol
+from urllib.parse import parse_qsl
 
 from splitbrain.harness.core.errors import Definite, SplitbrainError, summarize_error
 from splitbrain.harness.core.masking import mask, register_secrets
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.scenarios import templates
+from splitbrain.harness.scenarios.answers import ID_FIELD, Answer, read_answer
+from splitbrain.harness.scenarios.bodies import MULTIPART, Body, build_body
+from splitbrain.harness.scenarios.hosts import Hosts, find_accepted_host
+from splitbrain.harness.scenarios.pages import Page, resolve_path
 from splitbrain.harness.scenarios.scenario import Step, Suite, Trial
-from splitbrain.harness.scenarios.templates import HttpTemplate, QueryTemplate, StepError
-from splitbrain.harness.store.trials import Outcome
+from splitbrain.harness.scenarios.shapes import describe_shape
+from splitbrain.harness.scenarios.templates import HttpTemplate, QueryTemplate, Service, StepError
 
-REQUEST_TIMEOUT_S, MAX_BODY_BYTES = 15.0, 10_000_000
-ID_FIELD = re.compile(r"(?i:(.*[_-])?(id|uuid|guid|key|slug|pk))|.*[a-z]Id")
+REQUEST_TIMEOUT_S, MAX_SEARCHED_BYTES = 15.0, 1 << 16
+BROWSER_ACCEPT = "text/html,application/xhtml+xml,*/*;q=0.8"
 SECRET_HEADER = re.compile(r"(?i)auth|cookie|token|api-?key|secret")
+PERSON_FIELD = re.compile(r'(?i)(?:user|login|name|nick|owner|author|customer)[\w\]%]*(?:=|":\s*")([\w.-]+)')  # in a form or in JSON
 MAX_IDS, MAX_ID_LENGTH, MIN_SECRET_COOKIE = 20, 100, 16
 
 
@@ -42,24 +47,11 @@ class Services(Protocol):
         """Return the result of a read. Raise StepError if it is wrong, and OSError if the server is unavailable."""
 
 
-@dataclass
-class Answer:
-    """How a step ended. `summary` is its status or error, `text` the start of its body; `status` is 0 without an HTTP answer."""
-
-    outcome: Outcome
-    summary: str
-    value: Any = None
-    status: int = 0
-    text: str = ""
-    is_data: bool = True  # False for a body that is neither JSON nor plain text
-    headers: dict[str, str] = field(default_factory=dict)
-    cookies: dict[str, str] = field(default_factory=dict)
-
-
 class Session:
     """The values of one trial. `shared` has the answers of the file's own `given` steps, such as a login."""
 
-    def __init__(self, suite: Suite, services: Services, headers: Mapping[str, str], shared: Mapping[str, Answer]) -> None:
+    def __init__(self, suite: Suite, services: Services, headers: Mapping[str, str], shared: Mapping[str, Answer], hosts: Hosts) -> None:
+        self._hosts = hosts
         self._suite, self._services, self._headers = suite, services, {name.title(): value for name, value in headers.items()}
         self.trial = Trial(f"sb{secrets.token_hex(3)}{secrets.randbelow(10**4):04}", services.locate)
         self._unique = {"unique": self.trial.unique, "unique.number": 10**8 + secrets.randbelow(10**9), "unique.uuid": str(uuid.uuid4())}
@@ -74,6 +66,12 @@ class Session:
 
     def look_up(self, placeholder: str) -> Any:
         """Return a placeholder's value. Raise StepError if an answer lacks it."""
+        if isinstance(value := self._look_up_any(placeholder), Page):
+            raise StepError(f"uses {{{placeholder}}} as a value", f"begin the body with it: POST /path {{{placeholder}}}&name=value")
+        return value
+
+    def _look_up_any(self, placeholder: str) -> Any:
+        """Like look_up, but `STEP.form` is the step's page."""
         root, *fields = placeholder.split(".")
         if root in ("unique", "env"):
             return self._unique[placeholder] if root == "unique" else os.environ[".".join(fields)]
@@ -83,11 +81,46 @@ class Session:
                 return _format_cookies(answer.cookies)
             found, name = (answer.cookies, ".".join(fields[1:])) if root == "cookie" else (answer.headers, ".".join(fields[1:]).title())
             return templates.get_field(found, name, f"{root}.{fields[0]}")
-        value = self._given[root].value
+        answer = self._given[root]
+        value = answer.value
+        is_field = not answer.status or (isinstance(value, dict) and fields[0] in value)  # a field of the JSON answer comes first
+        if not is_field and (found := self._find_outside_json(root, fields[0], ".".join(fields[1:]))) is not None:
+            return found
+        if answer.method == "SQL":
+            if not value or (len(value) > 1 and not fields[0].isdecimal()):
+                hint = (
+                    f"select one row, or choose one as in {{{root}.0.{fields[-1]}}}" if value else "run the query by hand, and correct it"
+                )
+                raise StepError(f"needs {placeholder}, but {root} returned {len(value)} rows", hint)
+            value = value if fields[0].isdecimal() else value[0]
         for number, name in enumerate(fields):
             is_own_object = not isinstance(value, dict | list | str) and not name.startswith("_") and hasattr(value, name)  # from Python
             value = getattr(value, name) if is_own_object else templates.get_field(value, name, ".".join([root, *fields[:number]]))
         return value
+
+    def _find_outside_json(self, step: str, kind: str, name: str) -> Any:
+        """Return a value from an answer's redirect, page or cookies. Return None if the placeholder is an ordinary field's."""
+        answer = self._given[step]
+        found: Any = None
+        hint = "send that request by hand, and compare its answer with the scenario"
+        if kind == "id" and not name:
+            found, hint = answer.find_id(), "find the id with a query: given.NAME = 'SQL SERVICE: SELECT id FROM ...'"
+        elif kind == "location" and answer.location:
+            query = dict(parse_qsl(answer.location.partition("?")[2]))
+            found = templates.get_field(query, name, f"{step}.location") if name else answer.location
+        elif kind == "csrf" and not name:  # a login renews the token, but most answers do not repeat it
+            earlier = list(self._given.values())[: list(self._given).index(step) + 1]
+            found = next(filter(None, (each.find_csrf_token() for each in reversed(earlier) if each.user == answer.user)), None)
+            hint = "name a `given` step that gets a page with a form"
+        elif kind == "form" and not name and answer.page.forms:
+            found = answer.page
+        elif kind in ("input", "meta") and not answer.is_data:
+            found = templates.get_field(answer.page.inputs if kind == "input" else answer.page.meta, name, f"{step}.{kind}")
+        is_json = isinstance(answer.value, dict | list) and kind not in ("csrf", "form")
+        if found is None and not is_json and kind in ("id", "location", "csrf", "form", "input", "meta"):
+            hint = hint if answer.location or kind == "csrf" else "send that request by hand, and compare its answer with the scenario"
+            raise StepError(f"needs {step}.{kind}, but {step} got {answer.describe()}, which has none", hint)
+        return found
 
     def list_values(self, steps: list[Step]) -> list[str]:
         """Return the values by which this trial's messages can be told from others: its unique values, and the ids of its data."""
@@ -95,12 +128,20 @@ class Session:
         own = [name for name in self._given if name not in self.shared_names]
         for step in steps:
             if isinstance(step, str) and isinstance(template := templates.parse_step(step), HttpTemplate):
-                found += [self.look_up(each) for each in templates.list_placeholders(template.path) if each.partition(".")[0] in own]
+                used = templates.list_placeholders(template.path[template.path.startswith("{") :])  # a whole URL is no id
+                found += [self.look_up(each) for each in used if each.partition(".")[0] in own]
         for name in own:
-            value = self._given[name].value
+            answer = self._given[name]
+            value = answer.value[0] if answer.method == "SQL" and len(answer.value) == 1 else answer.value
+            found.append(answer.find_id())
             found += [value] if isinstance(value, str | int | uuid.UUID) else [*_find_ids(value)][:MAX_IDS]
         texts = (str(value) for value in found if isinstance(value, str | int | uuid.UUID) and not isinstance(value, bool))
         return list(dict.fromkeys(text for text in texts if 0 < len(text) <= MAX_ID_LENGTH))
+
+    def describe_shape(self, answer: Answer) -> str:
+        """Return what kind of answer a step got, without its data; "" if it got none."""
+        private = {name for each in (answer, *self._given.values()) for name in each.names}
+        return describe_shape(answer.status, answer.headers.get("Location", ""), answer.value, private)
 
     def name_service(self, step: Step) -> str:
         """Return the service that a step talks to, or "" for a function."""
@@ -109,33 +150,71 @@ class Session:
         service = templates.parse_step(step).service or templates.parse_service(self._suite.service)
         return service if isinstance(service, str) else service.name
 
-    def perform(self, step: Step) -> Answer:
-        """Carry out a step. Raise StepError if the scenario is at fault."""
+    def perform(self, step: Step, table: str = "do") -> Answer:
+        """Carry out a step of `given`, `do` or `see`. Raise StepError if the scenario is at fault."""
         if not isinstance(step, str):
             return _call_function(step, self.trial)
         template = templates.parse_step(step)
         try:
             if isinstance(template, QueryTemplate):
-                return Answer("ok", "ok", self._services.query(template, self.look_up))
-            return self._send(template)
+                return Answer("ok", "ok", self._services.query(template, self.look_up), method=template.kind)
+            answer = self._send(template, wants_data=table == "see")
+            if (table, template.method, answer.status) == ("given", "GET", 406):  # Rails, if it has only a page
+                return self._send(template._replace(headers={"Accept": BROWSER_ACCEPT, **template.headers}), wants_data=False)
+            return answer
         except (OSError, http.client.HTTPException) as error:
             return Answer("unsure", f"no answer ({getattr(error, 'strerror', '') or str(error)[:100] or type(error).__name__})")
 
-    def _send(self, template: HttpTemplate) -> Answer:
+    def _send(self, template: HttpTemplate, wants_data: bool) -> Answer:
         default = templates.parse_service(self._suite.service) if self._suite.service else None
         service = template.service or default
         assert service is not None
-        headers = {"Host": f"{service.name}:{service.port}" if service.port else service.name, "Accept": "application/json"}
-        body = None
-        if template.body:
-            is_raw = "json" not in template.headers.get("Content-Type", "json") and "urlencoded" not in template.headers["Content-Type"]
-            fill = templates.fill_text if is_raw else templates.fill_json if template.is_json else templates.fill_url
-            body = fill(template.body, self.look_up).encode()
-            headers["Content-Type"] = "application/json" if template.is_json else "application/x-www-form-urlencoded"
+        path = templates.fill_path(template.path, self.look_up, lambda url: resolve_path("/", url))
+        body = build_body(template, path, self.look_up, self._look_up_any, self._suite.folder) if template.body else Body(b"", "")
+        is_browser = body.form or (template.user and not wants_data and "json" not in body.content_type)
+        headers = {"Accept": BROWSER_ACCEPT if is_browser else "application/json"} | (
+            {"Content-Type": body.content_type} if template.body else {}
+        )
         # A login is for the application's own entrance, and is not shown to other services.
-        own = dict(self._list_login_headers()) if default is None or service.name == default.name else {}
+        own = dict(self._list_login_headers(template.user)) if default is None or service.name == default.name else {}
         headers |= own | {name: self._fill_header(name, value) for name, value in template.headers.items()}
-        path = templates.fill_url(template.path, self.look_up)
+        if body.form or body.content_type.startswith(MULTIPART):  # it has the boundary
+            headers["Content-Type"] = body.content_type
+
+        def send(host: str) -> Answer:
+            referer = {"Referer": f"https://{host}/"} if service.tls and is_browser else {}  # Django requires it
+            return self._exchange(service, template.method, path, body.content or None, {"Host": host, **referer, **headers})
+
+        answer = send(headers["Host"]) if "Host" in headers else self._send_with_accepted_host(service, template, path, send)
+        answer.method, answer.path, answer.user = template.method, path, template.user
+        answer.names = {name.lower() for name in PERSON_FIELD.findall(body.content[:MAX_SEARCHED_BYTES].decode(errors="replace"))}
+        if body.form and body.page and any(each.path == body.form.path for each in answer.page.forms):
+            answer.form_errors = mask(answer.page.describe_errors(body.page))
+        return answer
+
+    def _send_with_accepted_host(self, service: Service, template: HttpTemplate, path: str, send: Callable[[str], Answer]) -> Answer:
+        """Send a request. If its first answer in the run shows that an allow-list rejected the host, send it again with another.
+
+        Later answers are taken as they are, so that trials with faults get no additional requests.
+        """
+
+        def probe(host: str) -> int:
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                return self._exchange(service, "OPTIONS", path, None, {"Host": host}).status
+            return 0
+
+        hosts, key = self._hosts, (service, template.method, template.path)
+        host = hosts.accepted.get(service) or (f"{service.name}:{service.port}" if service.port else service.name)
+        answer = send(host)
+        if key not in hosts.checked and (accepted := find_accepted_host(host, answer.status, hosts.list_candidates(), probe)):
+            second = send(accepted)
+            if (answer.status, second.status) != (403, 404):  # or else the refusal was real, and that host is another site
+                hosts.accepted[service], answer = accepted, second
+        if answer.status < 500:
+            hosts.checked.add(key)
+        return answer
+
+    def _exchange(self, service: Service, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> Answer:
         host, port = self._services.locate(service.name, service.port)
         limit_s = scale_limit(REQUEST_TIMEOUT_S)
         connection = (
@@ -144,13 +223,13 @@ class Session:
             else http.client.HTTPConnection(host, port, timeout=limit_s)
         )
         try:
-            connection.request(template.method, path, body, {name: value.encode() for name, value in headers.items()})
-            return _read_answer(connection.getresponse(), time.monotonic() + limit_s)
+            connection.request(method, path, body, {name: value.encode() for name, value in headers.items()})
+            return read_answer(connection.getresponse(), time.monotonic() + limit_s)
         finally:
             connection.close()
 
-    def _list_login_headers(self) -> Iterator[tuple[str, str]]:
-        if cookies := {name: value for answer in self._given.values() for name, value in answer.cookies.items()}:
+    def _list_login_headers(self, user: str) -> Iterator[tuple[str, str]]:
+        if cookies := {name: value for answer in self._given.values() if answer.user == user for name, value in answer.cookies.items()}:
             register_secrets(value for value in cookies.values() if len(value) >= MIN_SECRET_COOKIE)
             yield "Cookie", _format_cookies(cookies)
         for name, value in self._headers.items():
@@ -181,37 +260,6 @@ def _call_function(step: Callable[[Trial], Any], trial: Trial) -> Answer:
         raise
     except Exception as error:  # the user's client may raise anything
         return Answer("refused" if isinstance(error, Definite) else "unsure", summarize_error(error))
-
-
-def _read_answer(response: http.client.HTTPResponse, deadline: float) -> Answer:
-    body = bytearray()
-    while part := response.read1(1 << 16):
-        body += part
-        if len(body) > MAX_BODY_BYTES:
-            raise StepError(f"got an answer of more than {MAX_BODY_BYTES // 10**6} MB", "ask only for this trial's data, by its id")
-        if time.monotonic() > deadline:
-            raise TimeoutError("the body did not end")
-    if response.length:
-        raise http.client.IncompleteRead(bytes(body), response.length)
-    status, text = response.status, body.decode(errors="replace")
-    answer = Answer(
-        classify_status(status), f"{status} {response.reason}".strip(), status=status, text=" ".join(mask(text[:8000]).split())[:160]
-    )
-    try:
-        answer.value = json.loads(body) if body.strip() else None
-    except (ValueError, RecursionError):
-        answer.value, answer.is_data = text, response.headers.get("Content-Type", "").startswith("text/plain")
-    answer.headers = {name.title(): value for name, value in response.getheaders()}
-    pairs = (line.partition(";")[0].strip().partition("=") for line in response.headers.get_all("Set-Cookie") or ())
-    answer.cookies = {name: value for name, _, value in pairs}
-    return answer
-
-
-def classify_status(status: int) -> Outcome:
-    """Return what an HTTP status says about a request's effect. A 302 may lead to the result or to a login page, so it is unsure."""
-    if 200 <= status < 300 or status == 303:
-        return "ok"
-    return "refused" if status in (301, 304, 307, 308) or (400 <= status < 500 and status not in (408, 499)) else "unsure"
 
 
 def _format_cookies(cookies: Mapping[str, str]) -> str:

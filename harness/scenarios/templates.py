@@ -1,6 +1,7 @@
 """Parses a step that is written as a string, and fills its placeholders.
 
     POST /products/{product.id}/orders {"customer": "{unique}"} | Authorization: Bearer {session.token}
+    as ann: POST {product.location}/reviews {page.form}&stars=5
     GET payments:9000/charges?product_id={product.id}
     SQL postgres: SELECT * FROM orders WHERE product_id = {product.id}
     REDIS redis: LLEN celery
@@ -20,13 +21,15 @@ from urllib.parse import quote
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.util.formatting import shorten
 
-PLACEHOLDER = re.compile(r"\{(unique|[A-Za-z_][\w-]*(?:\.[\w-]+)+)\}")
+PLACEHOLDER = re.compile(r"\{(unique|[A-Za-z_][\w-]*(?:(?:\.[\w-]+)+|\.(?:input|meta)\.[\w.:\[\]-]+))\}")
+FORM_START = re.compile(r"\{([A-Za-z_][\w-]*\.form)\}(?:&|$)")
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS")
-HTTP_LINE = re.compile(r"(\w+)\s+(https?://)?([^/\s]*)(/\S*)\s*(.*)", re.DOTALL)
+HTTP_LINE = re.compile(r"(?:(?i:as)\s+([\w-]+):\s+)?(\w+)\s+(https?://)?([^/{\s]*)([/{]\S*)\s*(.*)", re.DOTALL)
 QUERY_LINE = re.compile(r"(SQL|REDIS)\s+([\w.-]+)(?:/([\w.-]+))?:\s+(\S.*)", re.DOTALL | re.IGNORECASE)
 SERVICE = re.compile(r"(https?://)?([\w.-]+)(?::(\d{1,5}))?/?")
 JSON_STRING, SQL_STRING = r'"(?:[^"\\]|\\.)*"', r"'(?:[^']|'')*'"
 HEADER_START = re.compile(rf"{JSON_STRING}|(?:^|\s)\|\s+([\w-]+):\s*")
+URL_CHARACTERS = "!#$%&'()*+,/:;=?@[]~"
 Lookup = Callable[[str], Any]  # a placeholder's name -> its value
 
 
@@ -47,17 +50,19 @@ class Service(NamedTuple):
 
 
 class HttpTemplate(NamedTuple):
-    """An HTTP request. `service` is None for the file's default."""
+    """An HTTP request. `service` is None for the file's default. `user` is the name after `as`, whose cookies it carries."""
 
     method: str
     service: Service | None
     path: str
     body: str
     headers: dict[str, str]
+    user: str = ""
 
     @property
     def is_json(self) -> bool:
-        return self.body[:1] in ("{", "[", '"')
+        is_form = (start := FORM_START.match(self.body)) and start[0].endswith("&")
+        return self.body[:1] in ("{", "[", '"') and not is_form
 
 
 class QueryTemplate(NamedTuple):
@@ -83,10 +88,10 @@ def parse_step(text: str) -> HttpTemplate | QueryTemplate:
             fill_words(query[4], lambda _: 0)
         return QueryTemplate(query[1].upper(), query[2], query[3] or "", query[4])
     match = HTTP_LINE.fullmatch(text.strip())
-    if match is None or match[1].upper() not in METHODS:
+    if match is None or match[2].upper() not in METHODS:
         forms = "'POST /orders {\"n\": 1}', 'GET payments:9000/charges', 'SQL postgres: SELECT ...' or 'REDIS redis: GET key'"
         raise StepError("is not a request", f"write it as {forms}")
-    method, scheme, service, path, rest = match.groups()
+    user, method, scheme, service, path, rest = match.groups()
     if "{" in PLACEHOLDER.sub("", path):
         raise StepError(f"has an incomplete placeholder in {path}", "name a `given` step and a field of its answer: {product.id}")
     # Headers follow the body, each after " | ". A bar inside a JSON string is part of the body.
@@ -94,7 +99,7 @@ def parse_step(text: str) -> HttpTemplate | QueryTemplate:
     ends = [*(each.start() for each in starts), len(rest)]
     headers = {start[1].title(): rest[start.end() : end].strip() for start, end in zip(starts, ends[1:], strict=True)}
     template = HttpTemplate(
-        method.upper(), parse_service((scheme or "") + service) if service else None, path, rest[: ends[0]].strip(), headers
+        method.upper(), parse_service((scheme or "") + service) if service else None, path, rest[: ends[0]].strip(), headers, user or ""
     )
     if template.is_json and "Content-Type" not in headers:
         try:
@@ -141,7 +146,20 @@ def fill_text(text: str, lookup: Lookup, escape: Callable[[str], str] = str) -> 
 
 def fill_url(text: str, lookup: Lookup) -> str:
     """Fill a path or a form body."""
-    return quote(fill_text(text, lookup, lambda value: quote(value, safe="")), safe="!#$%&'()*+,/:;=?@[]~")
+    return quote(fill_text(text, lookup, lambda value: quote(value, safe="")), safe=URL_CHARACTERS)
+
+
+def fill_path(text: str, lookup: Lookup, resolve: Callable[[str], str]) -> str:
+    """Fill a path. A placeholder at its start is a URL, of which `resolve` returns the path and query."""
+    if not (start := PLACEHOLDER.match(text)):
+        return fill_url(text, lookup)
+    url, rest = lookup(start[1]), fill_url(text[start.end() :], lookup)
+    if not isinstance(url, str) or not re.match("/|https?://", url) or not (path := resolve(url)):
+        raise StepError(f"begins its path with {start[1]}, which is {shorten_value(url)} and not a URL", "begin the path with /")
+    path = quote(path, safe=URL_CHARACTERS)
+    if rest.startswith("/"):
+        return path.partition("?")[0].rstrip("/") + rest
+    return path + (f"&{rest[1:]}" if rest.startswith("?") and "?" in path else rest)
 
 
 def fill_json(text: str, lookup: Lookup) -> str:

@@ -6,9 +6,11 @@ Trials run one after the other, and the evaluations at their deadlines are made 
 from __future__ import annotations
 
 import asyncio
+import math
 import time
-from collections import Counter
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
@@ -16,10 +18,14 @@ import msgspec
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.file import report_at
+from splitbrain.harness.scenarios.messages import append_message
 from splitbrain.harness.scenarios.observer import Observer, OpenTrial
 from splitbrain.harness.scenarios.points import Plan
 from splitbrain.harness.scenarios.scenario import Suite
-from splitbrain.harness.store.trials import Injection, Message, Point, TrialLog, TrialRecord
+from splitbrain.harness.scenarios.sends import SendFilter
+from splitbrain.harness.scenarios.steps import Session
+from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
+from splitbrain.harness.store.trials import Injection, Message, Observation, TrialLog, TrialRecord
 
 QUIET_S, LEARNING_QUIET_S = 0.12, 0.7  # how long no message must pass
 IDLE_S = 2.5  # how long background traffic is learned
@@ -28,64 +34,138 @@ RECOVERY_S = 1.0  # how long a trial with a fault is watched while a rule is fal
 BLOCKED_S = 0.3  # after this, requests that race with a held message are taken to be waiting for its locks
 MAX_HOLD_S = 2.0  # how long a race waits for requests that are slow rather than blocked
 MAX_CALL_S = 10.0  # the relay must answer each command well within the link's timeout
+MAX_UNFINISHED = 50  # the relay looks for each one's values in every message
 DISTINCTIVE_LENGTH = 6  # shorter values, such as an id of 7, cannot attribute a late message to its trial
+
+
+@dataclass(eq=False)
+class TrackedTrial(OpenTrial):
+    """A trial with its changes. `before` has the values of the `see` steps before the first `do` step, if they were read."""
+
+    ledger: Ledger = field(default_factory=Ledger)
+    before: dict[str, Any] | None = None
+    late: set[str] = field(default_factory=set)  # the tables that changed after a step's answer, if there was no fault
+
+
+@dataclass
+class LateWork:
+    """What a scenario's steps change after they are answered. Trials wait for it, for at most `patience_s`.
+
+    prepared  table -> how many rows the `given` steps add to it in the end
+    given_s   how long the `given` steps go on updating rows
+    tables    `do` step -> the tables that it changes late
+    """
+
+    prepared: Counter[str] = field(default_factory=Counter)
+    given_s: float = 0.0
+    tables: dict[str, set[str]] = field(default_factory=dict)
+    patience_s: float = 0.0
 
 
 class TrialRunner:
     """Runs trials and appends them to `log`."""
 
-    def __init__(self, suite: Suite, application: Application, observer: Observer, log: TrialLog, say: Callable[[str], None]) -> None:
-        self._say = say
+    def __init__(
+        self, suite: Suite, application: Application, observer: Observer, tracker: ChangeTracker, log: TrialLog, say: Callable[[str], None]
+    ) -> None:
+        self._say, self.tracker, self.proxies = say, tracker, application.list_proxies()
+        self._sends = SendFilter(self.proxies, tracker.stores)
         self._suite, self._application, self._observer, self._log = suite, application, observer, log
-        self._waiting: list[OpenTrial] = []  # for their deadline
+        self.late_work: dict[str, LateWork] = defaultdict(LateWork)  # by scenario
+        self._waiting: list[TrackedTrial] = []  # for their deadline
+        self._unfinished: deque[TrackedTrial] = deque(maxlen=MAX_UNFINISHED)
+        self._current: TrackedTrial | None = None
         self._reads: list[tuple[float, float]] = []  # when `see` steps ran during the current trial
         self._readers: set[str] = set()  # the services that `see` steps make send messages
         self._offset = 0.0  # the relay's clock minus ours
         self._restarted_at = 0.0
 
-    async def run(self, plan: Plan, attempt: int = 0, watch: bool = False) -> OpenTrial:
+    async def run(self, plan: Plan, attempt: int = 0, watch: bool = False, look_first: bool = False) -> TrackedTrial:
         """Run a trial until the application is quiet. It counts only once it is passed to `keep`.
 
         A trial without a fault is watched until its rules hold or its deadline has come. With `watch`, it also waits longer for silence
-        after each step, so that its messages are complete.
+        after each step, so that its messages are complete. With `look_first`, the `see` steps also run before the `do` steps.
         """
         await self._recover()
         await self.observe_due()
         if any(fault.startswith("crash") for fault, _ in plan.faults):
             await self._wait_for_false_rules()
-        scenario, session = plan.scenario, await self._observer.prepare(plan.scenario)
-        with report_at(self._suite, scenario.name):
-            values = session.list_values([*scenario.do.values(), *scenario.see.values()])
-        record = TrialRecord(0, scenario.name, plan.name, list(plan.steps), session.trial.unique)
-        record.injections = [Injection(fault, message.point) for fault, message in plan.faults]
-        session.trial.values |= {"ok": 0, "refused": 0, "unsure": 0, "unique": session.trial.unique}
-        session.trial.values |= {"did": dict.fromkeys(scenario.do, False), "answer": dict.fromkeys(scenario.do)}
-        trial = OpenTrial(scenario, session, record, values)
-        await self._wait_for_quiet(QUIET_S, RECOVERY_S)
-        await self._collect(None)
+        trial = await self._prepare(plan, look_first)
+        record = trial.record
         # A short value may have matched by chance when the point was learned, so a second attempt does not insist on it.
-        strict = not attempt or all(len(value) >= DISTINCTIVE_LENGTH for value in values)
+        strict = not attempt or all(len(value) >= DISTINCTIVE_LENGTH for value in trial.values)
         await self._begin(trial, [_describe_trap(fault, message, strict) for fault, message in plan.faults])
         if plan.faults:
             await self._send_with_faults(trial, plan, attempt)
         for step in () if plan.faults else plan.steps:
-            await self._observer.send(trial, step)
-            await self._wait_for_quiet(LEARNING_QUIET_S if watch else 2 * QUIET_S, 5.0)
-        await asyncio.sleep(trial.begun + plan.linger_s - time.monotonic())
-        trial.due = time.monotonic() + self._suite.get_within(scenario)
+            await self._send_alone(trial, step, LEARNING_QUIET_S if watch else 2 * QUIET_S)
+        await self._poll(trial.ledger, lambda: False, plan.linger_s and time.monotonic() + plan.linger_s)
+        trial.due = time.monotonic() + self._suite.get_within(plan.scenario)
         await self._watch(trial, watch or not plan.faults)
+        trial.late |= trial.ledger.arrivals
         await self._collect(trial)
         await self._wait_for_redelivery(trial)
         await self._begin(None, [])
-        if not plan.steps:  # only the `see` steps ran
-            self._readers |= {message.point.sender for message in record.messages}
+        if not plan.steps and not plan.linger_s:  # only the `see` steps ran
+            self._readers |= {message.point.sender for message in record.messages if plan.scenario.see}
             record.messages = []
         return trial
 
+    async def _prepare(self, plan: Plan, look_first: bool) -> TrackedTrial:
+        """Create a trial's data, and wait until that has had all its effects."""
+        scenario, ledger, late = plan.scenario, Ledger(), self.late_work[plan.scenario.name]
+
+        async def note_rows(session: Session, step: str) -> None:
+            ledger.given = step
+            self.tracker.claim(ledger, session.list_values([]))
+            await self.tracker.update(ledger)
+
+        await self.tracker.update(None)
+        session = await self._observer.prepare(scenario, note_rows)
+        with report_at(self._suite, scenario.name):
+            values = session.list_values([*scenario.do.values(), *scenario.see.values()])
+        self.tracker.claim(ledger, values)
+        record = TrialRecord(0, scenario.name, plan.name, list(plan.steps), session.trial.unique)
+        record.injections = [Injection(fault, message.point) for fault, message in plan.faults]
+        session.trial.values |= {"ok": 0, "refused": 0, "unsure": 0, "unique": session.trial.unique}
+        session.trial.values |= {"did": dict.fromkeys(scenario.do, False), "answer": dict.fromkeys(scenario.do)}
+        trial = TrackedTrial(scenario, session, record, values, ledger=ledger)
+        ledger.given = ""  # which step a late row comes from is unknown
+        await asyncio.sleep(late.given_s)
+        await self._poll(ledger, lambda: late.prepared <= Counter(row[1] for row in ledger.prepared), time.monotonic() + late.patience_s)
+        if look_first and (await self._observer.observe(trial)).undecided.keys().isdisjoint(
+            f"{scenario.name}.see.{n}" for n in scenario.see
+        ):
+            trial.before = {name: session.trial.values[name] for name in scenario.see}
+        await self._wait_for_quiet(QUIET_S, RECOVERY_S)
+        await self._collect(None)
+        await self.tracker.update(ledger)
+        ledger.given = None
+        return trial
+
+    async def _send_alone(self, trial: TrackedTrial, step: str, quiet_s: float) -> None:
+        """Send a step without a fault, and wait for what it does after its answer."""
+        ledger, late = trial.ledger, self.late_work[trial.scenario.name]
+        await self._observer.send(trial, step)
+        await self.tracker.update(ledger)
+        ledger.arrivals.clear()
+        if trial.record.requests[-1].outcome != "refused":
+            await self._poll(ledger, lambda: late.tables.get(step, set()) <= ledger.arrivals, time.monotonic() + late.patience_s)
+        await self._wait_for_quiet(quiet_s, 5.0)
+        await self.tracker.update(ledger)
+        trial.late |= ledger.arrivals
+
+    async def _poll(self, ledger: Ledger, is_done: Callable[[], bool], end: float) -> None:
+        while not is_done() and time.monotonic() < end:
+            await asyncio.sleep(QUIET_S)
+            await self.tracker.update(ledger)
+
     async def listen(self) -> None:
-        """Learn the background traffic: all that passes while no request is sent."""
+        """Learn the background work: all messages and changes while no request is sent."""
         await self._application.call("listen")
+        await self.tracker.update(None)
         await asyncio.sleep(IDLE_S)
+        await self.tracker.learn_background(Ledger(given=None))
         await self._begin(None, [])
 
     async def listen_if_noisy(self) -> None:
@@ -93,16 +173,38 @@ class TrialRunner:
         if not await self._wait_for_quiet(NOISE_S, NOISE_TIMEOUT_S):
             await self.listen()
 
-    def keep(self, trial: OpenTrial) -> None:
+    def keep(self, trial: TrackedTrial) -> None:
         """Add a trial to the log, and evaluate its rules again at its deadline."""
         trial.record.number = len(self._log.trials) + 1
         self._log.trials.append(trial.record)
         self._waiting.append(trial)
 
+    def expect_late_messages(self, trial: TrackedTrial) -> None:
+        """Recognize a trial's messages after its deadline too: a restart in another trial may make up for what it lacks."""
+        self._unfinished.append(trial)
+
+    def discard(self, scenario: str) -> None:
+        """Remove the trials of the latest scenario, which has turned out not to work."""
+        self._waiting = [each for each in self._waiting if each.scenario.name != scenario]
+        self._log.trials = [each for each in self._log.trials if each.scenario != scenario]
+        self._current = None
+
+    async def observe(self, trial: TrackedTrial, patient: bool = False) -> Observation:
+        """Evaluate a trial's rules, and list its effects so far."""
+        await self._collect(self._current)
+        await self.tracker.update(self._current.ledger if self._current else None)
+        changes, begun = [*self.tracker.list_changes(trial.ledger), *self._sends.list_sends(trial.record)], time.monotonic()
+        observation, masker = await self._observer.observe(trial, patient), self.tracker.masker
+        self._reads += [(begun, time.monotonic())] if trial.scenario.see and trial.record.steps else []
+        observation.changes = changes if trial.ledger.is_complete else None
+        observation.seen = observation.seen and {name: masker.mask_seen(value, name) for name, value in observation.seen.items()}
+        observation.broken = {rule: masker.mask_text(values) for rule, values in observation.broken.items()}
+        return observation
+
     async def observe_due(self) -> None:
         """Evaluate the rules of the trials whose deadline has come."""
         for trial in [each for each in self._waiting if each.due <= time.monotonic()]:
-            trial.record.deadline = await self._observer.observe(trial, patient=True)
+            trial.record.deadline = trial.latest = await self.observe(trial, patient=True)
             self._waiting.remove(trial)
 
     async def finish(self) -> None:
@@ -129,7 +231,7 @@ class TrialRunner:
                 self._say(f'waiting up to {left_s:.0f} s for "{min(false[0].latest.broken)}" before the next crash')
             await asyncio.sleep(2 * QUIET_S)
             for trial in false:
-                trial.latest = await self._observer.observe(trial)
+                trial.latest = await self.observe(trial)
             await self._restart_exited()
             await self.observe_due()
 
@@ -150,8 +252,10 @@ class TrialRunner:
         for trial in self._waiting:
             trial.record.disturbed = True
 
-    async def _begin(self, trial: OpenTrial | None, traps: list[dict[str, Any]]) -> None:
-        earlier = [value for each in self._waiting for value in each.values if len(value) >= DISTINCTIVE_LENGTH]
+    async def _begin(self, trial: TrackedTrial | None, traps: list[dict[str, Any]]) -> None:
+        self._current = trial
+        values = {value for each in (*self._waiting, *self._unfinished) for value in each.values}
+        earlier = sorted(value for value in values if len(value) >= DISTINCTIVE_LENGTH)
         asked = time.monotonic()
         now = (await self._application.call("begin", values=trial.values if trial else [], earlier=earlier, traps=traps))["now"]
         # The clocks are the same unless Docker runs on another machine.
@@ -204,15 +308,14 @@ class TrialRunner:
         await asyncio.sleep(begun + min(plan.span_s, 3.0) - time.monotonic() if after_answer else 0)
         await self._application.call("quiet", seconds=QUIET_S / 2, timeout=RECOVERY_S, answers=False)
 
-    async def _watch(self, trial: OpenTrial, until_deadline: bool) -> None:
+    async def _watch(self, trial: TrackedTrial, until_deadline: bool) -> None:
         """Evaluate the rules each time the application is quiet, until they hold or the time for watching is over."""
         end = trial.due if until_deadline else min(trial.due, time.monotonic() + RECOVERY_S)
         while True:
             await self._wait_for_quiet(QUIET_S, 2.0)
-            begun = time.monotonic()
-            observation = await self._observer.observe(trial)
-            self._reads += [(begun, time.monotonic())] if trial.record.steps else []
-            trial.record.quiet = trial.record.quiet or observation
+            observation = await self.observe(trial)
+            # A fault-free trial is compared with before its deadline, so it keeps its latest effects.
+            trial.record.quiet = (trial.record.injections and trial.record.quiet) or observation
             trial.latest = observation
             if not (observation.broken or observation.undecided) or time.monotonic() >= end:
                 return
@@ -233,19 +336,17 @@ class TrialRunner:
                 await self._wait_for_quiet(QUIET_S, RECOVERY_S)
                 await self._collect(trial)
 
-    async def follow(self, trial: OpenTrial, rule: str) -> None:
-        """Go on recording a trial's messages until this rule is broken and nothing has happened for a while, or until its deadline."""
-        begun = trial.begun
+    async def follow(self, trial: TrackedTrial, is_done: Callable[[], bool], limit_s: float = math.inf) -> None:
+        """Go on watching the latest trial, which has been kept, with no other one beside it: until `is_done`, the limit or its deadline."""
+        begun, end = trial.begun, time.monotonic() + limit_s
         await self._begin(trial, [])
         trial.begun = begun
-        while time.monotonic() < trial.due:
-            await asyncio.sleep(RECOVERY_S)
-            quiet = await self._wait_for_quiet(RECOVERY_S, 0.05)
-            read = time.monotonic()
-            trial.latest = await self._observer.observe(trial)
-            self._reads.append((read, time.monotonic()))
-            if quiet and (not rule or rule in trial.latest.broken):
-                break
+        while trial.record.deadline is None and not is_done() and time.monotonic() < end:
+            await asyncio.sleep(min(2 * QUIET_S + (time.monotonic() - begun) / 20, trial.due - time.monotonic()))
+            await self._wait_for_quiet(QUIET_S, RECOVERY_S)
+            await self._restart_exited()
+            trial.latest = await self.observe(trial)
+            await self.observe_due()
         await self._collect(trial)
         await self._begin(None, [])
 
@@ -256,18 +357,14 @@ class TrialRunner:
         """Give each logged message to its trial: the one whose values it carries, or else the current one."""
         for entry in (await self._application.call("messages"))["messages"]:
             at, values = entry["at"] - self._offset, set(entry["values"])
-            owners = (each for each in (*filter(None, [current]), *self._waiting) if values & set(each.values))
+            owners = (each for each in (*filter(None, [current]), *self._waiting, *self._unfinished) if values & set(each.values))
             trial = next(owners, current)
             is_read = entry["sender"] in self._readers and (current is None or any(start <= at <= end for start, end in self._reads))
+            # Between trials, the `ready` request may list their rows.
+            is_read |= current is None and entry["on"] == "answer" and entry["meanings"] == ["read"] and "effect" not in entry["traits"]
             if trial is None or (is_read and "fault" not in entry):
                 continue
-            key = (entry["sender"], entry["receiver"], entry["name"], entry["on"])
-            earlier = Counter((each.point.sender, each.point.receiver, each.point.name, each.point.on) for each in trial.record.messages)
-            traits = [*entry["traits"], *["by_value"] * bool(values), *["background"] * entry["background"]]
-            answered_s = entry["answered"] and round(entry["answered"] - self._offset - trial.begun, 4)
-            message = Message(Point(*key, earlier[key] + 1), round(at - trial.begun, 4), answered_s, entry["answer"], traits)
-            message.fault, message.meanings = entry.get("fault", ""), entry["meanings"]
-            trial.record.messages.append(message)
+            self._sends.note(append_message(trial.record.messages, entry, self._offset + trial.begun, self.tracker.stores))
 
 
 def _describe_trap(fault: str, message: Message, strict: bool) -> dict[str, Any]:

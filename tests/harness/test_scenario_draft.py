@@ -92,8 +92,7 @@ def test_openapi_3_gives_a_scenario_for_each_resource(tmp_path):
         ("account", 'POST /v2/accounts {"user_id": {user.id}, "branch_id": 10}'),
     ]
     assert account.do["second"] == 'POST /v2/accounts/{account.data.uuid}/payments {"amount": 5} | Idempotency-Key: {unique}b'
-    assert account.see == {"payments": "GET /v2/accounts/{account.data.uuid}/payments"}
-    assert list(account.rule.values()) == ["serial", "all_or_nothing"]
+    assert not account.see and not account.rule and "# see.payments = 'GET /v2/accounts/{account.data.uuid}/payments'" in drafted.text
     assert "give valid values for branch_id in POST /v2/accounts" in drafted.todo
     assert drafted.text.endswith("# No scenario was drafted for:\n#   POST /v2/reset\n") and "bank.example.com" not in drafted.text
 
@@ -135,6 +134,34 @@ def test_commented_lines_load_when_uncommented(document, login, tmp_path, monkey
 def test_values_fit_their_schema(schema, value, tmp_path):
     step = load(draft(wallets(fields(value=schema))).text, tmp_path).scenarios[0].do["first"]
     assert json.loads(fill_json(parse_step(step).body, lambda name: "U")) == {"value": value}
+
+
+def test_names_are_fresh_in_each_trial_and_find_objects_that_have_no_id_in_their_path(tmp_path):
+    text, name = {"type": "string"}, {"type": "string", "examples": ["my-name"], "pattern": "^[^/%&><]+$"}
+    repo = fields(id={}, name=text, owner=fields(id={}, login=text))
+    paths = {  # shaped like Gitea's
+        "/orgs": {"post": operation({**fields(name=name), "example": {"name": "mine", "size": 3}}, fields(id={}, name=text))},
+        "/orgs/{org}": {"patch": operation({"properties": {"name": name, "description": text}})},
+        "/user/repos": {"post": operation(fields(name=name), repo)},
+        "/repos/{owner}/{repo}/issues": {"post": operation(fields(title=text), fields(id={}, number={}))},
+        "/repos/{owner}/{repo}/issues/{index}/search": {"post": {}},
+        "/repos/{owner}/{repo}/issues/{index}/blocks": {"post": operation(fields(other=text))},
+        "/repos/{owner}/{repo}/issues/{index}/comments": {"post": operation(fields(body=text))},
+    }
+    org, issue, _ = load(draft({"openapi": "3.0.3", "paths": paths}).text, tmp_path).scenarios
+    assert org.given == {"org": 'POST /orgs {"name": "{unique}", "size": 3}'}
+    assert org.do["first"] == 'PATCH /orgs/{org.name} {"description": "{unique}a"}'
+    assert issue.given["repo"] == 'POST /user/repos {"name": "{unique}"}'
+    assert issue.do["first"] == 'POST /repos/{repo.owner.login}/{repo.name}/issues/{issue.number}/comments {"body": "{unique}a"}'
+
+
+def test_a_doubtful_scenario_is_a_comment_if_enough_others_are_not(tmp_path):
+    paths = {}
+    for noun, field in zip("abcdef", ["branch", *["title"] * 5], strict=True):
+        paths[f"/{noun}"] = {"post": operation(fields(**{field: {"type": "string"}}), fields(id={}))}
+        paths[f"/{noun}/{{id}}"] = {"delete": {}}
+    text = draft({"openapi": "3.0.3", "paths": paths}).text
+    assert [each.name for each in load(text, tmp_path).scenarios] == list("bcdef") and "\n# [a]\n# given.a = " in text
 
 
 def test_text_of_the_document_stays_text(tmp_path):

@@ -28,6 +28,9 @@ MISTAKES = [  # text to replace, its replacement, the message, the hint
     ("see.orders", "se.orders", "checkout.se is not a known key", "the closest name is see"),
     ("rule.", "rules.", "checkout.rules is not a known key", "the closest name is rule"),
     ("within = 10", 'within = "10"', "within must be a number", "within = 10"),
+    ("within = 10", 'ignore = "log"', "ignore must be a list of strings", 'ignore = ["..."]'),
+    ("see.orders", "ignore = [1]\nsee.orders", "checkout.ignore has 1, which names no table", "table.column"),
+    ("see.orders", 'accept.x = " "\nsee.orders', 'checkout.accept."x" gives no reason', "why it is acceptable"),
     ("within = 10", "within = nan", "within is nan", "above 0"),
     ("within = 10", 'allow = ["https://x.test/a"]', "allow has 'https://x.test/a', which is not a host", "without a port"),
     ("len(orders)", "len(order)", 'checkout.rule."no more orders than stock" uses the unknown name order', "the closest name is orders"),
@@ -43,7 +46,12 @@ MISTAKES = [  # text to replace, its replacement, the message, the hint
     ("GET /products/{product.id}", "GET /products/{env.SB_UNSET}", "needs the environment variable SB_UNSET", "export SB_UNSET"),
     ("GET /products/", "FETCH /products/", "checkout.see.orders is not a request", "POST /orders"),
     ('{"customer": "ann"}', '{"customer": ann}', "checkout.do.ann has a body that is not JSON", "Content-Type"),
-    ("'PUT /products/{product.id}/price {\"price\": 20}'", "'SQL db: DELETE FROM orders'", "is a query, which only `see` can be", "Python"),
+    (
+        "'PUT /products/{product.id}/price {\"price\": 20}'",
+        "'SQL db: DELETE FROM orders'",
+        "is a query, which only `given` and `see` can be",
+        "Python",
+    ),
     ("see.orders", "see.ok", "checkout.see.ok has a name that is taken", "another name"),
     ('service = "nginx:80"', "", "ready names no service", 'service = "api:8000"'),
     ("nginx:80", "nginx:99999", "service names the service as 'nginx:99999'", "api:8000"),
@@ -97,16 +105,25 @@ def test_options_that_do_not_fit_are_refused(file, capsys, options, message):
     assert message in capsys.readouterr().err
 
 
-def test_an_empty_scenario_is_refused(file):
-    file.write_text('service = "api:80"\n[a]\ndo.x = "POST /x"\n')
-    with pytest.raises(UsageError, match="a has neither `see` nor `rule`"):
+def test_a_scenario_needs_only_do(file):
+    file.write_text('service = "api:80"\nignore = ["log_*"]\n[a]\ndo.x = "POST /x"\nignore = ["t.c"]\naccept."lost mail" = "rare"\n')
+    suite = load_suite(file)
+    assert (suite.ignore, suite.scenarios[0].ignore, suite.scenarios[0].accept) == (["log_*"], ["t.c"], {"lost mail": "rare"})
+    file.write_text('service = "api:80"\n[a]\nsee.x = "GET /x"\n')
+    with pytest.raises(UsageError, match="a has 0 `do` steps"):
         load_suite(file)
+
+
+def test_a_scenario_may_still_be_called_ignore(file):
+    file.write_text(GOOD.replace("[checkout]", "[ignore]"))
+    suite = load_suite(file)
+    assert [each.name for each in suite.scenarios] == ["ignore"] and not suite.ignore
 
 
 def test_a_request_has_a_service_a_body_and_headers():
     step = parse_step('put https://api:8443/a/{x.id}?q=1 {"t": "a | B: c"} | If-Match: "{x.tag}" | x-key: 1')
-    assert step == ("PUT", Service("api", 8443, True), "/a/{x.id}?q=1", '{"t": "a | B: c"}', {"If-Match": '"{x.tag}"', "X-Key": "1"})
-    assert parse_step("GET /a | Accept: text/plain") == ("GET", None, "/a", "", {"Accept": "text/plain"})
+    assert step == ("PUT", Service("api", 8443, True), "/a/{x.id}?q=1", '{"t": "a | B: c"}', {"If-Match": '"{x.tag}"', "X-Key": "1"}, "")
+    assert parse_step("GET /a | Accept: text/plain") == ("GET", None, "/a", "", {"Accept": "text/plain"}, "")
     assert parse_step("SQL db/shop: SELECT a || b") == ("SQL", "db", "shop", "SELECT a || b")
 
 

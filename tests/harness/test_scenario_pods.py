@@ -36,9 +36,9 @@ def build_command(namespace, folder, option="", image=AGENT):
     return [sys.executable, "-P", "-m", "splitbrain", "run", str(folder / "pay.toml"), *where, "--store", str(folder / "store")]
 
 
-def run_scenario(namespace, folder, option=""):
+def run_scenario(namespace, folder, option="", *flags):
     """Return the exit code, the results and the trials."""
-    done = subprocess.run([*build_command(namespace, folder, option), "--json"], capture_output=True, text=True, timeout=560)
+    done = subprocess.run([*build_command(namespace, folder, option), "--json", *flags], capture_output=True, text=True, timeout=560)
     assert done.returncode in (0, 1, 2), done.stdout + done.stderr
     return done.returncode, json.loads(done.stdout), json.loads(next(folder.glob("store/2*/trials.json")).read_text())
 
@@ -55,7 +55,7 @@ def wait_until_no_agent_is_left(lab, namespace):
 def test_a_retry_is_found_behind_a_masquerading_service_on_another_node(kubernetes_lab, till, tmp_path):
     before = kubernetes_lab.describe_namespace(till)
     with kubernetes_lab.masquerading():
-        code, results, trials = run_scenario(till, tmp_path)
+        code, results, trials = run_scenario(till, tmp_path, "", "--exhaustive")  # only a second crash replaces the pod
     assert code == 1 and list_findings(results) == {("a payment is booked once", "retry-without-key")}
     witness, facts = results["anomalies"][0]["witness"], results["checkers"]["scenarios"]["facts"]
     assert "till -> ledger: POST /book/*" in witness["cause"] and f"--context {CONTEXT} --namespace {till} --trial" in witness["replay"]
@@ -66,9 +66,17 @@ def test_a_retry_is_found_behind_a_masquerading_service_on_another_node(kubernet
 
 
 @pytest.mark.long
+def test_the_reduced_faults_find_the_retry_too(kubernetes_lab, till, tmp_path):
+    code, results, _ = run_scenario(till, tmp_path)
+    assert code == 1 and list_findings(results) == {("a payment is booked once", "retry-without-key")}
+    faults = results["checkers"]["scenarios"]["facts"]["faults"]
+    assert faults["crash-after"] == 1 and "crash-before" not in faults  # a crash before the first effect is equivalent to no request
+
+
+@pytest.mark.long
 def test_a_pod_that_calls_the_outside_is_blocked_and_never_replaced(kubernetes_lab, till, tmp_path):
     before = {pod["metadata"]["uid"] for pod in list_pods(kubernetes_lab, till)}
-    code, results, _ = run_scenario(till, tmp_path, "outside")
+    code, results, _ = run_scenario(till, tmp_path, "outside", "--exhaustive")
     facts = results["checkers"]["scenarios"]["facts"]
     assert code == 0 and facts["blocked"] == [["till", API_SERVICE, 443]]
     assert facts["faults"]["crash-before"] == facts["faults"]["crash-after"] == 1

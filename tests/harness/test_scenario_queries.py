@@ -19,6 +19,7 @@ def build_container(system, password=servers.PASSWORD):
     argv, env = {
         "postgres": (("postgres",), {"POSTGRES_PASSWORD": password}),
         "mariadb": (("mariadbd",), {"MARIADB_USER": "app", "MARIADB_PASSWORD": password, "MARIADB_DATABASE": "shop"}),
+        "mysql": (("mysqld",), {"MYSQL_ROOT_PASSWORD": password}),
         "redis": (("redis-server", "--requirepass", password), {}),
         "nginx": (("nginx",), {}),
     }[system]
@@ -27,7 +28,7 @@ def build_container(system, password=servers.PASSWORD):
 
 def query(step, system, port, **login):
     def locate(inside):
-        assert inside == {"postgres": 5432, "mariadb": 3306, "redis": 6379}[system]
+        assert inside == {"postgres": 5432, "mariadb": 3306, "mysql": 3306, "redis": 6379}[system]
         return "127.0.0.1", port
 
     return queries.run_query(parse_step(step), VALUES.__getitem__, build_container(system, **login), locate)
@@ -71,7 +72,8 @@ def test_only_queries_are_sent(sql):
 
 
 @pytest.mark.parametrize(
-    ("system", "step"), [("postgres", "SQL db: SELECT 1"), ("mariadb", "SQL db: SELECT 1"), ("redis", "REDIS db: GET a")]
+    ("system", "step"),
+    [("postgres", "SQL db: SELECT 1"), ("mariadb", "SQL db: SELECT 1"), ("mysql", "SQL db: SELECT 1"), ("redis", "REDIS db: GET a")],
 )
 def test_an_unavailable_server(system, step):
     with socket.socket() as reserved:  # bound, but not listening

@@ -77,7 +77,7 @@ def test_valid_verdict_counts_faults_and_lists_what_was_not_reached():
     parts = summarize(make_valid_log())
     assert parts["VALID"] == "run: all 3 rules held under 3 faults at 2 of 3 points"
     assert parts["faults"].startswith("3 of 4 injected and verified, at 2 of 3 points")
-    assert parts["faults"].endswith(": lost-answer ×1, crash-after ×2; 1 of 4 pairs of faults (a longer --time-limit tries more)")
+    assert parts["faults"].endswith(": lost-answer ×1, crash-after ×2; 1 of 4 pairs of faults (a run with a long --time-limit tries more)")
     assert parts["not reached"] == "checkout: api -> redis: LPUSH jobs (lost-request): it did not occur"
 
 

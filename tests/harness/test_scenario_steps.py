@@ -2,7 +2,7 @@
 
 import json
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 
 import pytest
 
@@ -12,6 +12,7 @@ from splitbrain.harness.scenarios import observer as observer_module
 from splitbrain.harness.scenarios.observer import Observer, OpenTrial
 from splitbrain.harness.scenarios.scenario import Scenario, Suite
 from splitbrain.harness.store.trials import TrialRecord
+from tests.harness.loopback_application import Server
 
 
 class Shop(BaseHTTPRequestHandler):
@@ -38,22 +39,6 @@ class Shop(BaseHTTPRequestHandler):
     do_POST = do_GET
 
     def log_message(self, *arguments):
-        pass
-
-
-class Server(ThreadingHTTPServer):
-    """Also stands in for the application: every service is this server, except `down`."""
-
-    def locate(self, service, port):
-        return "127.0.0.1", 1 if service == "down" else self.server_port
-
-    def describe_ports(self, service):
-        return "8000"
-
-    def describe_logs(self, service):
-        return f"docker compose logs {service}"
-
-    def handle_error(self, request, client_address):  # the client leaves in the middle of the huge answer
         pass
 
 
@@ -88,7 +73,7 @@ async def start_trial(server, top=None, **steps):
         ({"given": {"p": "POST /p"}, "do": {"x": "POST /{p.uuid}"}}, "buy.do.x needs p.uuid, but p has no such field", "its fields: id"),
         (
             {"given": {"p": "POST /html"}, "do": {"x": "POST /{p.id}"}},
-            'buy.do.x needs p.id, but p is "<html>Welcome</html>", not',
+            "buy.do.x needs p.id, but p got 200 OK with a page, which has none",
             "by hand",
         ),
         ({"given": {"p": "POST /huge"}}, "buy.given.p got an answer of more than 10 MB", "by its id"),

@@ -181,3 +181,27 @@ def test_a_repeated_enqueue_is_blamed_for_the_work_that_follows_from_it():
     trace = parse_trace(ORDER[0], "api redis LPUSH ! lost-answer", *ORDER[1:], *ORDER[2:])
     pattern = recognize_pattern(make_trial({"a": "ok"}, 0, "lost-answer", messages=trace), parse_trace(*ORDER))
     assert pattern == ("retry-without-key", "api sent LPUSH to redis again")
+
+
+def test_a_trial_whose_repeat_was_clean_is_not_the_cause():
+    def make_lost(fault, **fields):
+        return make_trial({"a": "ok"}, 0, fault, broken=True, final=Observation(50, {}, {RULE: "now.balance = 0"}), **fields)
+
+    clean = make_trial({"a": "ok"}, 1, "lost-request", repeats=7)
+    [anomaly] = check(make_lost("lost-request"), make_lost("crash-after"), clean).anomalies
+    assert anomaly.witness["replay"].endswith("wallet.crash-after") and anomaly.witness["also"] == []
+    [anomaly] = check(make_lost("lost-request"), clean, only="wallet").anomalies
+    assert anomaly.witness["cleared"] and anomaly.witness["replay"].endswith("--trial wallet")
+
+
+def test_a_periodic_job_that_is_missing_from_a_trial_is_not_blamed():
+    log = make_log(make_trial({"a": "ok"}, 0, "crash-after", broken=True, messages=parse_trace("api db COMMIT ! crash-after")))
+    log.trials[2].messages = parse_trace("api db COMMIT !", "api db HEARTBEAT !", "api db EVENTS !")
+    log.scenarios[0].points = {"a": [Point("api", "db", "COMMIT"), Point("api", "db", "EVENTS")]}
+    assert check_trials(log, "run").anomalies[0].witness["cause"].endswith("EVENTS never reached db")
+
+
+def test_an_interrupted_run_reports_what_it_had_found():
+    results = check(make_trial({"a": "ok"}, 0, "lost-answer", broken=True, disturbed=True), cut_short="it was interrupted")
+    [warning] = results.checkers["scenarios"]["facts"]["warnings"]
+    assert results.valid == "unknown" and RULE in results.warnings[0] and warning["witness"]["replay"].endswith("wallet.lost-answer")

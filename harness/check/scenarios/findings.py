@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from splitbrain.harness.check.scenarios.outcomes import Outcomes
-from splitbrain.harness.check.scenarios.patterns import Pattern, recognize_pattern
-from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL, ScenarioRecord, TrialLog, TrialRecord
+from splitbrain.harness.check.scenarios.effects import DOUBLE, HALF_DONE, PENDING, RACE, REFUSED, VIOLATIONS
+from splitbrain.harness.check.scenarios.judge import Broken, Judge, select_check
+from splitbrain.harness.check.scenarios.patterns import Pattern
+from splitbrain.harness.store.trials import SERIAL, ScenarioRecord, TrialLog, TrialRecord
 
-CHECK_WORDS = {
-    SERIAL: "concurrent requests end as some serial order of them does",
-    ALL_OR_NOTHING: "a request that is hit by a fault ends as if it ran once or not at all",
-}
 NO_FAULT = "no-fault"  # in the place of a pattern
 
 
@@ -20,9 +18,12 @@ NO_FAULT = "no-fault"  # in the place of a pattern
 class Finding:
     """The trials that broke one rule in one way.
 
-    check       the built-in check that the rule is, or ""
-    is_warning  it is a built-in check that the scenario did not ask for
-    values      number of a trial -> the values that broke the rule in it
+    rule        its words, or the name of a difference in the effects
+    check       the built-in check that the rule is, or the kind of that difference, or ""
+    is_warning  it does not decide the verdict
+    reason      why the scenario accepts it, if it does
+    broken      number of a trial -> what was wrong in it
+    lasting     the numbers of the trials that were still wrong when all were over
     patterns    number of a trial -> what its messages show
     clean_repeats  the repeats of its trials in which the rule held
     """
@@ -32,95 +33,128 @@ class Finding:
     pattern: str
     check: str = ""
     is_warning: bool = False
+    reason: str = ""
     trials: list[TrialRecord] = field(default_factory=list)
-    values: dict[int, str] = field(default_factory=dict)
+    broken: dict[int, Broken] = field(default_factory=dict)
+    lasting: set[int] = field(default_factory=set)
     patterns: dict[int, Pattern] = field(default_factory=dict)
     clean_repeats: list[TrialRecord] = field(default_factory=list)
 
     @property
     def example(self) -> TrialRecord:
         """The trial to show: a repeat if there is one, since its cause is confirmed and its messages are complete."""
+        cleared = {each.repeats for each in self.clean_repeats}
         return min(
             self.trials,
             key=lambda each: (
-                not self.patterns[each.number].name,
                 each.repeats is None,
+                each.number in cleared,
+                not self.patterns[each.number].name,
                 len(each.injections),
-                not self._lasts(each),
+                each.number not in self.lasting,
+                each.disturbed,
                 each.number,
             ),
         )
 
     @property
-    def is_confirmed(self) -> bool:
-        """True if it occurred again when one of its trials was repeated."""
-        return any(each.repeats is not None for each in self.trials)
+    def is_of_effects(self) -> bool:
+        """True if it comes from comparing effects, and not from a rule or the checks that a rule can name."""
+        return any(each.difference for each in self.broken.values())
 
     @property
-    def is_lasting(self) -> bool:
-        """True if the rule was still broken when all trials were over."""
-        return any(map(self._lasts, self.trials))
+    def is_confirmed(self) -> bool:
+        """True if it occurred again when one of its trials was repeated: in every repeat of that trial, or in as many as it needs."""
+        if not self.is_of_effects:
+            return any(each.repeats is not None for each in self.trials)
+        failed = Counter(each.repeats for each in self.trials if each.repeats is not None and each.repeats in self.broken)
+        cleared = {each.repeats for each in self.clean_repeats}
+        return any(number not in cleared or count >= self.broken[number].repeats for number, count in failed.items())
+
+    @property
+    def is_intermittent(self) -> bool:
+        """True if it occurred in a repeat, but in too few to rule out chance."""
+        return not self.is_confirmed and any(each.repeats in self.broken for each in self.trials)
+
+    @property
+    def is_cleared(self) -> bool:
+        """True if its example was repeated, and nothing went wrong then."""
+        return any(each.repeats == self.example.number for each in self.clean_repeats)
 
     @property
     def stands(self) -> bool:
-        """True unless other trials' faults may just have delayed the application past the deadline."""
+        """True unless other trials' faults may just have delayed the application past the deadline. Effects also need a repeat."""
+        if self.is_of_effects:
+            return self.is_confirmed
         undisturbed = [each for each in self.trials if not each.disturbed]
-        return self.is_lasting or any(each.repeats is not None or not self.clean_repeats for each in undisturbed)
-
-    def _lasts(self, trial: TrialRecord) -> bool:
-        if trial.final is None or trial.deadline is None:
-            return False
-        return trial.final.seen == trial.deadline.seen if self.check else self.rule in trial.final.broken
+        return bool(self.lasting) or any(each.repeats is not None or not self.clean_repeats for each in undisturbed)
 
 
 def group_findings(log: TrialLog) -> list[Finding]:
-    """Return the findings: broken rules first, in the order of their first trials."""
-    findings: dict[tuple[str, str, str], Finding] = {}
-    for scenario in log.scenarios:
-        trials = [each for each in log.trials if each.scenario == scenario.name]
-        outcomes = Outcomes(trials)
-        references = {each.steps[0]: each.messages for each in trials if len(each.steps) == 1 and not each.injections}
-        broken = {trial.number: list(_list_broken(scenario, trial, outcomes)) for trial in trials}
-        for trial in trials:
-            for rule, check, values in broken[trial.number]:
-                # A repeat's messages are complete, so its pattern also holds for the trial that it repeats.
-                repeats = (
-                    each for each in trials if each.repeats == trial.number and any(rule == other for other, *_ in broken[each.number])
-                )
-                pattern = recognize_pattern(next(repeats, trial), references.get(trial.steps[0], []))
-                name = pattern.name if trial.injections else NO_FAULT
-                finding = findings.setdefault((scenario.name, rule, name), Finding(scenario, rule, name, check, rule not in scenario.rules))
-                finding.trials.append(trial)
-                finding.values[trial.number], finding.patterns[trial.number] = values, pattern
-                held = (each for each in trials if each.repeats == trial.number and each.deadline and not each.deadline.undecided)
-                finding.clean_repeats += [each for each in held if all(rule != other for other, *_ in broken[each.number])]
-    return sorted(_merge_races(list(findings.values())), key=lambda each: (each.is_warning, not each.pattern, each.trials[0].number))
+    """Return the findings: those that decide first, in the order of their first trials."""
+    findings = [each for scenario in log.scenarios for each in _merge_same(_group_trials(Judge(log, scenario), bool(log.cut_short)))]
+    return sorted(findings, key=lambda each: (each.is_warning, not each.pattern, each.trials[0].number))
 
 
-def _merge_races(findings: list[Finding]) -> Iterator[Finding]:
-    """Yield the findings, with races that show no pattern added to a race that breaks the same rule: it was only held elsewhere."""
+def _group_trials(judge: Judge, is_cut_short: bool) -> list[Finding]:
+    findings: list[Finding] = []
+    found = {trial.number: judge.list_broken(trial, trial.deadline) for trial in judge.trials}
+    for trial in (each for each in judge.trials if is_cut_short and not each.deadline and each.repeats is None and each.injections):
+        # What is too much before the deadline is worth a warning. What is missing may still have come.
+        found[trial.number] = [each for each in judge.list_broken(trial, trial.quiet) if each.check in (RACE, DOUBLE, REFUSED)]
+    placed: dict[int, list[Finding]] = {}  # number of a trial -> its findings
+    for trial in judge.trials:
+        repeats = [each for each in judge.trials if each.repeats == trial.number] if found[trial.number] else []
+        for broken in found[trial.number]:
+            # A repeat's messages are complete, so its pattern also holds for the trial that it repeats.
+            failed = [each for each in repeats if any(map(broken.overlaps, found[each.number]))]
+            pattern = judge.recognize(next(iter(failed), trial))
+            name = pattern.name * broken.depends_on_pattern if trial.injections else NO_FAULT
+            of_original = (
+                each
+                for each in placed.get(trial.repeats or 0, ())
+                if broken.difference and broken.overlaps(each.broken[trial.repeats or 0])
+            )
+            same = (each for each in findings if each.pattern == name and each.broken[each.trials[0].number].covers(broken))
+            if (finding := next(of_original, None) or next(same, None)) is None:
+                findings.append(finding := _start_finding(judge.scenario, broken, name))
+            placed.setdefault(trial.number, []).append(finding)
+            finding.trials.append(trial)
+            finding.broken[trial.number], finding.patterns[trial.number] = broken, pattern
+            finding.lasting |= {trial.number} if any(map(broken.overlaps, judge.list_broken(trial, trial.final))) else set()
+            finding.clean_repeats += [each for each in repeats if each not in failed and each.deadline and not each.deadline.undecided]
+    return findings
+
+
+def _start_finding(scenario: ScenarioRecord, broken: Broken, pattern: str) -> Finding:
+    decides = broken.rule in scenario.rules or (not scenario.rules and broken.check in (*VIOLATIONS, PENDING))
+    reason = scenario.accept.get(broken.rule, "")
+    # A finding that shows in fewer tables than an accepted one is the same bug, met at another point.
+    for name in scenario.accept if broken.difference and not reason else ():
+        kind, _, tables = name.partition(": ")
+        if broken.difference and kind == broken.check and set(broken.difference.tables) <= set(tables.split(", ")):
+            reason = scenario.accept[name]
+    return Finding(scenario, broken.rule, pattern, broken.check, not decides or bool(reason), reason)
+
+
+def _merge_same(findings: list[Finding]) -> Iterator[Finding]:
+    """Yield the findings, with races that show no pattern added to a race that breaks the same rule: it was only held elsewhere.
+
+    What is left half done in the same tables is one warning, whatever the pattern.
+    """
     races = [each for each in findings if all(select_check(trial) == SERIAL for trial in each.trials)]
     for finding in findings:
-        named = (each for each in races if each.pattern and each.scenario is finding.scenario and each.rule == finding.rule)
-        if not finding.pattern and finding in races and (other := next(named, None)):
+        named = (
+            each for each in races if each.pattern and each.broken[each.trials[0].number].covers(finding.broken[finding.trials[0].number])
+        )
+        other = next(named, None) if not finding.pattern and finding in races else None
+        if finding.check == HALF_DONE:
+            other = min((each for each in findings if each.rule == finding.rule), key=lambda each: not each.pattern)
+        if other and other is not finding:
             other.trials += finding.trials
-            other.values |= finding.values
+            other.broken |= finding.broken
+            other.lasting |= finding.lasting
             other.patterns |= finding.patterns
+            other.clean_repeats += finding.clean_repeats if finding.check == HALF_DONE else []
         else:
             yield finding
-
-
-def select_check(trial: TrialRecord) -> str:
-    """Return the built-in check that applies to a trial, or "" if it had no fault."""
-    return "" if not trial.injections else SERIAL if trial.injections[0].fault == "race" else ALL_OR_NOTHING
-
-
-def _list_broken(scenario: ScenarioRecord, trial: TrialRecord, outcomes: Outcomes) -> Iterator[tuple[str, str, str]]:
-    """Yield (rule, built-in check or "", values) for what was broken at the trial's deadline."""
-    if trial.deadline is None or not trial.steps:
-        return
-    yield from ((rule, "", values) for rule, values in trial.deadline.broken.items())
-    if (check := select_check(trial)) and outcomes.can_compare(trial) and (difference := outcomes.find_difference(trial)):
-        asked = [words for words, rule in scenario.rules.items() if rule == check]
-        # A warning would only repeat what a broken rule says.
-        yield from ((words, check, difference) for words in asked or ([] if trial.deadline.broken else [CHECK_WORDS[check]]))

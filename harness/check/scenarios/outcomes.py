@@ -31,7 +31,7 @@ class Outcomes:
     """The fault-free outcomes of one scenario. `obstacle` says why they cannot be compared with, and is "" if they can."""
 
     def __init__(self, trials: Sequence[TrialRecord]) -> None:
-        plain = [each for each in trials if not each.injections and each.deadline is not None]
+        plain = [each for each in trials if not each.injections and (each.deadline or each.quiet)]
         self._references = [each for each in plain if _get_seen(each)]
         self._volatile: set[Path] = set()
         self.obstacle = "" if plain and len(self._references) == len(plain) else "its `see` steps are missing, failed or returned too much"
@@ -41,7 +41,7 @@ class Outcomes:
                 if {path: len(values) for path, values in first.items()} != {path: len(values) for path, values in second.items()}:
                     self.obstacle = "two fault-free trials of the same steps gave answers of different shapes"
                 self._volatile |= {path for path in first if first[path] != second.get(path)}
-        if not self.obstacle and len({json.dumps(self._mask(_get_seen(each))) for each in self._references}) == 1:
+        if not self.obstacle and not self.shows_effect():
             self.obstacle = "its `see` steps show no effect of its `do` steps, once generated values are masked"
 
     def can_compare(self, trial: TrialRecord) -> bool:
@@ -49,13 +49,13 @@ class Outcomes:
         orders = {tuple(each.steps) for each in self._references if set(each.steps) == set(trial.steps)}
         return not self.obstacle and bool(_get_seen(trial)) and len(orders) == math.factorial(len(trial.steps))
 
+    def shows_effect(self) -> bool:
+        """Return True if the `see` steps return something else after some `do` step than before."""
+        return len({json.dumps(self._mask(_get_seen(each))) for each in self._references}) > 1
+
     def find_difference(self, trial: TrialRecord) -> str:
         """Return "" if a fault-free trial explains this one, or else how it ended and how it could have."""
-        succeeded, unsure = _list_steps(trial, "ok"), _list_steps(trial, "unsure")
-        candidates = [
-            each for each in self._references if set(each.steps) <= set(trial.steps) and succeeded <= _list_steps(each, "ok", "unsure")
-            and _list_steps(each, "ok") <= succeeded | unsure
-        ]  # fmt: skip
+        succeeded, candidates = _list_steps(trial, "ok"), self._list_candidates(trial)
         ended = self._mask(_get_seen(trial))
         differences = [[*_list_differences(ended, self._mask(_get_seen(each)), "")] for each in candidates]
         if not differences:
@@ -64,6 +64,21 @@ class Outcomes:
         nearest = min(zip(differences, candidates, strict=True), key=lambda each: (len(each[0]), -len(each[1].steps)))
         reference = f"after {', then '.join(nearest[1].steps)}" if nearest[1].steps else "before any request"
         return "; ".join(f"{path} is {got}, but {wanted} {reference} without a fault" for path, got, wanted in nearest[0][:2])
+
+    def is_known(self, trial: TrialRecord) -> bool:
+        """Return True if some fault-free trial ended with the same values, whatever its answers were."""
+        return any(self._mask(_get_seen(each)) == self._mask(_get_seen(trial)) for each in self._references)
+
+    def has_candidates(self, trial: TrialRecord) -> bool:
+        """Return True if the same steps succeeded in some fault-free trial."""
+        return bool(self._list_candidates(trial))
+
+    def _list_candidates(self, trial: TrialRecord) -> list[TrialRecord]:
+        succeeded, unsure = _list_steps(trial, "ok"), _list_steps(trial, "unsure")
+        return [
+            each for each in self._references if set(each.steps) <= set(trial.steps) and succeeded <= _list_steps(each, "ok", "unsure")
+            and _list_steps(each, "ok") <= succeeded | unsure
+        ]  # fmt: skip
 
     def _mask(self, value: Any, path: Path = ()) -> Any:
         if isinstance(value, dict):
@@ -79,7 +94,8 @@ class Outcomes:
 
 
 def _get_seen(trial: TrialRecord) -> dict[str, Any]:
-    return (trial.deadline and trial.deadline.seen) or {}
+    observation = trial.deadline or trial.quiet  # while the run goes on, a fault-free trial may not have reached its deadline
+    return (observation and observation.seen) or {}
 
 
 def _list_steps(trial: TrialRecord, *outcomes: str) -> set[str]:

@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from splitbrain.harness.check.scenarios.roles import is_side_table
 from splitbrain.harness.store.trials import Message, Point, TrialRecord
 
 WORK = ("write", "commit")  # as opposed to a queue's bookkeeping
@@ -52,6 +53,9 @@ def recognize_pattern(trial: TrialRecord, reference: Sequence[Message]) -> Patte
     sender = hit.point.sender
     sent = [point for point in expected if point.sender == sender]
     missing = [point for point in sent if point.on == "request" and not done[point]]
+    if stored := _find_refused_write(trial):
+        is_dual = any(point.receiver != stored.receiver for point in missing)
+        return Pattern("dual-write" * is_dual, f"{stored.name} had taken effect on {stored.receiver}, but the request was refused")
     if not missing:
         return Pattern()
     taken = [point for point in sent if point.on == "answer" and done[point]]
@@ -67,6 +71,13 @@ def recognize_pattern(trial: TrialRecord, reference: Sequence[Message]) -> Patte
         took_effect = "it took effect" if first == _unnumber(hit.point) else f"{first.name} had taken effect on {first.receiver}"
         return Pattern("dual-write", f"{took_effect}, but {never}")
     return Pattern("", never)
+
+
+def _find_refused_write(trial: TrialRecord) -> Point | None:
+    """Return the first message that stored data of the application's own, if the trial's request was refused."""
+    stored = (each for each in trial.messages if count_deliveries(each) and _has_meaning(each, *WORK))
+    own = (each.point for each in stored if any(table != "*" and not is_side_table(table) for table in each.writes))
+    return next(own, None) if [each.outcome for each in trial.requests] == ["refused"] else None
 
 
 def _describe_missing(point: Point, hit: Message) -> str:
@@ -101,14 +112,16 @@ def _has_meaning(message: Message, *meanings: str) -> bool:
     return any(meaning in meanings for meaning in message.list_meanings())
 
 
+def count_deliveries(message: Message) -> int:
+    """Return how often an effect reached its server and was not rejected. A duplicated HTTP request counts twice."""
+    is_lost = message.fault in NOT_DELIVERED or (message.fault == "duplicate" and "acknowledges" in message.traits)
+    if "effect" not in message.traits or is_lost or re.match(r"error|rolled back|[45]\d\d\b", message.answer):
+        return 0
+    return 2 if message.fault == "duplicate" else 1
+
+
 def _count_effects(messages: Sequence[Message]) -> Counter[Point]:
-    """Count the effects that reached their server and were not rejected. A duplicated HTTP request counts twice."""
-    counts: Counter[Point] = Counter()
-    for message in messages:
-        is_lost = message.fault in NOT_DELIVERED or (message.fault == "duplicate" and "acknowledges" in message.traits)
-        if "effect" in message.traits and not is_lost and not re.match(r"error|rolled back|[45]\d\d\b", message.answer):
-            counts[_unnumber(message.point)] += 2 if message.fault == "duplicate" else 1
-    return counts
+    return Counter(_unnumber(each.point) for each in messages for _ in range(count_deliveries(each)))
 
 
 def _unnumber(point: Point) -> Point:

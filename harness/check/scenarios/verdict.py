@@ -1,29 +1,45 @@
 """Turns a run's trials into its results.
 
-INVALID  a rule of the user's was false at a trial's deadline, and no other trial's fault can explain that
-VALID    every case was attempted and most were verified, at least one in each scenario, and every rule was evaluated in every trial
+INVALID  a rule of the user's was false at a trial's deadline, and no other trial's fault can explain that; or, in a scenario without
+         rules, a trial and its repeat had effects that a correct application cannot have (effects.py)
+VALID    every case was attempted and most were verified, at least one in each scenario, and a bug could have shown in each (gaps.py)
 UNKNOWN  otherwise, with the reason
 """
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections import Counter
-from collections.abc import Iterator
 from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.scenarios.findings import CHECK_WORDS, NO_FAULT, Finding, group_findings, select_check
-from splitbrain.harness.check.scenarios.outcomes import Outcomes
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.check.scenarios import effects, recorded
+from splitbrain.harness.check.scenarios.findings import NO_FAULT, Finding, group_findings
+from splitbrain.harness.check.scenarios.gaps import list_gaps, list_notes
+from splitbrain.harness.check.scenarios.judge import SEEN
+from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import Injection, TrialLog, TrialRecord
+from splitbrain.harness.store.trials import Injection, TrialLog
 
-CHECKER, BROKEN_RULE = "scenarios", "broken-rule"
-MAX_NOT_REACHED = 0.25  # of the cases, for a valid verdict
+CHECKER, BROKEN_RULE, WRONG_EFFECT = "scenarios", "broken-rule", "wrong-effect"
+TITLES = {
+    effects.RACE: "{requests} end as no serial order of them does",
+    effects.DOUBLE: "{requests} had an effect twice",
+    effects.MISSING: "{requests} succeeded, but one of its effects never happened",
+    effects.REFUSED: "{requests} was refused, but changed data",
+    effects.PENDING: "{requests} succeeded, but its work was still queued at the deadline",
+    effects.HALF_DONE: "{requests} had an unknown outcome, and was left half done",
+    effects.REDELIVERY: "{requests} delivered a message twice, with the same id",
+    effects.SIDE: "{requests} left other sessions, statistics or audit rows than usual",
+    effects.STATUS: "{requests} got answers that no serial order gives; the data is that of one",
+    effects.OTHER: "{requests} left other data than usual, which may record the fault",
+    SERVER_ERROR: "{requests} cause a server error; the data is right",
+}
+RACE_TITLES = {"less": "{requests} lost an update", "more": "{requests} did more than they do one after the other"}
+NUMBERS = {2: "two", 3: "three"}
 FAULT_CLAUSES = {
     "race": "{point} was held while the other requests ran",
     "lost-answer": "the answer to {point} was lost",
@@ -39,17 +55,24 @@ def check_trials(log: TrialLog, path: str) -> Results:
     findings = group_findings(log)
     doubts = {id(each): doubt for each in findings if each.stands and (doubt := _find_doubt(each, findings, log))}
     violations = [each for each in findings if each.stands and not each.is_warning and id(each) not in doubts]
-    warnings = [each for each in findings if each.is_warning and (each.stands and (each.is_confirmed or "." in log.only))]
-    reasons = [] if violations else [*doubts.values(), *_list_gaps(log, findings)]
+    warnings = [each for each in findings if each not in violations and _is_worth_a_warning(each, log)]
+    gaps = recorded.list_gaps(log, findings) if log.recorded else list_gaps(log, findings)
+    reasons = [] if violations else [*doubts.values(), *gaps]
     valid = False if violations else "unknown" if reasons else True
     results = Results(SCHEMA_VERSION, path, valid, reasons[0] if reasons else "", left_behind=log.left_behind, cut_short=log.cut_short)
-    results.anomalies = [_build_anomaly(each, log) for each in violations]
-    results.counts = {BROKEN_RULE: len(violations)} if violations else {}
+    results.anomalies = _build_anomalies(violations, log)
+    results.counts = dict(Counter(each.type for each in results.anomalies))
     results.broken = list(results.counts)
     results.rules = [words for scenario in log.scenarios for words in scenario.rules]
     results.tested = {"target": log.source or "scenarios", "workload": "scenarios", "nodes": sum(log.services.values()), "options": {}}
-    results.notes = [*log.notes, *(doubts.values() if violations else ()), *_list_notes(log, findings)]
-    results.warnings = [f'{each.scenario.name}: not true: "{each.rule}": {describe_cause(each)}' for each in warnings]
+    notes = recorded.list_notes(log, findings) if log.recorded else list_notes(log, findings, has_violations=bool(violations))
+    results.notes = [*log.notes, *(doubts.values() if violations else ()), *notes]
+    results.warnings = [
+        f"{each.scenario.name}: {describe_finding(each)}"
+        if each.is_of_effects
+        else f'{each.scenario.name}: not true: "{each.rule}": {describe_cause(each)}'
+        for each in warnings
+    ]
     results.warnings += [f"a connection from {service} to {host}:{port} was blocked" for service, host, port in log.blocked]
     facts: dict[str, Any] = {
         "coverage": msgspec.to_builtins(log.coverage),
@@ -61,14 +84,58 @@ def check_trials(log: TrialLog, path: str) -> Results:
             )
         ),
         "scenarios": [each.name for each in log.scenarios],
-        "trials": len(log.trials),
+        "without_rules": [each.name for each in log.scenarios if each.has_effects and not each.rules],
+        "trials": sum(not each.is_copy for each in log.trials),
         "seconds": log.seconds,
         "blocked": [list(each) for each in log.blocked],
-        "warnings": [msgspec.to_builtins(_build_anomaly(each, log)) for each in warnings],
-        "command": _format_command(log, log.only),
+        "warnings": msgspec.to_builtins(_build_anomalies(warnings, log)),
+        "command": _format_command(log, log.recorded.only if log.recorded else log.only),
     }
+    if log.recorded:
+        facts |= {"recorded": msgspec.to_builtins(log.recorded), "pairs": sum(len(each.routes) > 1 for each in log.scenarios)}
     results.checkers = {CHECKER: {"valid": valid, "counts": results.counts, "facts": facts}}
     return results
+
+
+def _is_worth_a_warning(finding: Finding, log: TrialLog) -> bool:
+    """Return True for what is confirmed, for what an interrupted run had found, and for wrong effects that had no other explanation."""
+    if finding.stands and (finding.is_confirmed or "." in log.only):
+        return finding.is_warning or finding.is_of_effects
+    if finding.is_warning:
+        return False
+    if log.cut_short and not finding.clean_repeats:
+        return True
+    may_be_delayed = finding.check in (effects.MISSING, effects.PENDING) and all(each.disturbed for each in finding.trials)
+    return finding.is_of_effects and not (finding.clean_repeats and may_be_delayed)
+
+
+def describe_finding(finding: Finding) -> str:
+    """Return a finding in one sentence."""
+    broken = finding.broken[finding.example.number]
+    what = _make_title(finding) if broken.difference else f'"{finding.rule}" is broken'
+    return f"{what} ({broken.values}) {describe_cause(finding)}"
+
+
+def _make_title(finding: Finding) -> str:
+    """Return a difference in the effects in the application's words: `two concurrent POST /basket/add/*/ lost an update`."""
+    trial, difference = finding.example, finding.broken[finding.example.number].difference
+    assert difference is not None
+    requests = [each for each in trial.requests if trial.injections or each.outcome == "refused"]
+    names = list(dict.fromkeys(each.text if finding.scenario.routes else _cut_request(each.text) for each in requests))
+    is_race = bool(trial.injections) and len(trial.steps) > 1
+    count = f"{NUMBERS.get(len(trial.steps), len(trial.steps))} " if len(names) == 1 else ""
+    title = TITLES[difference.kind]
+    if difference.kind == effects.RACE:
+        title = RACE_TITLES.get(difference.amount, title)
+    elif difference.tables == (SEEN,) and difference.kind == effects.MISSING:
+        title = "{requests} succeeded, but the `see` steps return something else than without a fault"
+    return title.format(requests=f"{count}concurrent {' and '.join(names)}" if is_race else " and ".join(names))
+
+
+def _cut_request(text: str) -> str:
+    """Return a step's method and path, without its user, ids, query and body."""
+    line = " ".join(re.sub(r"^as [\w-]+:", "", text).split()[:2]).partition("?")[0]
+    return re.sub(r"\{[^}]*\}|(?<=/)\d+(?=/|$)", "*", line)
 
 
 def describe_injection(injection: Injection) -> str:
@@ -91,27 +158,45 @@ def describe_cause(finding: Finding) -> str:
     return f"when {faults}" + (f", {consequence}" if consequence else "")
 
 
+def _build_anomalies(findings: list[Finding], log: TrialLog) -> list[Anomaly]:
+    """Return an anomaly for each finding, or for each cause if the requests were recorded."""
+    if not log.recorded:
+        return [_build_anomaly(each, log) for each in findings]
+    anomalies = []
+    for same in recorded.merge_findings(findings):
+        anomalies.append(anomaly := _build_anomaly(same[0], log))
+        anomaly.witness.update(recorded.describe_merged(same), replay=_format_command(log, recorded.name_finding(same[0])))
+    return anomalies
+
+
 def _build_anomaly(finding: Finding, log: TrialLog) -> Anomaly:
-    trial = finding.example
+    trial, cleared = finding.example, {each.repeats for each in finding.clean_repeats}
     own = [(each.fault, each.point) for each in trial.injections]
     others = [each for each in finding.trials if [(one.fault, one.point) for one in each.injections] not in ([], own)]
-    witness = {
+    others = [each for each in others if each.number not in cleared]
+    witness: dict[str, Any] = {
         "rule": finding.rule,
         "expression": finding.scenario.rules.get(finding.rule, finding.check),
-        "values": finding.values[trial.number],
+        "values": finding.broken[trial.number].values,
         "cause": describe_cause(finding),
         "confirmed": finding.is_confirmed,
         "within": finding.scenario.within,
-        "replay": _format_command(log, trial.name if trial.injections else trial.scenario),
+        "replay": _format_command(log, trial.name if trial.injections and not finding.is_cleared else trial.scenario),
         "also": list(dict.fromkeys(", and then ".join(map(describe_injection, each.injections)) for each in others)),
         "trial": msgspec.to_builtins(trial),
     }
-    message = f'"{finding.rule}" is broken ({witness["values"]}) {witness["cause"]}'
-    return Anomaly(BROKEN_RULE, message, kind=finding.pattern or None, key=trial.scenario, witness=witness)
+    witness |= {"cleared": finding.is_cleared, "accepted": finding.reason}
+    if difference := finding.broken[trial.number].difference:
+        witness |= {"title": _make_title(finding), "effects": [list(each) for each in difference.rows]}
+    kind = WRONG_EFFECT if difference else BROKEN_RULE
+    pattern = finding.patterns[trial.number].name if finding.check == effects.HALF_DONE else finding.pattern
+    return Anomaly(kind, describe_finding(finding), kind=pattern or None, key=trial.scenario, witness=witness)
 
 
 def _format_command(log: TrialLog, trial: str) -> str:
     """Return the command that runs one trial, or all for ""; for scenarios from Python, the argument that does."""
+    if log.recorded:  # the command of the tests is not stored: it may hold a password
+        return shlex.join(["splitbrain", "run", *log.attach, *(["--trial", trial] if trial else []), *log.source.split()])
     if not log.source:
         return f"splitbrain.run_scenarios(..., trial={trial!r})" if trial else ""
     source = f"./{log.source}" if log.source.startswith("-") else log.source
@@ -120,13 +205,17 @@ def _format_command(log: TrialLog, trial: str) -> str:
 
 def _find_doubt(finding: Finding, findings: list[Finding], log: TrialLog) -> str:
     """Return why a broken rule may be no mistake of the application's, or none of its own, or else ""."""
+    if finding.is_warning:
+        return ""
+    if finding.is_of_effects:
+        return _doubt_effects(finding)
     confirmed = [each for each in findings if each.scenario is finding.scenario and each.rule == finding.rule and each.is_confirmed]
     if finding.clean_repeats and not finding.is_confirmed and confirmed:
         return f'"{finding.rule}" was also broken in the trial {finding.example.name}, but not in its repeat: a later fault probably hit it'
     if finding.pattern != NO_FAULT:
         also_plain = any(each.pattern == NO_FAULT for each in confirmed)
         return f'"{finding.rule}" also fails without any fault, so what faults do to it is unknown' if also_plain else ""
-    rule = f'{finding.scenario.name}: "{finding.rule}" fails without any fault ({finding.values[finding.example.number]})'
+    rule = f'{finding.scenario.name}: "{finding.rule}" fails without any fault ({finding.broken[finding.example.number].values})'
     if log.blocked:
         service, host, port = log.blocked[0]
         return f'{rule}, perhaps because a connection from {service} to {host}:{port} was blocked; allow = ["{host}"] permits it'
@@ -137,70 +226,15 @@ def _find_doubt(finding: Finding, findings: list[Finding], log: TrialLog) -> str
     return ""
 
 
-def _is_cleared(finding: Finding) -> bool:
-    """Return True if the rule only came true late, and in time when the trial was repeated alone."""
-    return not finding.stands and any(not each.disturbed for each in finding.clean_repeats)
-
-
-def _list_unevaluated(trial: TrialRecord) -> list[str]:
-    """Return why each of a trial's rules could not be evaluated."""
-    if not trial.deadline:
-        return ["it never reached its deadline"]
-    return [f"{key} {problem}" for key, problem in trial.deadline.undecided.items()]
-
-
-def _list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
-    """Yield the reasons why a run without a violation could have missed one."""
-    coverage = log.coverage
-    if log.cut_short:
-        yield f"the run ended early: {log.cut_short}"
-    elif not log.scenarios:
-        yield "no scenario was run"
-    if "." in log.only and not any(each.name == log.only and all(one.evidence for one in each.injections) for each in log.trials):
-        yield f"the trial {log.only} could not be run: the application no longer sends its message, or the name is wrong"
-    if coverage.not_tried:
-        yield f"the time limit ended the run after {coverage.cases_tried} of {coverage.cases} faults; raise --time-limit or leave it out"
-    if len(coverage.not_reached) > MAX_NOT_REACHED * coverage.cases:
-        yield f"only {coverage.cases_tried} of {coverage.cases} faults could be injected: the application's messages vary between trials"
-    for trial in (each for each in log.trials if each.steps):
-        yield from (f"{problem} (in the trial {trial.name})" for problem in _list_unevaluated(trial))
-    for finding in findings:
-        if not finding.is_warning and not _is_cleared(finding):
-            yield f'"{finding.rule}" was false at a deadline and true later, perhaps because other trials delayed the application'
-    for scenario in log.scenarios:
-        trials = [each for each in log.trials if each.scenario == scenario.name]
-        faulted, outcomes = [each for each in trials if each.injections and each.injections[0].evidence], Outcomes(trials)
-        if not faulted:
-            yield f"no fault was injected in {scenario.name}: its requests caused no message between services that could be hit"
-        # The built-in checks decide only if they are asked for, but a scenario without rules has nothing else.
-        for check in set(scenario.rules.values()) & CHECK_WORDS.keys() if scenario.rules else ():
-            compared = [outcomes.can_compare(each) for each in faulted if select_check(each) == check]
-            if not (all(compared) and (compared or "." in log.only)):
-                yield f"{scenario.name}: `{check}` cannot be checked: {outcomes.obstacle or 'it needs two or three `do` steps'}"
-        if not scenario.rules and (outcomes.obstacle or any(each.scenario is scenario for each in findings)):
-            yield f"{scenario.name} has no rule, and {outcomes.obstacle or 'only a rule can say whether its warning is a bug'}"
-
-
-def _list_notes(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
-    problems = [_list_unevaluated(trial) for trial in log.trials if trial.steps]
-    if undecided := [Undecided(each[0]) for each in problems if each]:
-        yield describe_undecided(undecided, len(problems), "trial")
-    for finding in findings:
-        if _is_cleared(finding) and not finding.is_warning:
-            yield f'"{finding.rule}" was false at a deadline while other trials injected faults, and held when that trial ran alone'
-    for scenario in log.scenarios:
-        trials = [each for each in log.trials if each.scenario == scenario.name]
-        outcomes = Outcomes(trials)
-        if outcomes.obstacle and not log.cut_short and any(each.injections for each in trials):
-            yield f"{scenario.name} was not compared with its fault-free trials: {outcomes.obstacle}"
-        elif any(each.injections and not outcomes.can_compare(each) and len(each.steps) > 3 for each in trials):
-            yield f"the races of {scenario.name} were not compared with serial orders: it has more than three `do` steps"
-    if log.blocked:
-        yield "the block on outside connections has ended, so jobs of this run that are still queued may now reach those hosts"
-    opaque = {f"{each.point.sender} -> {each.point.receiver}" for trial in log.trials for each in trial.messages if "opaque" in each.traits}
-    if opaque:
-        yield f"{', '.join(sorted(opaque))}: TLS or an unknown protocol, so a point there is just the n-th exchange on the link"
-    if any("opaque" in each.traits and "HTTP/2" not in each.point.name for trial in log.trials for each in trial.messages):
-        yield "there, any bytes from the server count as the answer: with gRPC over TLS, a lost answer may come before the work is done"
-    for name, count in Counter(name for trial in log.trials for name in trial.exited).items():
-        yield f"{name} exited by itself after {format_count(count, 'trial')}, and was restarted"
+def _doubt_effects(finding: Finding) -> str:
+    """Return why an effect that was missing at the deadline may still come, or else ""."""
+    scenario, is_judged = finding.scenario, [each.number for each in finding.trials if each.final]
+    # A repeat is younger than the trial that it repeats, so its effect may not have come yet.
+    repeated = {each.repeats for each in finding.trials} & set(is_judged) or set(is_judged)
+    came_late = finding.check == effects.MISSING and repeated and finding.lasting.isdisjoint(repeated)
+    if finding.check != effects.PENDING and not came_late:
+        return ""
+    state = "was missing, and came later," if came_late else "was still queued"
+    values = finding.broken[finding.example.number].values
+    hint = "raise `within` above the application's retry delay" + "; if it never retries, the effect is lost" * (not came_late)
+    return f"{scenario.name}: an effect {state} after {scenario.within:g} s ({values}); {hint}"

@@ -21,7 +21,8 @@ def describe_trial(finding: Finding) -> Iterator[Part]:
     if (trial := finding.trial) is None:
         return
     deadline = f", evaluated {finding.within:g} s after the trial" if finding.within else ""
-    yield "rule", [f"{finding.expression or 'a Python function'}{deadline}"]
+    yield "rule", [f"{finding.expression or 'a Python function'}{deadline}"] if not finding.title else []
+    yield "effects", [f"{place}: {actual}; without a fault: {expected}" for place, expected, actual in finding.effects]
     seen = (trial.deadline and trial.deadline.seen) or {}
     yield "seen", [shorten(f"{name} = {json.dumps(value, ensure_ascii=False)}", MAX_SEEN_CHARS) for name, value in seen.items()]
     yield (
@@ -32,7 +33,7 @@ def describe_trial(finding: Finding) -> Iterator[Part]:
         ],
     )
     yield "also when", finding.also
-    yield "usual fix", [PATTERNS[finding.kind].fix] if finding.kind in PATTERNS else []
+    yield "usual fix", [PATTERNS[finding.kind].fix] if finding.kind in PATTERNS and not finding.fix else []
 
 
 def draw_text_diagram(trial: TrialRecord) -> list[str]:

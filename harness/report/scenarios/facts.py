@@ -16,7 +16,7 @@ from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.store.kinds import SCENARIO_RUN
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import TrialRecord
+from splitbrain.harness.store.trials import FROM_BROWSER, FROM_TESTS, Recorded, TrialRecord
 
 GUIDE = "docs/concepts/application-bugs.md"
 # Not --agent-image: somebody else's run folder must not choose the image that runs as root on the user's nodes.
@@ -60,6 +60,13 @@ class Finding(msgspec.Struct):
     within: float = 0.0
     replay: str = ""
     also: list[str] = []
+    cleared: bool = False  # it was repeated, and nothing went wrong then
+    accepted: str = ""
+    title: str = ""  # only for a difference in the effects
+    effects: list[tuple[str, str, str]] = []  # (place, without a fault, in the trial)
+    names: list[str] = []  # of a finding in recorded requests, and of those that were merged into it
+    routes: list[str] = []
+    fix: str = ""
     kind: str = ""
     message: str = ""
 
@@ -70,15 +77,20 @@ class Facts(msgspec.Struct):
     coverage: Coverage
     faults: dict[str, int] = {}
     scenarios: list[str] = []
+    without_rules: list[str] = []
     trials: int = 0
     seconds: float = 0.0
     blocked: list[tuple[str, str, int]] = []
     warnings: list[Anomaly] = []
     command: str = ""
+    recorded: Recorded | None = None
+    pairs: int = 0  # of recorded requests
 
     @property
     def only(self) -> str:
         """The one trial or scenario that was asked for, or ""."""
+        if self.recorded:
+            return ""
         match = PYTHON_CALL.fullmatch(self.command) or re.search(r" --trial '?(.+?)'?$", self.command)
         return match[1] if match else ""
 
@@ -101,13 +113,15 @@ def read_finding(anomaly: Anomaly) -> Finding:
 
 
 def sanitize_command(command: str) -> str:
-    """Return a stored command, quoted afresh, if all it does is run a scenario file against a project; otherwise ""."""
+    """Return a stored command, quoted afresh, if all it does is test a project with a scenario file or a recording; otherwise ""."""
     if PYTHON_CALL.fullmatch(command):
         return command
     try:
         program, verb, source, *options = words = shlex.split(command)
     except ValueError:
         return ""
-    is_file = source.lower().endswith(".toml") and not source.startswith("-")
+    if ending := next((each for each in (FROM_TESTS, FROM_BROWSER) if command.endswith(f" {each}")), ""):
+        options, source = words[2 : -len(ending.split())], ""
+    is_file = ending or (source.lower().endswith(".toml") and not source.startswith("-"))
     has_known_options = len(options) % 2 == 0 and REPLAY_OPTIONS.issuperset(options[::2])
     return shlex.join(words) if (program, verb) == ("splitbrain", "run") and is_file and has_known_options else ""

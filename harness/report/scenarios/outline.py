@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 from splitbrain.harness.report.outline import Entry, Outline
-from splitbrain.harness.report.scenarios import summary
+from splitbrain.harness.report.scenarios import recorded, summary
 from splitbrain.harness.report.scenarios.details import describe_trial, draw_text_diagram
 from splitbrain.harness.report.scenarios.facts import Finding, read_facts, read_finding
 from splitbrain.harness.report.scenarios.picture import draw_sequence
@@ -18,10 +19,10 @@ from splitbrain.harness.store.trials import read_trials
 def outline_scenario_run(results: Results) -> Outline:
     """Return what the report says. What a built-in check found is a warning."""
     findings, facts = [read_finding(each) for each in results.anomalies], read_facts(results)
-    warnings, is_replay = [read_finding(each) for each in (facts.warnings if facts else [])], bool(facts and facts.only)
-    return Outline(
+    warnings, is_replay = [read_finding(each) for each in (facts.warnings if facts else [])], bool(facts and "." in facts.only)
+    outline = Outline(
         summary.describe_outcome(results, findings, facts),
-        [_make_entry(summary.name_finding(each), each, is_replay) for each in findings],
+        [_make_entry(summary.name_finding(each), each, is_replay, findings[:position]) for position, each in enumerate(findings)],
         [_make_entry(summary.name_warning(each), each, is_replay, is_warning=True) for each in warnings],
         summary.advise_on_warnings(warnings),
         list(summary.describe_coverage(results, facts)),
@@ -33,12 +34,13 @@ def outline_scenario_run(results: Results) -> Outline:
         faults=FAULTS,
         legend=LEGEND,
     )
+    return recorded.adapt_outline(outline, results, facts, facts.recorded) if facts and facts.recorded else outline
 
 
-def _make_entry(title: str, finding: Finding, is_replay: bool, is_warning: bool = False) -> Entry:
-    parts, details = list(summary.describe_finding(finding, is_replay)), list(describe_trial(finding))
+def _make_entry(title: str, finding: Finding, is_replay: bool, earlier: Sequence[Finding] = (), is_warning: bool = False) -> Entry:
+    parts, details = list(summary.describe_finding(finding, is_replay, earlier)), list(describe_trial(finding))
     if is_warning:  # the summary says less about it
-        details[:0] = [part for part in parts if part[0] not in ("cause", "replay")]
+        details[:0] = [part for part in parts if part[0] not in dict(summary.describe_warning(finding))]
         parts = summary.describe_warning(finding)
     if (trial := finding.trial) is None:
         return Entry(title, parts, details)

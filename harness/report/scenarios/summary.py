@@ -12,8 +12,9 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.report.outline import COVERAGE_LABEL, MAX_LISTED, Part, limit_lines, list_missed
 from splitbrain.harness.report.scenarios.facts import PATTERNS, Facts, Finding, sanitize_command
 from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL
 
-MAX_NAMED_RULES, MAX_VALUE_CHARS = 3, 400
+MAX_NAMED_RULES, MAX_SHOWN_EFFECTS, MAX_VALUE_CHARS = 3, 3, 400
 OUTCOME_WORDS = {"ok": "succeeded", "refused": "was refused", "unsure": "has an unknown outcome"}
 
 
@@ -22,6 +23,8 @@ def describe_outcome(results: Results, findings: Sequence[Finding], facts: Facts
     if results.valid is False:
         if len(findings) == 1:
             return name_finding(findings[0])
+        if titles := list(dict.fromkeys(each.title for each in findings if each.title)):
+            return f"{len(findings)} findings; the first: {titles[0] if findings[0].title else name_finding(findings[0])}"
         rules = [f'"{rule}"' for _, rule in dict.fromkeys((each.trial.scenario, each.rule) for each in findings if each.trial)]
         if not findings or not all(each.trial for each in findings):
             return "rules are broken, but the stored findings are damaged"
@@ -42,11 +45,15 @@ def describe_outcome(results: Results, findings: Sequence[Finding], facts: Facts
     )
     if facts is None:
         return held
+    if facts.without_rules:
+        held = f"{held} and no effect was wrong" if count else "no effect was wrong"
+    if accepted := sum(bool(each.witness.get("accepted")) for each in facts.warnings):
+        held = f"nothing went wrong except {format_count(accepted, 'accepted finding')}"
     if "." in facts.only:
         return f"{held} in the trial {facts.only}; the other faults were not tried"
     coverage = facts.coverage
     scope = f"; only the scenario {facts.only} was run" if facts.only else ""
-    warned = f"; {format_count(len(facts.warnings), 'warning')} from the built-in checks" if facts.warnings else ""
+    warned = f"; {format_count(others, 'warning')} from the built-in checks" if (others := len(facts.warnings) - accepted) else ""
     points = f"{coverage.points_tried:,} of {format_count(coverage.points, 'point')}"
     return f"{held} under {format_count(coverage.cases_tried, 'fault')} at {points}{scope}{warned}"
 
@@ -55,32 +62,60 @@ def name_finding(finding: Finding) -> str:
     """Return the rule and the values that broke it."""
     if finding.trial is None:
         return finding.message
+    if finding.names:
+        return f"{finding.title}: {finding.values.partition('; ')[0]}"
+    if finding.title:
+        return f"{finding.title} ({finding.trial.scenario})"
     how = "is broken" if finding.trial.injections else "is broken without any fault"
     values = f": {_shorten(finding.values)}" if finding.values else ""
     return f'"{finding.rule}" {how} in {finding.trial.scenario}{values}'
 
 
-def describe_finding(finding: Finding, is_replay: bool) -> Iterator[Part]:
-    """Yield how a rule came to be broken, how certain that is, and how to see it again."""
+def describe_finding(finding: Finding, is_replay: bool, earlier: Sequence[Finding] = ()) -> Iterator[Part]:
+    """Yield how a rule came to be broken, how certain that is, and how to see it again. `earlier` are the findings above it."""
     if (trial := finding.trial) is None:
         yield "damaged", ["the stored details of this finding cannot be read; `splitbrain check` computes them again from trials.json"]
         return
+    yield from describe_effects(finding)
     yield "cause", [finding.cause if trial.steps else "the rule is false on fresh data, before any `do` step has run"]
     requests = sorted(trial.requests, key=lambda each: each.at_s)
-    answers = (f"{each.step} {OUTCOME_WORDS[each.outcome]}" + (f" ({_shorten(each.answer)})" if each.answer else "") for each in requests)
+    names = {each.step: f"{each.step}, {each.text}," if len(finding.routes) > 1 else each.step for each in requests}
+    answers = (f"{names[each.step]} {OUTCOME_WORDS[each.outcome]}" + f" ({_shorten(each.answer)})" * bool(each.answer) for each in requests)
     yield "requests", ["; ".join(answers)]
     evidence = "confirmed: it happened again when the trial was repeated" if finding.confirmed else "not confirmed by a repeat"
-    if not finding.confirmed and is_replay:
+    if finding.cleared:
+        evidence = "seen once: nothing went wrong when the trial was repeated, so this fault may not be the cause"
+    elif not finding.confirmed and is_replay:
         evidence = "seen once: a replay does not repeat its trials"
     elif not finding.confirmed and trial.injections:
         evidence += ", so the cause is not certain"
     if not all(each.evidence for each in trial.injections if each.at_s is not None):
         evidence += "; the fault could not be verified"
     others = f"; {format_count(len(finding.also), 'other fault breaks', 'other faults break')} it too" if finding.also else ""
-    yield "evidence", [evidence + others]
+    waited = f"Splitbrain waited {finding.within:g} s; if the application retries later, raise `within`"
+    yield "evidence", [evidence + others, waited if finding.expression == "missing-effect" else ""]
     if pattern := PATTERNS.get(finding.kind):
         yield "pattern", [f"{pattern.title}: {pattern.link}"]
+    yield "usual fix", [finding.fix]
+    yield "same cause", finding.names[1:]
     yield "replay", [finding.replay]
+    same = (each for each in earlier if each.trial and (each.trial.scenario, each.rule) == (trial.scenario, finding.rule))
+    if finding.title and not finding.names and (first := next(same, None)):
+        yield "to accept", [f"the line of finding {earlier.index(first) + 1} covers this one too"]
+    elif finding.title:
+        yield "to accept", [f'accept.{json.dumps(name, ensure_ascii=False)} = "YOUR REASON"' for name in finding.names or [finding.rule]]
+
+
+def describe_effects(finding: Finding) -> Iterator[Part]:
+    """Yield the expected and the actual effects, one above the other, in the same order."""
+    if not finding.effects or finding.trial is None:
+        yield from [("outcome", [_shorten(finding.values)])] if finding.title else []
+        return
+    is_race, rows = bool(finding.trial.injections) and len(finding.trial.steps) > 1, finding.effects[:MAX_SHOWN_EFFECTS]
+    is_refusal = finding.expression == "refused-write" or not finding.trial.injections
+    labels = ("in turn", "concurrently") if is_race else ("expected", "actual") if is_refusal else ("normally", "with fault")
+    for side, label in enumerate(labels, 1):
+        yield label, ["; ".join(f"{row[0]} {row[side]}" for row in rows) + "; …" * (len(finding.effects) > len(rows))]
 
 
 def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
@@ -88,19 +123,28 @@ def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
     if facts is None:
         yield COVERAGE_LABEL, ["unknown: the stored coverage is damaged; `splitbrain check` computes it again from trials.json"]
         return
-    coverage, source = facts.coverage, results.tested.get("target")
+    source = results.tested.get("target")
     names = f"scenario{'s' * (len(facts.scenarios) != 1)} {', '.join(facts.scenarios) or '(none was reached)'}"
     origin = "from Python" if source == "scenarios" else f"of {source}"
     yield COVERAGE_LABEL, [f"{names} {origin}; {format_count(facts.trials, 'trial')} in {facts.seconds:.0f} s"]
+    yield from describe_faults(results, facts)
+
+
+def describe_faults(results: Results, facts: Facts) -> Iterator[Part]:
+    """Yield the faults that were injected and left out, and the notes."""
+    coverage = facts.coverage
     kinds = ", ".join(f"{kind} ×{count:,}" for kind, count in facts.faults.items())
     if "." in facts.only:
         yield "faults", [f"only the trial {facts.only} was asked for ({kinds or 'no fault was verified'}); no other fault was tried"]
     elif coverage.cases:
         points = f"{coverage.points_tried:,} of {format_count(coverage.points, 'point')} (messages between services)"
         pairs = f"{coverage.optional_tried:,} of {coverage.optional:,} pairs of faults" if coverage.optional else "no pairs of faults"
-        pairs += " (a longer --time-limit tries more)" if coverage.optional_tried < coverage.optional else ""
+        pairs += " (a run with a long --time-limit tries more)" if coverage.optional_tried < coverage.optional else ""
         singles = f"{coverage.cases_tried:,} of {coverage.cases:,} injected and verified, at {points}"
         yield "faults", [f"{singles}{': ' if kinds else ''}{kinds}; {pairs}"]
+        skipped = [f"{coverage.equivalent:,} as equivalent to these"] * bool(coverage.equivalent)
+        skipped += [f"{coverage.redundant:,} in the transaction of a race that was found"] * bool(coverage.redundant)
+        yield "skipped", [f"{', and '.join(skipped)}; --exhaustive tries them"] if skipped else []
     else:
         yield "faults", ["none was injected"]
     yield "not reached", limit_lines(list_missed(coverage.not_reached))
@@ -110,12 +154,15 @@ def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
 
 def describe_warning(finding: Finding) -> list[Part]:
     """Return what a built-in check found."""
-    return [("cause", [finding.cause]), ("outcome", [_shorten(finding.values)]), ("replay", [finding.replay])]
+    outcome = list(describe_effects(finding)) or [("outcome", [_shorten(finding.values)])]
+    doubt = "" if finding.confirmed else "seen once, but not in its repeat" if finding.cleared else "not confirmed by a repeat"
+    rest = [("evidence", [doubt]), ("accepted", [finding.accepted]), ("same cause", finding.names[1:]), ("replay", [finding.replay])]
+    return [("cause", [finding.cause]), *outcome, *rest]
 
 
 def advise_on_warnings(warnings: Sequence[Finding]) -> str:
     """Return how to make these warnings decide the verdict, or "" if there are none."""
-    checks = " or ".join(sorted({json.dumps(each.expression) for each in warnings if each.expression}))
+    checks = " or ".join(sorted({json.dumps(each.expression) for each in warnings if each.expression in (SERIAL, ALL_OR_NOTHING)}))
     return f'a warning is not a failure; if the application promises this, add rule."your words" = {checks}' if checks else ""
 
 
@@ -133,11 +180,15 @@ def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
             "blocked",
             limit_lines([f"{service} tried to connect to {host}:{port}, outside the project" for service, host, port in facts.blocked]),
         )
-        yield "hint", [f"if the scenarios may really call that, add allow = {hosts} at the top; otherwise put a mock into the project"]
+        how = "application may really call that, add --allow HOST" if facts.recorded else ""
+        how = how or f"scenarios may really call that, add allow = {hosts} at the top"
+        yield "hint", [f"if the {how}; otherwise put a mock into the project"]
 
 
 def name_warning(finding: Finding) -> str:
     """Return which built-in check failed, and where."""
+    if finding.title:
+        return name_finding(finding)
     return finding.message if finding.trial is None else f'"{finding.rule}" does not hold in the scenario {finding.trial.scenario}'
 
 
@@ -145,12 +196,13 @@ def describe_next_steps(results: Results, facts: Facts | None) -> Iterator[Part]
     """Yield the advice, and the command that repeats the run."""
     if facts is None:
         return
-    if results.valid is False:
+    if results.valid is False and not results.counts.get("broken-rule"):
+        advice = "fix the application and replay the trial; if a finding is harmless, add its `accept` line to the scenario"
+    elif results.valid is False:
         advice = "fix the application (or the rule, if it asks too much), replay the trial, then run everything again"
     elif results.valid is True and facts.only:
-        advice = (
-            "run without --trial to try every fault" if facts.command.startswith("splitbrain ") else "leave out `trial` to try every fault"
-        )
+        how = "run without --trial" if facts.command.startswith("splitbrain ") else "leave out `trial`"
+        advice = f"{how} to try {'every fault' if '.' in facts.only else 'every scenario'}"
     elif results.valid is True:
         advice = "this covers only these requests and rules: add scenarios for the other requests that change data"
     elif results.cut_short:

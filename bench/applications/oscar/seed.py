@@ -1,0 +1,18 @@
+"""Creates the tables, an administrator, and product 1, of which there is plenty."""
+
+import django
+from django.apps import apps
+from django.core.management import call_command
+from django.db import transaction
+
+django.setup()
+call_command("migrate", verbosity=0)
+with transaction.atomic():
+    if not (users := apps.get_model("auth.User").objects).exists():
+        users.create_superuser("admin", "admin@example.com", "admin-password")
+        tickets = apps.get_model("catalogue.ProductClass").objects.create(name="Ticket", requires_shipping=False, track_stock=True)
+        apps.get_model("catalogue.Category").objects.add_root({"name": "All"})
+        apps.get_model("address.Country").objects.create(iso_3166_1_a2="GB", printable_name="United Kingdom", is_shipping_country=True)
+        partner = apps.get_model("partner.Partner").objects.create(name="Us")
+        product = apps.get_model("catalogue.Product").objects.create(title="Plenty", product_class=tickets)
+        product.stockrecords.create(partner=partner, partner_sku="plenty", price=10, num_in_stock=1_000_000)

@@ -1,0 +1,105 @@
+"""Reduces a trial's changes to facts that equal trials have in common, whatever the order and the ids of their rows.
+
+A fact is the sorted list of values at one place: a column of the rows that were added to a table, updated or removed, or the rows
+themselves. Two deposits of 1 into the wallet that `given.wallet` created are one fact:
+
+    Place("postgres", "wallets", "update", "balance", is_linked=True) -> [("wallet", 2)]
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from splitbrain.harness.check.scenarios import roles
+from splitbrain.harness.core.util.formatting import format_count, format_times, shorten
+from splitbrain.harness.store.trials import Action, Change, Value
+
+Entry = tuple[str, Value]  # the `given` step that created the row, or "", and the value
+ANY, REPEATED, DISTINCT = "*", "repeated with the same id", "different values of "
+MAX_SHOWN_VALUES, MAX_SHOWN_CHARS = 4, 60
+
+
+class Place(NamedTuple):
+    """Where a fact is. Without a `column`, it counts the rows or messages."""
+
+    source: str
+    table: str
+    action: Action
+    column: str = ""
+    is_linked: bool = False
+    is_temporary: bool = False
+
+    @property
+    def is_side(self) -> bool:
+        """True if it is not the application's own data."""
+        if self.action == "send":
+            return self.is_temporary or self.column == REPEATED or roles.is_side_call(self.table)
+        return self.is_temporary or roles.is_side_table(self.table) or roles.is_side_column(self.column, self.action == "update")
+
+    @property
+    def is_queue(self) -> bool:
+        """True if its rows may be work that is still to be done."""
+        return self.action != "send" and roles.is_queue_table(self.table)
+
+    @property
+    def rows(self) -> Place:
+        """The place that counts its rows."""
+        return self._replace(column="")
+
+    def __str__(self) -> str:
+        if self.action == "send":
+            return " ".join(filter(None, [f"{self.table} to {self.source}", self.column]))
+        if self.column.startswith(DISTINCT):
+            return f"{self.table}.{self.column.removeprefix(DISTINCT)}"
+        return f"{self.table}.{self.column}" if self.column else self.table
+
+
+Facts = dict[Place, list[Entry]]
+
+
+def collect_facts(changes: Iterable[Change]) -> Facts:
+    """Return the facts of a trial."""
+    facts: Facts = {}
+    delivered = set()
+    for change in changes:
+        place = Place(change.source, change.table, change.action, "", change.is_linked, change.is_temporary)
+        if change.delivery_id and (place, change.delivery_id) in delivered:
+            place = place._replace(column=REPEATED)
+        delivered.add((place, change.delivery_id))
+        if change.action != "update":
+            facts.setdefault(place, []).append((change.row, ANY))
+        for column, value in change.values.items():
+            facts.setdefault(place._replace(column=column), []).append((change.row, value))
+    return {place: sorted(entries, key=repr) for place, entries in facts.items()}
+
+
+def measure(place: Place, entries: Sequence[Entry]) -> float:
+    """Return how much happened at a place: the number of rows or messages, or the sum of the differences of a number. Otherwise 0."""
+    if not place.column or place.action == "send":
+        return len(entries)
+    return sum(abs(value) for _, value in entries if not isinstance(value, str)) if place.action == "update" else 0
+
+
+def format_fact(place: Place, entries: Sequence[Entry]) -> str:
+    """Return a fact as it is shown beside its place: `+2`, `+1 row`, `sent 2 times`, `= paid`."""
+    if place.column == REPEATED:
+        return format_times(len(entries)) if entries else "never"
+    if place.action == "send":
+        return {0: "not sent", 1: "sent once"}.get(len(entries), f"sent {len(entries)} times")
+    if not place.column:
+        sign = "+" if place.action == "add" else "-"
+        return sign + format_count(len(entries), "row") if entries else f"no row {'added' if place.action == 'add' else 'removed'}"
+    if not entries:
+        return "unchanged" if place.action == "update" else "not set"
+    if place.column.startswith(DISTINCT):
+        return format_count(len(entries), "different value")
+    is_several = len({row for row, _ in entries}) > 1
+    texts = [_format_value(place, value) + (f" ({row})" if row and is_several else "") for row, value in entries[:MAX_SHOWN_VALUES]]
+    return shorten(", ".join(texts + ["…"] * (len(entries) > MAX_SHOWN_VALUES)), MAX_SHOWN_CHARS)
+
+
+def _format_value(place: Place, value: Value) -> str:
+    if place.action == "update" and not isinstance(value, str):
+        return f"{value:+}"
+    return ("changed" if place.action == "update" else "set") if value == ANY else f"= {value}"

@@ -1,0 +1,158 @@
+"""Says what a run of scenarios could have missed: the gaps that make its verdict UNKNOWN, and the notes that limit any verdict."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+
+from splitbrain.harness.check.scenarios.findings import Finding
+from splitbrain.harness.check.scenarios.judge import CHECK_WORDS, Judge, select_check
+from splitbrain.harness.check.scenarios.roles import is_side_table
+from splitbrain.harness.core.undecided import Undecided, describe_undecided
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.store.trials import ScenarioRecord, TrialLog, TrialRecord
+
+MAX_NOT_REACHED = 0.25  # of the cases, for a valid verdict
+MAX_NAMED = 4
+EXPECTS_REFUSAL = re.compile(
+    r"^\s*(refused\s*(==|>=?)\s*[1-9]|refused\s*>\s*0|refused\s*\+|not\s+ok\s*$|ok\s*==\s*0\s*$|not\s+did(\.\w+|\[[^]]+\])\s*$)"
+)
+
+
+def expects_no_effect(scenario: ScenarioRecord) -> bool:
+    """Return True if a rule demands that a request is refused: `ok == 0`, `not did.steal`, `refused >= 1`."""
+    return any(EXPECTS_REFUSAL.search(part) for rule in scenario.rules.values() for part in re.split(r"\band\b", rule))
+
+
+def _is_cleared(finding: Finding) -> bool:
+    """Return True if the rule only came true late, and in time when the trial was repeated alone."""
+    return not finding.stands and any(not each.disturbed for each in finding.clean_repeats)
+
+
+def _list_unevaluated(trial: TrialRecord) -> list[str]:
+    """Return why each of a trial's rules could not be evaluated."""
+    if not trial.deadline:
+        return ["it never reached its deadline"]
+    return [f"{key} {problem}" for key, problem in trial.deadline.undecided.items()]
+
+
+def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
+    """Yield the reasons why a run without a violation could have missed one."""
+    coverage = log.coverage
+    if log.cut_short:
+        yield f"the run ended early: {log.cut_short}"
+    elif not log.scenarios:
+        yield "no scenario was run"
+    yield from (f"{each.name} could not be tested: {each.problem}" for each in log.scenarios if each.problem)
+    if "." in log.only and not any(each.name == log.only and all(one.evidence for one in each.injections) for each in log.trials):
+        yield f"the trial {log.only} could not be run: the application no longer sends its message, or the name is wrong"
+    if coverage.not_tried:
+        yield f"the time limit ended the run after {coverage.cases_tried} of {coverage.cases} faults; raise --time-limit or leave it out"
+    if len(coverage.not_reached) > MAX_NOT_REACHED * coverage.cases:
+        yield f"only {coverage.cases_tried} of {coverage.cases} faults could be injected: the application's messages vary between trials"
+    for trial in (each for each in log.trials if each.steps):
+        yield from (f"{problem} (in the trial {trial.name})" for problem in _list_unevaluated(trial))
+    for finding in findings:
+        if finding.is_of_effects and not finding.is_warning and not finding.clean_repeats:
+            yield f"{finding.scenario.name}: a trial had wrong effects ({finding.rule}), but could not be repeated"
+        elif finding.is_intermittent and not finding.is_warning:
+            wrong = f"{finding.scenario.name}: a trial had wrong effects ({finding.broken[finding.example.number].values})"
+            yield f"{wrong}, but only some of its repeats did; if the application chooses that at random, add it to `ignore`"
+        elif not finding.is_warning and not _is_cleared(finding) and not finding.is_of_effects:
+            yield f'"{finding.rule}" was false at a deadline and true later, perhaps because other trials delayed the application'
+    for scenario in (each for each in log.scenarios if not each.problem):
+        judge = Judge(log, scenario)
+        faulted, outcomes = [each for each in judge.trials if each.injections and each.injections[0].evidence], judge.outcomes
+        if not faulted:
+            yield f"no fault was injected in {scenario.name}: its requests caused no message between services that could be hit"
+        # The built-in checks decide only if they are asked for, but a scenario without rules has nothing else.
+        for check in set(scenario.rules.values()) & CHECK_WORDS.keys() if scenario.rules else ():
+            compared = [outcomes.can_compare(each) for each in faulted if select_check(each) == check]
+            if not (all(compared) and (compared or "." in log.only)):
+                yield f"{scenario.name}: `{check}` cannot be checked: {outcomes.obstacle or 'it needs two or three `do` steps'}"
+        if scenario.has_effects:
+            yield from _list_blind_spots(log, judge, faulted)
+        elif not scenario.rules and (outcomes.obstacle or any(each.scenario is scenario for each in findings)):
+            yield f"{scenario.name} has no rule, and {outcomes.obstacle or 'only a rule can say whether its warning is a bug'}"
+
+
+def _list_blind_spots(log: TrialLog, judge: Judge, faulted: list[TrialRecord]) -> Iterator[str]:
+    """Yield why no bug could have shown in a scenario, or why some could not in one without rules."""
+    scenario, effects, name = judge.scenario, judge.effects, judge.scenario.name
+    plain = [each for each in judge.trials if not each.injections]
+    requests = [each for trial in plain for each in trial.requests]
+    has_effect = bool(effects.list_tables() or effects.unstable) or judge.outcomes.shows_effect()
+    answers = ", ".join(dict.fromkeys(each.shape.partition(" {")[0] or each.answer for each in requests))
+    if scenario.rules:
+        # Where nothing can be observed, or the rules are about answers, a success has to do.
+        may_hide = bool(log.unseen) and not any(each.deadline and each.deadline.seen for each in plain)
+        needs_effect = not may_hide and not any(not rule or re.search(r"\banswer\b", rule) for rule in scenario.rules.values())
+        has_success = any(each.outcome == "ok" for each in requests)
+        if not (expects_no_effect(scenario) or has_effect or (has_success and not needs_effect)):
+            how = "had an effect" if has_success else "succeeded or had an effect"
+            yield f"no `do` step of {name} ever {how} (the answers were {answers}), so its rules could not fail; is it logged in?"
+        return
+    if not effects.list_tables() and judge.outcomes.obstacle:
+        why = f"{_list_some(effects.unstable)} vary between equal trials" if effects.unstable else judge.outcomes.obstacle
+        yield f"{name} has no rule and no effect that can be compared: {why}"
+    if any(not effects.can_compare(each) for each in faulted):
+        yield f"the races of {name} were not compared with serial orders: without rules, at most three different `do` steps can be"
+    if any(each.deadline and each.deadline.changes is None for each in faulted):
+        yield f"the effects of some trials of {name} could not be read"
+    touched = {each.source for trial in plain for each in (trial.deadline and trial.deadline.changes) or ()}
+    touched |= {each.point.receiver for trial in plain for each in trial.messages if each.writes}
+    written = {table for trial in plain for each in trial.messages for table in each.writes} | {
+        each.lower() for each in effects.list_tables()
+    }
+    for where, why in log.missed.items():
+        service, _, table = where.partition(" ")
+        is_used = service in touched and (not table or table.lower() in written or table.lower().rpartition(".")[2] in written)
+        if is_used and not is_side_table(table) and not any(fnmatchcase(table.lower(), each.lower()) for each in scenario.ignore):
+            yield f"{name} has no rule, and some changes in {where} were missed: {why}"
+
+
+def _list_some(names: list[str]) -> str:
+    return ", ".join(names[:MAX_NAMED]) + f" and {len(names) - MAX_NAMED} more" * (len(names) > MAX_NAMED)
+
+
+def list_notes(log: TrialLog, findings: list[Finding], has_violations: bool) -> Iterator[str]:
+    """Yield what limits the verdict without deciding it."""
+    problems = [_list_unevaluated(trial) for trial in log.trials if trial.steps]
+    if undecided := [Undecided(each[0]) for each in problems if each]:
+        yield describe_undecided(undecided, len(problems), "trial")
+    for finding in findings:
+        if _is_cleared(finding) and not finding.is_warning and not finding.is_of_effects:
+            yield f'"{finding.rule}" was false at a deadline while other trials injected faults, and held when that trial ran alone'
+    problems_left = [each for each in log.scenarios if each.problem][0 if has_violations or log.cut_short else 1 :]  # one may be the reason
+    yield from (f"{each.name} could not be tested: {each.problem}" for each in problems_left)
+    yield from log.unseen
+    yield from (f"some changes in {where} were missed: {why}" for where, why in list(log.missed.items())[:MAX_NAMED])
+    for scenario in (each for each in log.scenarios if not each.problem):
+        judge = Judge(log, scenario)
+        trials, outcomes, is_compared = judge.trials, judge.outcomes, bool(judge.effects.list_tables())
+        if judge.effects.unstable:
+            yield f"{scenario.name}: not compared, because they vary between equal trials: {_list_some(judge.effects.unstable)}"
+        used = {each.reason for each in findings if each.scenario is scenario}
+        for name in (name for name, reason in scenario.accept.items() if reason not in used and not log.cut_short and not log.only):
+            yield f'{scenario.name}: the accepted finding "{name}" did not occur'
+        changes = (each for trial in trials if not trial.injections for each in (trial.deadline and trial.deadline.changes) or ())
+        side = sorted({each.table for each in changes if each.action != "send" and not each.is_temporary and is_side_table(each.table)})
+        if side and scenario.has_effects and not scenario.rules:
+            yield f"{scenario.name}: taken for bookkeeping, where a difference is only a warning: {_list_some(side)}"
+        if is_compared or (scenario.has_effects and not any(each.deadline and each.deadline.seen for each in trials)):
+            continue
+        if outcomes.obstacle and not log.cut_short and any(each.injections for each in trials):
+            yield f"{scenario.name} was not compared with its fault-free trials: {outcomes.obstacle}"
+        elif any(each.injections and not outcomes.can_compare(each) and len(each.steps) > 3 for each in trials):
+            yield f"the races of {scenario.name} were not compared with serial orders: it has more than three `do` steps"
+    if log.blocked:
+        yield "the block on outside connections has ended, so jobs of this run that are still queued may now reach those hosts"
+    opaque = {f"{each.point.sender} -> {each.point.receiver}" for trial in log.trials for each in trial.messages if "opaque" in each.traits}
+    if opaque:
+        yield f"{', '.join(sorted(opaque))}: TLS or an unknown protocol, so a point there is just the n-th exchange on the link"
+    if any("opaque" in each.traits and "HTTP/2" not in each.point.name for trial in log.trials for each in trial.messages):
+        yield "there, any bytes from the server count as the answer: with gRPC over TLS, a lost answer may come before the work is done"
+    for name, count in Counter(name for trial in log.trials for name in trial.exited).items():
+        yield f"{name} exited by itself after {format_count(count, 'trial')}, and was restarted"

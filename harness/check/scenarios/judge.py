@@ -1,0 +1,120 @@
+"""Says what is wrong with one trial: its broken rules, and how it differs from the fault-free trials of its scenario."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.harness.check.scenarios import effects
+from splitbrain.harness.check.scenarios.effects import VIOLATIONS, Difference, Effects
+from splitbrain.harness.check.scenarios.outcomes import Outcomes
+from splitbrain.harness.check.scenarios.patterns import Pattern, recognize_pattern
+from splitbrain.harness.check.scenarios.replayed import ReplayedEffects
+from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL, Observation, ScenarioRecord, TrialLog, TrialRecord
+
+CHECK_WORDS = {
+    SERIAL: "concurrent requests end as some serial order of them does",
+    ALL_OR_NOTHING: "a request that is hit by a fault ends as if it ran once or not at all",
+}
+SEEN = "see"  # in the place of a table
+NARROW_REPEATS = 3
+
+
+class Broken(NamedTuple):
+    """A rule that is false, or a difference in the effects; then `rule` is the difference's name and `check` its kind.
+
+    So many `repeats` in a row must show it again. One is too few if a random value of the application's could cause it.
+    """
+
+    rule: str
+    check: str
+    values: str
+    difference: Difference | None = None
+    repeats: int = 1
+
+    @property
+    def depends_on_pattern(self) -> bool:
+        """True if trials with different patterns are different findings. Minor warnings are one for each kind."""
+        return not self.difference or self.check in (*VIOLATIONS, effects.HALF_DONE)
+
+    def covers(self, other: Broken) -> bool:
+        """Return True if `other` adds nothing to this."""
+        if not (self.difference and other.difference):
+            return self.rule == other.rule
+        return self.check == other.check and (self.check not in VIOLATIONS or set(other.difference.tables) <= set(self.difference.tables))
+
+    def overlaps(self, other: Broken) -> bool:
+        """Return True if a repeat with `other` confirms this."""
+        if not (self.difference and other.difference):
+            return self.rule == other.rule
+        return self.check == other.check and not set(other.difference.tables).isdisjoint(self.difference.tables)
+
+
+class Judge:
+    """Judges the trials of one scenario by those of `log` that had no fault."""
+
+    def __init__(self, log: TrialLog, scenario: ScenarioRecord) -> None:
+        self.scenario, self.trials = scenario, [each for each in log.trials if each.scenario == scenario.name]
+        compare = ReplayedEffects if scenario.routes else Effects
+        self.outcomes, self.effects = Outcomes(self.trials), compare(scenario, self.trials, log.background)
+        alone = {each.steps[0]: each.messages for each in self.trials if len(each.steps) == 1 and not each.injections}
+        # Only what a step causes every time can be missing. The rest is background work that happened to be in that trial.
+        stable = {step: {replace(point, occurrence=1) for point in points} for step, points in scenario.points.items()}
+        self._references = {
+            step: [each for each in messages if step not in stable or replace(each.point, occurrence=1) in stable[step]]
+            for step, messages in alone.items()
+        }
+
+    def recognize(self, trial: TrialRecord) -> Pattern:
+        """Return the mistake that a trial's messages show."""
+        return recognize_pattern(trial, self._references.get(trial.steps[0], []))
+
+    def list_broken(self, trial: TrialRecord, observation: Observation | None) -> list[Broken]:
+        """Return what was wrong at one of a trial's observations."""
+        if observation is None or not trial.steps:
+            return []
+        trial, rules = replace(trial, deadline=observation), self.scenario.rules
+        broken = [Broken(rule, "", values) for rule, values in observation.broken.items()]
+        check = select_check(trial)
+        seen = self.outcomes.find_difference(trial) if check and self.outcomes.can_compare(trial) else ""
+        broken += [Broken(words, check, seen) for words, rule in rules.items() if seen and rule == check]
+        if broken:  # a warning would only repeat what a broken rule says
+            return broken
+        difference = self.effects.find_difference(trial, observation)
+        if seen and not (difference and difference.kind in VIOLATIONS):
+            if rules or not self.scenario.has_effects:
+                return [Broken(CHECK_WORDS[check], check, seen)]
+            if (of_seen := self._classify_seen(trial)) and (
+                not difference or (of_seen.kind in VIOLATIONS and difference.kind != effects.PENDING)
+            ):
+                return [Broken(of_seen.name, of_seen.kind, seen, of_seen)]
+        if difference is None:
+            return []
+        usually = "is expected of a refusal" if difference.kind == effects.REFUSED else "in turn" if check == SERIAL else "without a fault"
+        values = "; ".join(_describe_row(*row, usually) for row in difference.rows[:2])
+        may_be_chance = difference.is_narrow and difference.kind in VIOLATIONS and check and not rules
+        return [Broken(difference.name, difference.kind, values, difference, NARROW_REPEATS if may_be_chance else 1)]
+
+    def _classify_seen(self, trial: TrialRecord) -> Difference | None:
+        """Classify a difference in what the `see` steps return, for a scenario without rules."""
+        outcomes = self.effects.classify_outcomes(trial)
+        trial = replace(trial, requests=[replace(each, outcome=outcomes[each.step]) for each in trial.requests])
+        if not self.outcomes.find_difference(trial):
+            return None
+        if "unsure" in outcomes.values():
+            kind = effects.HALF_DONE
+        elif select_check(trial) == SERIAL:
+            kind = effects.STATUS if self.outcomes.is_known(trial) and not self.outcomes.has_candidates(trial) else effects.RACE
+        else:
+            kind = effects.REFUSED if "refused" in outcomes.values() else effects.MISSING
+        return Difference(kind, (SEEN,), [])
+
+
+def _describe_row(place: str, expected: str, actual: str, usually: str) -> str:
+    return f"{place}: {actual}, " + (f"as {usually}" if actual == expected else f"but {expected} {usually}")
+
+
+def select_check(trial: TrialRecord) -> str:
+    """Return the built-in check that applies to a trial, or "" if it had no fault."""
+    return "" if not trial.injections else SERIAL if trial.injections[0].fault == "race" else ALL_OR_NOTHING

@@ -1,0 +1,150 @@
+"""What the verdict on recorded requests adds to that on scenarios: findings are named by route, merged and ranked.
+
+A request that could not be tested is counted, but makes the verdict UNKNOWN only if most could not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from splitbrain.harness.check.scenarios import effects, gaps
+from splitbrain.harness.check.scenarios.effects import Difference
+from splitbrain.harness.check.scenarios.findings import Finding
+from splitbrain.harness.check.scenarios.judge import Judge
+from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR, remove_symptom
+from splitbrain.harness.check.scenarios.roles import is_side_table
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.store.trials import TrialLog
+
+SEPARATOR = " in "  # in a finding's name, before its routes
+RANKS = (*effects.VIOLATIONS, effects.PENDING, effects.HALF_DONE, SERVER_ERROR, effects.OTHER, effects.REDELIVERY, effects.STATUS)
+FIXES = {
+    effects.RACE: "lock the row when reading it (SELECT ... FOR UPDATE), and write only the columns that change",
+    effects.DOUBLE: "send the same idempotency key with every attempt, and deduplicate by it",
+    effects.MISSING: "record the later effect in the first one's transaction (an outbox), and acknowledge a job only when it is done",
+    effects.REFUSED: "check before writing, or write in one transaction",
+    effects.HALF_DONE: "write in one transaction",
+    SERVER_ERROR: "catch the conflict, and answer as for the second of two requests in turn",
+}
+ADDED_FIX = "a unique constraint; or lock the row that the request checks (SELECT ... FOR UPDATE)"
+LOST_FIX = "an atomic update (SET n = n + 1); or lock the row when reading it (SELECT ... FOR UPDATE)"
+
+
+def name_routes(routes: Sequence[str]) -> str:
+    """Return the name of a request or a pair, which is the same in every recording."""
+    return " + ".join(sorted(routes))
+
+
+def name_finding(finding: Finding) -> str:
+    """Return the name that `--trial` and `accept` take: `race: basket_line (more rows) in POST /basket/add/*/`."""
+    return f"{finding.rule}{SEPARATOR}{name_routes(finding.scenario.routes)}"
+
+
+def split_name(name: str) -> tuple[str, str]:
+    """Return the difference and the routes of a finding's name. The difference is "" if only routes are given."""
+    rule, separator, routes = name.partition(SEPARATOR)
+    return (rule, routes) if separator and ": " in rule else ("", name)
+
+
+def merge_findings(findings: Sequence[Finding]) -> list[list[Finding]]:
+    """Return the findings by cause: wrong data, then server errors, then the rest. The first of each list stands for it.
+
+    No name is in two lists, unless only one of them is confirmed.
+    """
+
+    def rank(finding: Finding) -> tuple[int, int, int]:
+        position = RANKS.index(finding.check) if finding.check in RANKS else len(RANKS)
+        return position, len(finding.scenario.routes), -len(_list_symptoms(finding))
+
+    merged: list[list[Finding]] = []
+    for finding in sorted(findings, key=rank):
+        alike = [each for each in merged if (each[0].reason, each[0].is_confirmed) == (finding.reason, finding.is_confirmed)]
+        named = (each for each in alike if name_finding(finding) in map(name_finding, each))
+        if (same := next(named, None) or next((each for each in alike if _has_same_cause(each[0], finding)), None)) is None:
+            merged.append(same := [])
+        same.append(finding)
+    return merged
+
+
+def _has_same_cause(first: Finding, other: Finding) -> bool:
+    if first.check != other.check:
+        return False
+    if first.check == effects.RACE and {_get_difference(first).amount, _get_difference(other).amount} == {"more", "less"}:
+        return False  # a second row, and a lost update
+    routes, other_routes = first.scenario.routes, other.scenario.routes
+    has_same_tables = _list_tables(first) == _list_tables(other)
+    if first.check in (effects.SIDE, effects.REDELIVERY):
+        return has_same_tables or _list_tables(other) <= _list_tables(first)
+    if set(routes) == set(other_routes) and first.check == effects.RACE:  # also a request twice, and two different ones on its route
+        return _list_symptoms(other) <= _list_symptoms(first)
+    if routes == other_routes and first.pattern == other.pattern:
+        # Without a pattern, nothing shows that two faults have met the same mistake.
+        return _list_tables(other) <= _list_tables(first) if first.pattern else _list_symptoms(other) <= _list_symptoms(first)
+    if set(routes) == set(other_routes) and first.check in (SERVER_ERROR, effects.STATUS):
+        return has_same_tables
+    # The same fault at the same message, with the same result: code that the routes share, or one request that disturbs several others.
+    faults, other_faults = ([(each.fault, each.point) for each in finding.example.injections] for finding in (first, other))
+    if len(routes) == len(other_routes) == 2:
+        is_shared = _find_held(first) == _find_held(other)
+    else:
+        is_shared = len(first.example.steps) == 1 or _get_difference(first).rows == _get_difference(other).rows
+    return has_same_tables and faults == other_faults and is_shared and first.pattern == other.pattern
+
+
+def _find_held(finding: Finding) -> list[str]:
+    return [each.text for each in finding.example.requests if each.step == finding.example.steps[0]]
+
+
+def describe_merged(same: Sequence[Finding]) -> dict[str, Any]:
+    """Return what the witness of the first finding says about all with its cause."""
+    difference, fix = _get_difference(same[0]), FIXES.get(same[0].check, "")
+    if difference.kind == effects.RACE and difference.amount and not difference.rows[0][2].startswith("no row"):
+        fix = LOST_FIX if difference.amount == "less" else ADDED_FIX
+    routes = sorted({route for each in same for route in each.scenario.routes})
+    return {"names": list(dict.fromkeys(map(name_finding, same))), "routes": routes, "fix": fix}
+
+
+def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
+    """Yield the reasons why a run without a violation could have missed one."""
+    assert log.recorded is not None
+    groups, only = log.recorded.groups, log.recorded.only
+    total, untested = sum(each.count for each in groups), [each for each in groups if each.problem]
+    if log.cut_short:
+        yield f"the run ended early: {log.cut_short}"
+    if log.recorded.unplanned:
+        yield f"the time limit ended the run before {log.recorded.unplanned} requests and pairs; raise --time-limit or leave it out"
+    if not groups:
+        yield f"no recorded request has the route of {only}" if only else "no recorded request changed data that can be observed"
+    elif (count := sum(each.count for each in untested)) > (0 if only else total / 2):
+        yield f"{count} of {format_count(total, 'request')} could not be tested, such as {untested[0].route}: {untested[0].problem}"
+    elif not (tested := [each for each in log.scenarios if not each.problem]):
+        yield f"the recorded requests do not make the pair of {only}"
+    else:
+        yield from gaps.list_gaps(replace(log, scenarios=tested, cut_short=""), findings)
+
+
+def list_notes(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
+    """Yield what limits the verdict without deciding it."""
+    yield from gaps.list_notes(replace(log, scenarios=[]), findings, has_violations=True)
+    # What that would say about each scenario is said once.
+    if unstable := sorted({name for each in log.scenarios for name in Judge(log, each).effects.unstable}):
+        yield f"not compared in some requests, because they vary between equal trials: {', '.join(unstable)}"
+    changes = (each for trial in log.trials if not trial.injections for each in (trial.deadline and trial.deadline.changes) or ())
+    if side := sorted({each.table for each in changes if each.action != "send" and not each.is_temporary and is_side_table(each.table)}):
+        yield f"taken for bookkeeping, where a difference is only a warning: {', '.join(side)}"
+    yield from (f"{each.name} was tested only in part: {each.problem}" for each in log.scenarios if each.problem)
+
+
+def _get_difference(finding: Finding) -> Difference:
+    return finding.broken[finding.example.number].difference or Difference(finding.check, (), [])
+
+
+def _list_symptoms(finding: Finding) -> set[str]:
+    return set(finding.rule.partition(": ")[2].split(", "))
+
+
+def _list_tables(finding: Finding) -> set[str]:
+    return set(map(remove_symptom, _list_symptoms(finding)))

@@ -1,0 +1,1 @@
+"""Reads what changes in an application's databases, without changing them."""

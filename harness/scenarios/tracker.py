@@ -1,0 +1,255 @@
+"""Gives each change in the application's databases to the trial that caused it.
+
+Trials overlap: a worker may finish one trial's job during the next. So a row belongs to the trial whose unique value it holds, that created
+it, or that owns a row to which it refers; it is then *linked*. Any other change goes to the trial that is running, if there is one, and
+the comparison (check/scenarios/effects.py) decides whether it is background work.
+
+A trial may also rewrite the rows of earlier ones, as an insert into a nested set or a ranked list does. Such a change is nobody's effect.
+It comes together with the running trial's own write to that table, and is in a column that no trial has changed while it ran itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import re
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from splitbrain.harness.check.scenarios.facts import ANY, collect_facts
+from splitbrain.harness.check.scenarios.outcomes import GENERATED_VALUE
+from splitbrain.harness.check.scenarios.roles import has_name, make_singular, split_words
+from splitbrain.harness.scenarios.cells import ID_COLUMN, CellMasker, flatten, is_sensitive, is_time
+from splitbrain.harness.scenarios.observer import call_in_thread
+from splitbrain.harness.scenarios.stores.changes import Row, RowChange, Store
+from splitbrain.harness.scenarios.stores.discovery import Opened
+from splitbrain.harness.store.trials import Change, TrialLog, Value
+
+RowId = tuple[str, str, str]  # service, table, key
+DISTINCTIVE = re.compile(r"(?i)sb[0-9a-f]{6}\d{4}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:[0-9a-f]{32}|[0-9a-f]{24}|\d{9,10})\b")
+REMOVED = ""  # in the place of a column
+MAX_ATTEMPTS, RETRY_S, MAX_SEARCHED_CHARS = 3, 0.3, 20_000
+
+
+@dataclass(eq=False)
+class Ledger:
+    """The net changes of one trial since its first `do` step.
+
+    given      the `given` step that is running; None once they are over
+    prepared   the rows that it created before that
+    arrivals   the tables of the changes that have arrived since the list was last cleared
+    linked_at  when the last linked change arrived
+    kept       the values that its rows had before later trials rewrote them
+    """
+
+    given: str | None = ""
+    prepared: set[RowId] = field(default_factory=set)
+    rows: dict[RowId, RowChange] = field(default_factory=dict)
+    linked: set[RowId] = field(default_factory=set)
+    arrivals: set[str] = field(default_factory=set)
+    linked_at: float = 0.0
+    is_complete: bool = True
+    kept: dict[RowId, Row] = field(default_factory=dict)
+
+
+class ChangeTracker:
+    """Observes the databases of one run, and adds to `log` what changes in the background and what was missed."""
+
+    def __init__(self, log: TrialLog) -> None:
+        self.stores: dict[str, Store] = {}  # by service
+        self._log, self.masker = log, CellMasker()
+        self._owners: dict[RowId, tuple[Ledger, str]] = {}  # with the `given` step that created the row, or ""
+        self._targets: dict[str, list[tuple[str, str]]] = {}  # `basket` -> the tables with owned rows to which `basket_id` may refer
+        self._values: dict[str, Ledger] = {}
+        self._usual: set[tuple[str, str, str]] = set()  # (service, table, column or REMOVED) of what running trials did to their own rows
+
+    def watch(self, opened: Opened) -> None:
+        """Observe these databases from now on."""
+        self._log.unseen = [each.reason for each in opened.unseen.values()]
+        self.stores.update({each.service: each for each in opened.stores})
+
+    def claim(self, ledger: Ledger, values: Sequence[str]) -> None:
+        """Note a trial's distinctive values. One that an earlier trial had too, such as the id of a shared user, marks neither."""
+        for value in filter(DISTINCTIVE.fullmatch, values):
+            self._values[value] = ledger if self._values.get(value, ledger) is ledger else SHARED
+
+    def release(self, ledger: Ledger) -> None:
+        """Give up a trial's rows. The first trial also creates rows that all later ones share, such as the counter of a day."""
+        self._values |= {row[2]: SHARED for row, owner in self._owners.items() if owner[0] is ledger and row[2] in self._values}
+        self._owners = {row: owner for row, owner in self._owners.items() if owner[0] is not ledger}
+
+    async def learn_background(self, idle: Ledger) -> None:
+        """Add the changes that no trial caused, during a time without requests, to the log's background."""
+        await self.update(idle)
+        known = set(collect_facts(self._log.background))
+        for change in (_hide_values(each) for each in self.list_changes(idle) if not each.is_linked):
+            if not known.issuperset(places := collect_facts([change])):
+                known.update(places)
+                self._log.background.append(change)
+
+    async def update(self, current: Ledger | None) -> None:
+        """Read what has changed since the last call, and give it to its trials."""
+        for store in self.stores.values():
+            for attempt in range(MAX_ATTEMPTS):
+                with contextlib.suppress(OSError):
+                    self._assign(store, await call_in_thread(store.take_changes), current)
+                    break
+                await asyncio.sleep(RETRY_S * (attempt + 1))
+            else:
+                self._log.missed.setdefault(store.service, "it did not answer")
+                if current is not None:
+                    current.is_complete = False
+            self._log.missed |= {f"{store.service} {self.masker.mask_text(where)}".strip(): why for where, why in store.unseen.items()}
+
+    def list_changes(self, ledger: Ledger) -> list[Change]:
+        """Return a trial's changes, masked."""
+        changes = []
+        for row_id, row in ledger.rows.items():
+            store, (owner, label) = self.stores[row_id[0]], self._owners.get(row_id, (None, ""))
+            row = replace(row, after=row.after and {**row.after, **ledger.kept.get(row_id, {})})
+            values = self._describe_values(store, row, ledger) if row.after is not None else {}
+            if values or (row.before is None) != (row.after is None):
+                change = Change(
+                    store.service,
+                    self.masker.mask_text(GENERATED_VALUE.sub(ANY, row.table)),
+                    "update",
+                    values,
+                    label if owner is ledger else "",
+                )
+                change.action = "add" if row.before is None else "remove" if row.after is None else "update"
+                change.is_linked, change.is_temporary = row_id in ledger.linked, row.expires
+                changes.append(change)
+        return changes
+
+    def close(self) -> None:
+        """Close the connections to the databases."""
+        for store in self.stores.values():
+            store.close()
+
+    def _assign(self, store: Store, rows: list[RowChange], current: Ledger | None) -> None:
+        rows = self._remove_rewrites(store, rows, current)
+        # A row may refer to another one of the same batch, so go on until no more can be linked.
+        while True:
+            unlinked = [row for row in rows if not self._link(store, row, current)]
+            if len(unlinked) == len(rows):
+                break
+            rows = unlinked
+        for row in rows if current is not None else ():
+            assert current is not None
+            is_given = current.given is not None and row.before is None
+            self._record(store, row, current, is_linked=is_given)
+
+    def _remove_rewrites(self, store: Store, rows: list[RowChange], current: Ledger | None) -> list[RowChange]:
+        """Return a batch without what the running trial did to the rows of earlier ones."""
+        owners = [next((each for each in self._find_owners(store, row, row.after or {}) if each is not SHARED), None) for row in rows]
+        written = {row.table for row, owner in zip(rows, owners, strict=True) if owner is current or not (owner or row.before)}
+        rest = []
+        for row, owner in zip(rows, owners, strict=True):
+            if current and owner and owner is not current and row.before and row.table in written:
+                columns = [column for column in _list_changed(row) if (store.service, row.table, column) not in self._usual]
+                if columns == [REMOVED]:
+                    continue
+                row_id = _identify(store, row)
+                owner.kept[row_id] = {column: row.before.get(column) for column in columns} | owner.kept.get(row_id, {})
+            rest.append(row)
+        return rest
+
+    def _link(self, store: Store, row: RowChange, current: Ledger | None) -> bool:
+        owners = [owner for owner in self._find_owners(store, row, row.after or row.before or {}) if owner is not SHARED]
+        if row.before and row.after and current is not None and current not in owners:
+            # A shared row goes on referring to an earlier trial, as with `last_order_id`. Only what has changed says whose update it is.
+            changed = {column: value for column, value in row.after.items() if value != row.before.get(column)}
+            owners = [owner for owner in self._find_owners(store, row, changed) if owner is not SHARED]
+        if current is not None and current in owners and current.given is None:
+            self._usual.update((store.service, row.table, column) for column in _list_changed(row))
+        if owners:
+            self._record(store, row, current if current is not None and current in owners else owners[0], is_linked=True)
+        return bool(owners)
+
+    def _find_owners(self, store: Store, row: RowChange, values: Row) -> Iterator[Ledger]:
+        if owner := self._owners.get(_identify(store, row)):
+            yield owner[0]
+        for column, value in values.items():
+            if owner := self._find_referenced(store, row.table, column, value):
+                yield owner[0]
+        for found in DISTINCTIVE.findall(f"{row.key} {values}"[:MAX_SEARCHED_CHARS]):
+            if found in self._values:
+                yield self._values[found]
+
+    def _find_referenced(self, store: Store, table: str, column: str, value: Any) -> tuple[Ledger, str] | None:
+        """Return the owner of the row that a column refers to: by a foreign key, or else by its name, as `basket_id` to `shop_baskets`."""
+        if not isinstance(value, int | str) or isinstance(value, bool):
+            return None
+        if target := store.describe_table(table).references.get(column):
+            return self._owners.get((store.service, target, str(value)))
+        if not has_name(ID_COLUMN, column) or not (stem := "".join(split_words(column)[:-1])):
+            return None
+        return next(filter(None, (self._owners.get((*each, str(value))) for each in self._targets.get(stem, ()))), None)
+
+    def _note_target(self, store: Store, row: RowChange) -> None:
+        """Note the names by which columns may refer to a table. If `project_users` has a `user_id` itself, that means another one."""
+        words, key = split_words(row.table), store.describe_table(row.table).key
+        columns = {"".join(split_words(column)) for column in row.after or () if column not in key}
+        for stem in (make_singular("".join(words[start:])) for start in range(len(words))):
+            targets = self._targets.setdefault(stem, [])
+            if (store.service, row.table) not in targets and (f"{stem}id" not in columns or stem == make_singular("".join(words))):
+                targets.append((store.service, row.table))
+
+    def _record(self, store: Store, row: RowChange, ledger: Ledger, is_linked: bool) -> None:
+        row_id = _identify(store, row)
+        if is_linked and row.before is None:
+            self._owners[row_id] = ledger, ledger.given or ""
+            self._note_target(store, row)
+            if len(row.key) == 1 and not is_time("", row.key[0]) and not str(row.key[0]).isdecimal():
+                self.claim(ledger, [str(row.key[0])])
+        if ledger.given is not None:
+            ledger.prepared |= {row_id} if is_linked and row.before is None else set()
+            return
+        ledger.rows[row_id] = replace(row, before=ledger.rows[row_id].before) if row_id in ledger.rows else row
+        if is_linked:
+            ledger.linked.add(row_id)
+            ledger.linked_at = time.monotonic()
+        ledger.arrivals.add(row.table)
+
+    def _describe_values(self, store: Store, row: RowChange, ledger: Ledger) -> dict[str, Value]:
+        """Return the masked values of a new row, or what has changed in an updated one."""
+        before, after, table = dict(flatten(row.before or {})), dict(flatten(row.after or {})), store.describe_table(row.table)
+        values: dict[str, Value] = {}
+        for column in sorted(before.keys() | after.keys()):
+            old, new = before.get(column), after.get(column)
+            # A time that replaces another may fall into the same second, and then seems not to have changed.
+            if old == new or (is_time(column, old) and is_time(column, new)):
+                continue
+            is_plain_key = column == "value" and is_sensitive(row.table)  # such as `otp:17` in Redis
+            value = self.masker.mask_cell(row.table if is_plain_key else column, new)
+            if (referenced := self._find_referenced(store, row.table, column, new)) and referenced[0] is ledger and referenced[1]:
+                value = f"the row of given.{referenced[1]}"
+            elif new is not None and (column in table.references or (column,) == table.key or self._values.get(str(new)) is ledger):
+                value = ANY
+            elif row.before is not None and not isinstance(value, str):
+                value = round(value - old, 9) if isinstance(old, int | float) and math.isfinite(old) and not is_time(column, old) else value
+            name = self.masker.mask_field(column)
+            values[f"{name} #{len(values)}" if name in values else name] = value  # two fields may have the same pattern
+        return values
+
+
+SHARED = Ledger()
+
+
+def _hide_values(change: Change) -> Change:
+    """Return a change with only the names of its columns."""
+    return Change(change.source, change.table, change.action, dict.fromkeys(change.values, ANY), is_temporary=change.is_temporary)
+
+
+def _list_changed(row: RowChange) -> list[str]:
+    """Return the columns that an update has changed, or REMOVED."""
+    if row.before is None or row.after is None:
+        return [REMOVED] * (row.after is None)
+    return [column for column in row.before | row.after if row.before.get(column) != row.after.get(column)]
+
+
+def _identify(store: Store, row: RowChange) -> RowId:
+    return store.service, row.table, str(row.key[0]) if len(row.key) == 1 else str(row.key)
