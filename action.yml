@@ -7,8 +7,8 @@ branding:
 inputs:
   arguments:
     description: >-
-      The arguments of `splitbrain run`, such as `--compose shop --time-limit 60`. Quotes group words as in a shell, but nothing is expanded or
-      executed. Pass passwords in the step's `env`.
+      The arguments of `splitbrain run`, such as `--compose shop --time-limit 60`, or `--compose shop --yes -- pytest tests/e2e` to record and
+      test those tests' requests. Quotes group words as in a shell, but nothing is expanded. Pass passwords in the step's `env`.
     required: true
   extras:
     description: The client libraries to install, separated by commas, such as `postgres,redis`.

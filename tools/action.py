@@ -56,7 +56,7 @@ def parse_arguments(text: str) -> list[str]:
         fail(f"`arguments` cannot be split into words: {str(error).lower()}", "close every quote")
     if not words:
         fail("`arguments` is empty", "give the arguments of `splitbrain run`, such as: --compose shop --time-limit 60")
-    if any(word.partition("=")[0] == "--store" for word in words):
+    if any(word.partition("=")[0] == "--store" for word in words[: [*words, "--"].index("--")]):  # a test command may follow
         fail("the action sets --store itself", "remove it; the output `folder` is the store")
     return words
 

@@ -1,0 +1,284 @@
+"""All trials of a recording. Each kind of request, and each pair, becomes a scenario (scenarios/campaign.py).
+
+1. For each kind of request: check that a replay reproduces it, and try its likeliest races against itself.
+2. For each pair: find a checkpoint from which both work, and try their likeliest races.
+3. Race the other requests of a kind too, if they end differently when sent twice in turn: one may take the last item.
+4. Sweep: the other races, then lost messages and duplicates, and last the crashes, which are slow.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from functools import partial
+
+import msgspec
+
+from splitbrain.harness.check.scenarios import effects
+from splitbrain.harness.check.scenarios.findings import Finding, group_findings
+from splitbrain.harness.check.scenarios.recorded import name_finding, name_routes, split_name
+from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR
+from splitbrain.harness.check.scenarios.verdict import describe_finding
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.sweep import Case
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.recording.choosing import Footprint, Kind, group_requests, list_pairs, measure_footprint
+from splitbrain.harness.recording.recorded import RecordedRequest, Recording
+from splitbrain.harness.recording.references import FIRST, SECOND, References, Replayer
+from splitbrain.harness.recording.replaying import Replay, ReplayObserver, ReplayRunner, ReplayTracker, Resend, get_request
+from splitbrain.harness.recording.state.project import ProjectState
+from splitbrain.harness.recording.state.restorable import RestoreError
+from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.campaign import Campaign, Settings
+from splitbrain.harness.scenarios.confirming import Confirmer
+from splitbrain.harness.scenarios.observer import call_in_thread
+from splitbrain.harness.scenarios.points import RACES_PER_TURN, Learned, Plan, plan_cases
+from splitbrain.harness.scenarios.scenario import Suite
+from splitbrain.harness.scenarios.trials import TrackedTrial
+from splitbrain.harness.store.trials import Message, Recorded, RequestGroup, ScenarioRecord, TrialLog
+
+STAGE_COST = 100_000  # above any cost of plan_cases
+RACE_KINDS, FAULT_KINDS = (effects.RACE, SERVER_ERROR, effects.STATUS), (effects.DOUBLE, effects.MISSING, effects.REDELIVERY)
+MAX_STAND_INS, MAX_VARIANTS, MAX_FAILED_RESTORES = 2, 5, 3
+
+
+class ReplayConfirmer(Confirmer):
+    """Confirms the findings in recorded requests. `describe_replay` returns the command that tries only a named one."""
+
+    describe_replay: Callable[[str], str] = str
+    _scenario = ""  # that of the trial which is being examined
+
+    async def examine(self, plan: Plan, trial: TrackedTrial) -> bool:
+        self._scenario = plan.scenario.name
+        try:
+            return await super().examine(plan, trial)
+        finally:
+            self._scenario = ""
+
+    async def _observe_again(self) -> None:
+        """Do nothing: the trials' data is gone."""
+
+    def _announce(self) -> list[Finding]:
+        scenarios = [each for each in self._log.scenarios if self._scenario in ("", each.name)]
+        findings = group_findings(msgspec.structs.replace(self._log, scenarios=scenarios))
+        confirmed = [each for each in findings if each.is_confirmed]
+        for finding in (each for each in confirmed if each.check in effects.VIOLATIONS and (each.lasting or not each.trials[0].final)):
+            if (key := (name_finding(finding), "", "")) not in self._announced:
+                self._announced.add(key)
+                self._say(f"{'accepted' if finding.reason else 'found'}: {describe_finding(finding)}")
+                self._say(f"  to try only this: {self.describe_replay(key[0])}")
+        return confirmed
+
+
+class ReplayCampaign(Campaign):
+    """Tests the requests of `recording`, which is to be set before `run`. `accept` maps a finding's name to why it is acceptable."""
+
+    def __init__(
+        self,
+        suite: Suite,
+        application: Application,
+        settings: Settings,
+        log: TrialLog,
+        say: Callable[[str], None],
+        emit: Emit,
+        state: ProjectState,
+        accept: Mapping[str, str],
+    ) -> None:
+        super().__init__(suite, application, settings, log, say, emit)
+        self._state, self._accept, self.recording, self._failed_restores = state, accept, Recording(), 0
+        self._recorded = log.recorded = log.recorded or Recorded()
+        self._observer, self.tracker = (observer := ReplayObserver(suite, application)), ReplayTracker(log)
+        self._runner = runner = ReplayRunner(suite, application, observer, self.tracker, log, say, self._restore)
+        self._confirmer = self.confirmer = ReplayConfirmer(runner, log, say, is_replay=False)
+        self._replayer = Replayer(application, observer, runner, suite.ignore)
+        self._groups: dict[Kind, RequestGroup] = {}
+        self._tested: dict[str, RequestGroup] = {}  # by the scenario of a single request
+        self._stand_ins: dict[Kind, RecordedRequest] = {}
+        self._problems: dict[int, str] = {}  # request -> why its replay is not trusted, or ""
+        self._only_rule, self._only_routes = split_name(self._recorded.only)
+
+    async def run(self) -> None:
+        """Run all trials. The log is complete as far as the run got, even if this raises."""
+        self._begun, runner = time.monotonic(), self._replayer.runner
+        for request in self.recording.requests:
+            runner.learn_roles(request)
+            if not request.is_refused:
+                self._observer.successes.setdefault((request.route, ""), set()).add(request.shape)
+        footprints = [measure_footprint(each, self.tracker, runner.list_sends) for each in self.recording.requests]
+        groups = {kind: each for kind, each in group_requests(footprints).items() if self._is_asked_for(kind.route)}
+        self._groups = {kind: RequestGroup(kind.route, len(each), "the run ended first") for kind, each in groups.items()}
+        pairs = [each for each in list_pairs(footprints) if self._only_routes in ("", name_routes([one.kind.route for one in each[0]]))]
+        work = [*(partial(self._test_group, each) for each in groups.values()), *(partial(self._test_pair, each) for each in pairs)]
+        work += [partial(self._test_variants, each) for each in groups.values() if len(each) > 1]
+        self._recorded.groups, self._recorded.unplanned = list(self._groups.values()), len(work)
+        self._say(f"testing {format_count(len(groups), 'distinct request')}, and up to {format_count(len(pairs), 'pair')}")
+        try:
+            for take_up in work:
+                if time.monotonic() - self._begun < (math.inf if self._settings.time_limit_s is None else self._settings.time_limit_s):
+                    await take_up()
+                    self._recorded.unplanned -= 1
+                    await self._sweep.run(self._try_case, lambda case: not case.cost and self._has_time(case))
+            await self._sweep.run(self._try_case, self._has_time)
+            await self._account()
+            await self._confirmer.confirm_rest()
+        finally:
+            await self._account()
+
+    def _is_asked_for(self, route: str) -> bool:
+        return not self._only_routes or f" + {route} + " in f" + {self._only_routes} + "
+
+    def _restore(self, checkpoint: int) -> None:
+        """Restore a checkpoint. Raise UsageError if only this one fails, which costs only its scenarios."""
+        try:
+            self._state.restore(checkpoint)
+        except RestoreError as error:
+            self._failed_restores += 1
+            if self._failed_restores > MAX_FAILED_RESTORES:
+                raise
+            raise UsageError(f"the state before it could not be restored: {error.seen}") from error
+        self._failed_restores = 0
+
+    async def _test_group(self, members: Sequence[Footprint]) -> None:
+        """Plan the first request of a kind whose replay can be trusted."""
+        group = self._groups[members[0].kind]
+        for request in [each.request for each in sorted(members, key=lambda each: bool(each.request.problem))][:MAX_STAND_INS]:
+            if not (problem := await self._distrust(request)):
+                break
+        try:
+            if not problem and self._only_routes in ("", request.route):
+                self._tested[await self._plan([request], request.before, has_faults=True)] = group
+                self._stand_ins[members[0].kind] = request
+        except UsageError as error:
+            problem = error.seen
+        group.problem = problem
+        if problem:
+            self._say(f"not tested: {group.route}: {problem}")
+
+    async def _test_variants(self, members: Sequence[Footprint]) -> None:
+        """Plan the races of the requests that end in another way than the tested one of their kind, when they are sent twice in turn."""
+        if (tested := self._stand_ins.get(members[0].kind)) is None:
+            return
+        others = [each.request for each in members if each.request is not tested and not each.request.problem][:MAX_VARIANTS]
+        try:
+            endings = [await self._replayer.describe_twice(tested)]
+            for request in others:
+                if (ending := await self._replayer.describe_twice(request)) not in endings and not await self._distrust(request):
+                    endings.append(ending)
+                    await self._plan([request], request.before)
+        except UsageError as error:
+            self._log.notes.append(f"only one {tested.route} of its kind was raced: {error.seen}")
+
+    async def _test_pair(self, candidates: Sequence[tuple[Footprint, Footprint]]) -> None:
+        """Plan the first pair of a kind that has a checkpoint from which both requests do their work."""
+        for pair in candidates:
+            for home, guest in (pair, pair[::-1]):
+                if home.request.is_refused or any(self._groups[each.kind].problem for each in pair if each.kind in self._groups):
+                    continue
+                try:
+                    works = await self._replayer.works_at(guest, home.request.before, home if guest.request.is_refused else guest)
+                    if works and not await self._distrust(home.request) and not await self._explain_unrestorable(guest.request):
+                        await self._plan([each.request for each in pair], home.request.before)
+                        return
+                except UsageError as error:
+                    self._log.notes.append(f"{name_routes([each.kind.route for each in pair])} was not raced: {error.seen}")
+                    return
+
+    async def _distrust(self, request: RecordedRequest) -> str:
+        """Return why a request's replay cannot be trusted, or ""."""
+        if request.number not in self._problems:
+            try:
+                problem = request.problem or await self._explain_unrestorable(request) or await self._replayer.verify(request)
+            except UsageError as error:
+                problem = error.seen
+            self._problems[request.number] = self.tracker.masker.mask_text(problem)
+        return self._problems[request.number]
+
+    async def _explain_unrestorable(self, request: RecordedRequest) -> str:
+        if unrestored := sorted({service for service, _, _ in request.ledger.rows} & self._state.unrestored.keys()):
+            return self._state.unrestored[unrestored[0]]
+        return await call_in_thread(self._state.explain_unrestorable, request.before, request.after)
+
+    async def _plan(self, requests: Sequence[RecordedRequest], checkpoint: int, has_faults: bool = False) -> str:
+        """Make a scenario of one request or two, add its cases to the sweep, and return its name."""
+        routes, steps = [each.route for each in requests], [Resend(each, self._application) for each in requests]
+        label = name_routes(routes)
+        count = sum(name_routes(each.routes) == label for each in self._log.scenarios)
+        scenario = Replay(label + f" ({count + 1})" * bool(count), {FIRST: steps[0], SECOND: steps[-1]}, checkpoint=checkpoint)
+        record = ScenarioRecord(scenario.name, [FIRST, SECOND], {}, self._suite.within, has_effects=True, routes=routes)
+        record.ignore = list(self._suite.ignore)
+        record.accept = {split_name(name)[0]: reason for name, reason in self._accept.items() if split_name(name)[1] == label}
+        # A request that stands for its kind has shown what varies in all of them.
+        same = (each.number for each in self.recording.requests if each.route in routes)
+        record.varying = sorted({name for number in same for name in self._replayer.varying.get(number, ())})
+        self._log.scenarios.append(record)
+        references = self._confirmer.learners[scenario.name] = References(scenario, self._replayer, self._confirmer.keep)
+        try:
+            learned = await references.learn()
+        except UsageError as error:
+            record.problem = error.seen
+            raise
+        record.points = {step: [message.point for message in messages] for step, messages in learned.messages.items()}
+        self._sweep.add(self._list_cases(scenario, learned, has_faults))
+        return scenario.name
+
+    def _list_cases(self, scenario: Replay, learned: Learned, has_faults: bool) -> Iterator[Case[Plan]]:
+        """Yield a scenario's cases. The likeliest races cost nothing; then come those at other writes, and at reads."""
+        kind, is_pair = self._only_rule.partition(":")[0], get_request(scenario, FIRST) is not get_request(scenario, SECOND)
+        has_races, has_faults = kind not in FAULT_KINDS, has_faults and kind not in RACE_KINDS
+        transactions: dict[str, set[int | None]] = {FIRST: set(), SECOND: set()}  # those that a race holds already
+        for case, is_equivalent in plan_cases(scenario, learned, lambda each: has_faults and self._may_crash(each), self._runner.proxies):
+            message, held = case.plan.faults[0][1], transactions[case.plan.steps[0]]
+            if not (has_races if case.fault == "race" else has_faults):
+                continue
+            if (is_equivalent or (is_pair and _commutes(message, learned, case.plan.steps[1]))) and not self._settings.exhaustive:
+                self._sweep.equivalent += 1
+            elif case.fault != "race":
+                yield replace(case, cost=(4 if case.fault.startswith("crash") else 3) * STAGE_COST + case.cost)
+            elif not (message.writes or "effect" in message.traits):
+                yield replace(case, cost=2 * STAGE_COST + case.cost)
+            elif case.plan.transaction in held or len(held) >= RACES_PER_TURN:
+                yield replace(case, cost=STAGE_COST + case.cost - case.plan.is_last_write * case.cost)
+            else:  # at a transaction's first write, all has been read, and usually nothing is locked
+                held.add(case.plan.transaction)
+                yield replace(case, cost=0)
+
+    def _is_planned(self) -> bool:
+        return not self._recorded.unplanned
+
+    def _is_wanted(self, case: Case[Plan]) -> bool:
+        """Refuse every pair of faults."""
+        return False
+
+    async def _try_plan(self, plan: Plan, attempt: int) -> str:
+        """Try a case. If that shows no success, check that its request still works: a token may have expired, which would hide any bug."""
+        why = await super()._try_plan(plan, attempt)
+        answers = [] if why else next(each for each in reversed(self._log.trials) if each.injections).requests
+        if (why and not attempt) or (len(answers) > 1 and not any(each.outcome == "ok" for each in answers)):
+            assert isinstance(plan.scenario, Replay)
+            requests = (get_request(plan.scenario, step) for step in (FIRST, SECOND))
+            home = next(each for each in requests if each.before == plan.scenario.checkpoint)
+            if problem := await self._replayer.verify(home, anew=True):
+                raise UsageError(f"it stopped working during the run: {problem}")
+        return why
+
+    def _note_problem(self, record: ScenarioRecord, error: SplitbrainError) -> None:
+        record.problem = self.tracker.masker.mask_text(error.seen)
+        if record.name in self._tested:
+            self._tested[record.name].problem = record.problem
+        self._say(f"{record.name} is left out: {record.problem}")
+
+
+def _commutes(message: Message, learned: Learned, other_step: str) -> bool:
+    """Return True for a write to tables that the other request never uses. Holding it is the same as holding a later message."""
+    others = [each for each in learned.messages[other_step] if each.point.receiver == message.point.receiver]
+    used = {table for each in others for table in (*each.reads, *each.writes)}
+    tables = (*message.reads, *message.writes)
+    is_used = any(fnmatchcase(one, other) or fnmatchcase(other, one) for one in tables for other in used)
+    has_conflict = any(
+        set(each.reads + each.writes) & used for step, trace in learned.messages.items() if step != other_step for each in trace
+    )
+    return bool(tables) and has_conflict and not is_used and "commit" not in message.list_meanings()

@@ -1,0 +1,262 @@
+"""Runs one trial of recorded requests: restores a checkpoint, sends the same bytes, and watches until the trial is over.
+
+The next restore wipes a trial, so trials do not overlap, and each one's deadline is its own end: as soon as the application is quiet,
+and later only if a request had late work or the trial looks wrong.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from splitbrain.harness.check.scenarios import effects
+from splitbrain.harness.check.scenarios.facts import collect_facts
+from splitbrain.harness.check.scenarios.judge import Broken, Judge
+from splitbrain.harness.check.scenarios.roles import is_queue_table, is_side_table
+from splitbrain.harness.recording.recorded import RecordedRequest
+from splitbrain.harness.recording.sending import describe_answer, send_again
+from splitbrain.harness.scenarios.answers import Answer
+from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.observer import Observer, OpenTrial, call_in_thread
+from splitbrain.harness.scenarios.points import Plan
+from splitbrain.harness.scenarios.scenario import Scenario, Suite, Trial
+from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger, RowId
+from splitbrain.harness.scenarios.trials import QUIET_S, RECOVERY_S, TrackedTrial, TrialRunner
+from splitbrain.harness.store.trials import Change, Injection, Request, TrialLog, TrialRecord
+
+LATE_FACTOR = 1.5  # late work may take so much longer than it did in the recording
+FINAL_FACTOR = 3  # a trial whose effect is missing is watched for so many times `within`, since it may yet come
+MAY_COME_RIGHT = (effects.MISSING, effects.PENDING, effects.REFUSED)
+
+
+@dataclass(frozen=True, eq=False)
+class Resend:
+    """A `do` step that sends a recorded request."""
+
+    request: RecordedRequest
+    application: Application
+
+    def __call__(self, trial: Trial) -> Answer:
+        """Send it, and return the answer."""
+        return send_again(self.request, self.application)
+
+
+@dataclass
+class Replay(Scenario):
+    """A scenario whose `given` is the restore of a checkpoint."""
+
+    checkpoint: int = 0
+
+
+def get_request(scenario: Scenario, step: str) -> RecordedRequest:
+    """Return the request that a step sends."""
+    resend = scenario.do[step]
+    assert isinstance(resend, Resend)
+    return resend.request
+
+
+async def finish_first(work: Awaitable[None]) -> None:
+    """Await some work. If this task is cancelled meanwhile, the work still ends first."""
+    task = asyncio.ensure_future(work)
+    try:
+        await asyncio.shield(task)
+    finally:
+        await task
+
+
+def has_late_work(request: RecordedRequest) -> bool:
+    """Return True if a request hands work to a worker, or has effects after its answer."""
+    messages = (each for each in request.messages if "effect" in each.traits and not (each.writes and all(map(is_side_table, each.writes))))
+    is_late = (each.at_s > request.duration_s or each.point.on == "answer" for each in messages)
+    return not all(map(is_side_table, request.late)) or any(is_late)
+
+
+class ReplayTracker(ChangeTracker):
+    """Gives every change to the running trial, except those that the idle application also makes, and tells old rows apart."""
+
+    def __init__(self, log: TrialLog) -> None:
+        super().__init__(log)
+        self._numbers: dict[RowId, int] = {}  # a key may be personal data
+        self._has_background = True
+
+    async def learn_background(self, idle: Ledger) -> None:
+        self._has_background = False  # so that no change counts as linked
+        try:
+            await super().learn_background(idle)
+        finally:
+            self._has_background = True
+
+    def list_changes(self, ledger: Ledger) -> list[Change]:
+        background, changes = collect_facts(self._log.background), []
+        for row_id, row in ledger.rows.items():
+            for change in super().list_changes(Ledger(given=None, rows={row_id: row})):
+                change.is_linked = self._has_background and not all(
+                    place in background or place.rows in background for place in collect_facts([change])
+                )
+                if change.action != "add":
+                    change.row = f"row {self._numbers.setdefault(row_id, len(self._numbers) + 1)}"
+                changes.append(change)
+        return changes
+
+
+class ReplayObserver(Observer):
+    """Sends recorded requests. `successes` has the shapes of the answers with which each route has written, under (route, "")."""
+
+    async def send(self, trial: OpenTrial, name: str) -> None:
+        resend, sent = trial.scenario.do[name], time.monotonic()
+        assert isinstance(resend, Resend)
+        answer = await call_in_thread(resend, trial.session.trial)
+        at_s, answered_s = (round(each - trial.begun, 4) for each in (sent, time.monotonic()))
+        trial.record.requests.append(self.describe_request(name, resend.request, answer, at_s, answered_s))
+
+    def describe_request(self, step: str, request: RecordedRequest, answer: Answer, at_s: float, answered_s: float) -> Request:
+        """Return how a request ended, without its data."""
+        shape, outcome = describe_answer(answer), answer.outcome
+        if 300 <= answer.status < 400 and outcome != "refused":
+            outcome = "ok" if shape in self.successes.get((request.route, ""), ()) else "unsure"
+        return Request(step, request.route, request.service, outcome, answer.summary, at_s, answered_s, shape)
+
+
+class ReplayRunner(TrialRunner):
+    """Runs the trials of `Replay` scenarios. `restore` blocks."""
+
+    def __init__(
+        self,
+        suite: Suite,
+        application: Application,
+        observer: Observer,
+        tracker: ChangeTracker,
+        log: TrialLog,
+        say: Callable[[str], None],
+        restore: Callable[[int], None],
+    ) -> None:
+        super().__init__(suite, application, observer, tracker, log, say)
+        self._restore, self._came_late = restore, set[int]()
+        self._latest: dict[str, RecordedRequest] = {}  # route -> the request whose late work took longest
+
+    def learn_roles(self, request: RecordedRequest) -> None:
+        """Learn from a recorded request's messages which services are mocks and brokers, and which routes have late work."""
+        if has_late_work(request) and request.late_s >= self._latest.get(request.route, request).late_s:
+            self._latest[request.route] = request
+        for message in request.messages:
+            self._sends.note(message)
+
+    def list_sends(self, request: RecordedRequest) -> list[Change]:
+        """Return the mail, calls and jobs of a recorded request."""
+        sent = Request("", "", request.service, "ok", "", 0.0, 0.0)
+        return self._sends.list_sends(TrialRecord(0, "", "", [], requests=[sent], messages=request.messages))
+
+    async def run(self, plan: Plan, attempt: int = 0, watch: bool = False, look_first: bool = False) -> TrackedTrial:
+        """Run a trial to its end."""
+        trial = await super().run(plan, attempt)
+        trial.due, ended = math.inf, time.monotonic()
+        if plan.faults and trial.record.injections[0].at_s is not None:
+            judge = self._make_judge(trial)
+            await super().follow(trial, lambda: time.monotonic() >= ended + self._measure_patience(judge, trial))
+        trial.record.quiet, trial.record.deadline = None, trial.latest
+        return trial
+
+    def keep(self, trial: TrackedTrial) -> None:
+        """Add a trial to the log. It is over."""
+        trial.record.number = len(self._log.trials) + 1
+        self._log.trials.append(trial.record)
+
+    async def follow(self, trial: TrackedTrial, is_done: Callable[[], bool], limit_s: float = math.inf) -> None:
+        """Go on watching a suspicious trial whose effect is missing, and its repeat if that came late. Others have been watched enough."""
+        judge, deadline = self._make_judge(trial), trial.record.deadline
+
+        def is_missing() -> bool:
+            return any(each.check == effects.MISSING for each in judge.list_broken(trial.record, trial.latest))
+
+        if is_missing() and (trial.record.repeats is None or trial.record.repeats in self._came_late):
+            limit_s, trial.record.deadline = (FINAL_FACTOR - 1) * self._suite.within, None
+            self._say(f"  waiting {limit_s:g} s more for the missing effect")
+            try:
+                await super().follow(trial, lambda: not is_missing(), limit_s)
+            finally:
+                trial.record.deadline = deadline
+            trial.record.final = trial.latest
+            self._came_late |= set() if is_missing() else {trial.record.number}
+            trial.latest = deadline or trial.latest
+
+    async def _prepare(self, plan: Plan, look_first: bool) -> TrackedTrial:
+        scenario = plan.scenario
+        assert isinstance(scenario, Replay)
+        await self._wait_for_quiet(QUIET_S, 5.0)
+        await call_in_thread(self._restore, scenario.checkpoint)
+        await self._collect(None)
+        record = TrialRecord(0, scenario.name, plan.name, list(plan.steps))
+        record.injections = [Injection(fault, message.point) for fault, message in plan.faults]
+        return TrackedTrial(scenario, await self._observer.prepare(scenario), record, [], ledger=Ledger(given=None))
+
+    def list_late(self, scenario: Scenario, steps: Sequence[str]) -> list[RecordedRequest]:
+        """Return the recorded requests that show the late work of these steps.
+
+        From another request's checkpoint, one that had none, as when it was refused, may have that of any request on its route.
+        """
+        assert isinstance(scenario, Replay)
+        requests = (get_request(scenario, step) for step in steps)
+        models = (
+            each if has_late_work(each) else self._latest.get(each.route) if each.before != scenario.checkpoint else None
+            for each in requests
+        )
+        return list(filter(None, models))
+
+    async def _send_alone(self, trial: TrackedTrial, step: str, quiet_s: float) -> None:
+        await self._observer.send(trial, step)
+        if self.list_late(trial.scenario, [step]):
+            await self._wait_for_late_work(trial, self._suite.within)
+            await self._wait_for_quiet(2 * QUIET_S, 5.0)
+
+    async def _send_with_faults(self, trial: OpenTrial, plan: Plan, attempt: int) -> None:
+        assert isinstance(trial, TrackedTrial)
+        sending = super()._send_with_faults(trial, plan, attempt)
+        if any(fault.startswith("crash") for fault, _ in plan.faults):  # the last restore needs the container, also after Ctrl-C
+            await finish_first(sending)
+        else:
+            await sending
+        await self._wait_for_late_work(trial, RECOVERY_S)
+
+    async def _wait_for_late_work(self, trial: TrackedTrial, patience_s: float) -> None:
+        """Wait as long as in the recording. Then wait while a job is queued, or a table that changed late there has not changed."""
+        if not (sent := self.list_late(trial.scenario, [each.step for each in trial.record.requests])):
+            return
+        await asyncio.sleep(LATE_FACTOR * max(each.late_s for each in sent))
+        await self.tracker.update(trial.ledger)
+        first = min(trial.record.requests, key=lambda each: each.answered_s)  # a later one may succeed without any effect
+        due = self.list_late(trial.scenario, [first.step] * (first.outcome == "ok"))
+        late = (row for each in due for row in each.ledger.rows.values() if row.table in each.late and row.before != row.after)
+        tables = {row.table for row in late if not (is_side_table(row.table) or is_queue_table(row.table))}
+        kept_jobs = sum(_count_jobs(get_request(trial.scenario, each.step).ledger) for each in trial.record.requests)
+        kept_jobs = max(kept_jobs, sum(_count_jobs(each.ledger) for each in sent))
+
+        def is_done() -> bool:
+            return tables <= trial.ledger.arrivals and _count_jobs(trial.ledger) <= kept_jobs
+
+        await self._poll(trial.ledger, is_done, time.monotonic() + patience_s)
+
+    def _make_judge(self, trial: TrackedTrial) -> Judge:
+        return Judge(self._log, next(each for each in self._log.scenarios if each.name == trial.scenario.name))
+
+    def _measure_patience(self, judge: Judge, trial: TrackedTrial) -> float:
+        """Return for how long a trial with a fault is to be watched after the application has become quiet, by how it looks now."""
+        is_race = trial.record.injections[0].fault == "race"
+        is_late = bool(self.list_late(trial.scenario, trial.record.steps))
+
+        def measure(broken: Broken) -> float:
+            if (broken.difference and broken.difference.amount == "more" and broken.check != effects.OTHER) or (is_race and not is_late):
+                return 0.0
+            if broken.check in MAY_COME_RIGHT or (is_late and broken.check in (effects.RACE, effects.HALF_DONE, effects.OTHER)):
+                return self._suite.within
+            return RECOVERY_S if broken.check == effects.HALF_DONE else 0.0
+
+        # A job may be delivered again, although all looks right.
+        return max([RECOVERY_S if is_late and not is_race else 0.0, *map(measure, judge.list_broken(trial.record, trial.latest))])
+
+
+def _count_jobs(ledger: Ledger) -> int:
+    """Return how many rows have been added to queues, and are still there."""
+    return sum(row.before is None and row.after is not None and is_queue_table(row.table) for row in ledger.rows.values())

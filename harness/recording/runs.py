@@ -1,0 +1,134 @@
+"""A run that records requests and tests them: it asks, saves the data, records, runs the campaign, and puts the data back."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shlex
+import sys
+import threading
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import NamedTuple
+
+from splitbrain.harness.clusters.admission import can_ask
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.recording.campaign import ReplayCampaign
+from splitbrain.harness.recording.command import read_line
+from splitbrain.harness.recording.recorder import record
+from splitbrain.harness.recording.replaying import finish_first
+from splitbrain.harness.recording.state.project import ProjectState
+from splitbrain.harness.scenarios.application import POLL_S, Application
+from splitbrain.harness.scenarios.campaign import Campaign, Settings
+from splitbrain.harness.scenarios.observer import CALL_THREAD, call_in_thread
+from splitbrain.harness.scenarios.runs import ScenarioRun
+from splitbrain.harness.scenarios.scenario import Suite
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.trials import FROM_BROWSER, FROM_TESTS, Recorded
+
+NOT_RESTORED = "the application's data has not been put back; run `splitbrain heal`"
+UNTOUCHED = "no data was touched"
+LAST_QUIET_S, LAST_QUIET_TIMEOUT_S, CALLS_TIMEOUT_S = 1.0, 8.0, 90.0
+
+
+class Wishes(NamedTuple):
+    """What the user has asked for.
+
+    command      the tests; empty for a browser
+    only         the one finding to try
+    accept       a finding's name -> why it is acceptable
+    mounts       the bind mounts and external volumes that may be overwritten
+    may_restore  consent to overwriting the data; `may_resend` is that to replays which may reach allowed hosts
+    """
+
+    command: Sequence[str] = ()
+    only: str = ""
+    accept: Mapping[str, str] = {}
+    mounts: Sequence[str] = ()
+    may_restore: bool = False
+    may_resend: bool = False
+
+
+class RecordedRun(ScenarioRun):
+    """Records and tests the requests to the project that `plan` attaches to. `suite` has no scenarios, only their settings."""
+
+    def __init__(self, suite: Suite, plan: Plan, settings: Settings, quiet: bool, wishes: Wishes) -> None:
+        super().__init__(suite, plan, settings, quiet)
+        self._wishes, self._log.recorded = wishes, Recorded(only=wishes.only)
+        self._log.source = FROM_TESTS if wishes.command else FROM_BROWSER
+
+    @contextlib.asynccontextmanager
+    async def _open_campaign(self, application: Application, run_id: str, emit: Emit) -> AsyncIterator[Campaign]:
+        log, wishes = self._log, self._wishes
+        state = await call_in_thread(ProjectState, application, run_id, wishes.mounts)
+        try:
+            await self._ask(await call_in_thread(state.describe), [*state.unrestored.values(), *state.notes])
+            await application.wait_for_workers()
+            await call_in_thread(state.begin)
+            log.left_behind.append(NOT_RESTORED)  # in case this process is killed
+            campaign = ReplayCampaign(self._suite, application, self._settings, log, self._say, emit, state, wishes.accept)
+            campaign.confirmer.describe_replay = self._describe_replay
+            campaign.tracker.watch(state.opened)
+            log.unseen = list(dict.fromkeys([*log.unseen, *state.unrestored.values()]))
+            campaign.recording = await record(application, state, campaign.tracker, wishes.command or None, self._say)
+            log.notes += campaign.recording.notes
+            yield campaign
+        finally:
+            await finish_first(self._put_back(application, state))  # a first interruption may come only now
+
+    async def _ask(self, overwritten: Sequence[str], unrestored: Sequence[str]) -> None:
+        """Name what will be overwritten, and raise UsageError unless the user agrees to that, and to replays that may leave the project."""
+        if not overwritten:
+            hint = "see docs/guides/recording.md for the databases that can be; for others, write a scenario with `see` steps"
+            raise UsageError("the project has no data that can be restored", UNTOUCHED, hint)
+        lines = ["Before each trial, this data is overwritten with an earlier state, and at the end with its present one:"]
+        lines += [*(f"  {each}" for each in overwritten), "What anybody else writes to it meanwhile is lost."]
+        kept = "This is not restored between trials; unless it is named above, it keeps what the tests and their replays write:"
+        lines += [kept, *(f"  {each}" for each in unrestored)] if unrestored else []
+        for line in lines:
+            print(escape_line(line), file=sys.stderr, flush=True)
+        if not (self._wishes.may_restore or await _is_agreed("Overwrite it?")):
+            raise UsageError("overwriting the data was not confirmed", UNTOUCHED, "if it is a test system's, add --yes")
+        hosts = ", ".join(self._suite.allow)
+        question = f"Each request is sent many times, and what it sends to {hosts} cannot be undone. Go on?"
+        if hosts and not (self._wishes.may_resend or await _is_agreed(question)):
+            hint = "add --yes-outside if that may get each call many times; otherwise put a mock into the project"
+            raise UsageError(f"replaying requests that may reach {hosts} was not confirmed", UNTOUCHED, hint)
+
+    async def _put_back(self, application: Application, state: ProjectState) -> None:
+        """Restore the data once nothing is under way that could write afterwards: a held message, a request, a job, another restore."""
+        left, deadline = self._log.left_behind, Deadline(CALLS_TIMEOUT_S)
+        if has_begun := NOT_RESTORED in left:
+            self._say("putting the data back")
+            with contextlib.suppress(SplitbrainError):
+                await application.call("disarm")
+                await application.restart_exited()  # its files cannot be reached while it is down, and it may write when it starts
+        while any(each.name == CALL_THREAD for each in threading.enumerate()) and deadline.left():
+            await asyncio.sleep(POLL_S)
+        with contextlib.suppress(SplitbrainError):
+            if has_begun:
+                await application.call("quiet", seconds=LAST_QUIET_S, timeout=LAST_QUIET_TIMEOUT_S)
+        lasting = await call_in_thread(state.close)
+        left[:] = [*(each for each in left if each != NOT_RESTORED), *lasting]
+
+    def _describe_replay(self, name: str) -> str:
+        """Return the command that tries only one finding. It is for the terminal, and is not stored."""
+        wishes = self._wishes
+        options = [
+            word
+            for option, values in (("--restore", wishes.mounts), ("--allow", self._suite.allow))
+            for each in values
+            for word in (option, each)
+        ]
+        source = ["--", *wishes.command] if wishes.command else [FROM_BROWSER]
+        return shlex.join(["splitbrain", "run", *self._log.attach, *options, "--trial", name, *source])
+
+
+async def _is_agreed(question: str) -> bool:
+    """Ask the user, and return whether the answer is yes. Without a terminal it is no."""
+    if not can_ask():
+        return False
+    print(f"{escape_line(question)} [y/N] ", end="", file=sys.stderr, flush=True)
+    return (await read_line()).strip().lower() in ("y", "yes")

@@ -1,0 +1,1 @@
+"""Saves and restores the data of a running application. `project.ProjectState` is the entry point."""

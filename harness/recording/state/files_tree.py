@@ -1,0 +1,187 @@
+"""Knows the files below some roots at every checkpoint, and puts them back.
+
+A process does not notice when a file that it has open for writing is replaced. So such files are set apart, for the rest of the run:
+
+    a log or a pid file    is ignored
+    an SQLite database     is held, with its journals
+    any other locked file  holds its whole folder, which belongs to an embedded database or index
+    any other file         is held
+
+Held files are copied only for checkpoint 0, and are put back only at the end, while their holders are halted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+
+from splitbrain.harness.recording.state.files_agent import FILE, FOLDER, Entry, Message
+from splitbrain.harness.recording.state.files_helper import Channel, Helper
+from splitbrain.harness.recording.state.restorable import RestoreError
+from splitbrain.harness.recording.state.versions import Archive, Versions
+
+LOG = re.compile(r".*(?:[./_-]log|\.out|\.pid|/logs?/[^/]*)", re.DOTALL)
+BRIEF_S = 0.3  # a file that is open for less, such as an upload, is not held
+Plan = dict[str, Entry | None]
+
+
+class Hold(NamedTuple):
+    """Files that are in use: their name for the user, and the ids of the holders' containers, with "" for a process outside."""
+
+    title: str
+    containers: tuple[str, ...]
+
+
+class Tree:
+    """The entries of all keys (files_agent.py). `held` and `ignored` are by patterns of keys.
+
+    `contents` says what the agent does with files: "" nothing, "digests", or "send" to `archive`.
+    """
+
+    def __init__(self, helper: Helper) -> None:
+        self.helper, self.versions, self.contents = helper, Versions[str, Entry](), ""
+        self.archive: Archive
+        self.held: dict[str, Hold] = {}
+        self.ignored = {re.escape(f"{number}/{path}") + "(/.*)?" for number, root in enumerate(helper.roots) for path in root.excluded}
+        self.logs: set[str] = set()  # the names of those that are ignored
+        self._channel: Channel | None = None
+
+    def look(self, is_thorough: bool = False) -> set[str]:
+        """Read what has changed, and return those keys. A thorough look reads every file, also the held ones."""
+        is_all, found = is_thorough or self._channel is None, Plan()
+        patterns = {"ignored": "|".join(self.ignored), "unread": "" if is_thorough else "|".join(self.held)}
+        with self._connect() as channel:
+            for message, data in self._call(channel, {"do": "look", "all": is_all, "contents": self.contents, **patterns}):
+                if "chunk" in message:
+                    self.archive.add(data)
+                else:
+                    found[message["key"]] = message["entry"] and decode_entry(message["entry"])
+        found = dict.fromkeys(self.versions.present if is_all else ()) | found
+        changed = {key for key, entry in found.items() if entry != self.versions.present.get(key)}
+        for key in changed:
+            self.versions.put(key, found[key])
+        return changed
+
+    def note_holders(self, is_everyone: bool = False) -> None:
+        """Add to `held` and `ignored`. Processes outside the project are examined only if asked."""
+        request = {"do": "holders", "containers": list(self.helper.containers), "all": is_everyone}
+        with self._connect() as channel:
+            holders = [message for message, _ in self._call(channel, request)]
+            if any(not (self.find_hold(each["key"]) or self.is_ignored(each["key"])) for each in holders):
+                time.sleep(BRIEF_S)
+                keys = {each["key"] for each in holders}
+                holders = [message for message, _ in self._call(channel, request) if message["key"] in keys]
+        for holder in sorted(holders, key=lambda each: not each["is_locked"]):
+            key, hold = holder["key"], self.find_hold(holder["key"])
+            if hold:
+                pattern, title = next((pattern, hold.title) for pattern, each in self.held.items() if each is hold)
+            elif holder["is_sqlite"]:
+                key = re.sub("-(wal|shm|journal)$", "", key)
+                pattern, title = re.escape(key) + "(-wal|-shm|-journal)?", f"the SQLite file {self.name(key)}"
+            elif LOG.fullmatch(key):
+                self.logs.add(self.name(key))
+                self.ignored.add(re.escape(key) + r"([.-][\d.-]+(\.gz)?)?")  # with its rotations
+                continue
+            elif holder["is_locked"]:
+                key = key if (entry := self.versions.present.get(key)) and entry.kind == FOLDER else key.rpartition("/")[0]
+                pattern, title = re.escape(key) + "/.*", f"the locked folder {self.name(key)}"
+            else:
+                pattern, title = re.escape(key), f"the file {self.name(key)}"
+            self.held[pattern] = Hold(title, tuple(sorted({holder["container"], *(hold.containers if hold else ())})))
+
+    def find_hold(self, key: str) -> Hold | None:
+        """Return what holds a key, or None."""
+        return next((hold for pattern, hold in self.held.items() if re.fullmatch(pattern, key, re.DOTALL)), None)
+
+    def is_ignored(self, key: str) -> bool:
+        """Return True for a key that is never written."""
+        return any(re.fullmatch(pattern, key, re.DOTALL) for pattern in self.ignored)
+
+    def compare(self, checkpoint: int) -> Plan:
+        """Return the keys that differ from a checkpoint, with their entries at that time."""
+        return {key: entry for key, entry in self.versions.compare(checkpoint).items() if not self.is_ignored(key)}
+
+    def write(self, plan: Plan, checkpoint: int, is_lasting: bool = False) -> None:
+        """Give some keys their entries of a checkpoint."""
+        plan, present = dict(plan), self.versions.present
+        if any(entry and entry.kind == FILE for entry in plan.values()):  # the other names of a file that is replaced
+            plan |= {key: entry for key, entry in present.items() if entry.same_as in plan and self.versions.get(key, checkpoint) == entry}
+        parents = {key.rpartition("/")[0] for key in plan} - plan.keys()  # writing in a folder changes its time
+        plan |= {key: entry for key in parents if (entry := self.versions.get(key, checkpoint))}
+        steps = list(_list_steps(plan, present))
+        for digest in {digest for _, digests in steps for digest in digests}:
+            self.read_chunk(digest)  # damage is found before anything is written
+        with self._connect() as channel:
+            list(self._call(channel, {"do": "write", "steps": len(steps), "is_lasting": is_lasting}))
+            for step, digests in steps:
+                channel.send({**step, "chunks": len(digests)})
+                for digest in digests:
+                    channel.send({}, self.read_chunk(digest))
+            list(self._read_answers(channel))
+
+    def read_chunk(self, digest: str) -> bytes:
+        """Return a part of a file."""
+        if digest.startswith("unread"):
+            raise RestoreError("a file was in use at that time, so there is no copy of it")
+        return self.archive.read(bytes.fromhex(digest))
+
+    def name(self, key: str) -> str:
+        """Return a key as SERVICE:/PATH."""
+        number, _, path = key.partition("/")
+        root = self.helper.roots[int(number)]
+        return f"{root.title}/{path.removeprefix(root.top).lstrip('/')}".rstrip("/").encode(errors="replace").decode()
+
+    def close(self) -> None:
+        """End the agent. The next call starts another one."""
+        if self._channel:
+            self._channel.close()
+            self._channel = None
+        self.helper.close()
+
+    @contextlib.contextmanager
+    def _connect(self) -> Iterator[Channel]:
+        """Yield the channel. After an error, what the agent knows may differ from what we know, so it is ended."""
+        try:
+            self._channel = self._channel or self.helper.connect()
+            yield self._channel
+        except BaseException as error:
+            if not isinstance(error, ConnectionRefusedError):
+                self.close()
+            raise
+
+    def _call(self, channel: Channel, request: Message) -> Iterator[tuple[Message, bytes]]:
+        channel.send({**request, "roots": self.helper.locate()})
+        return self._read_answers(channel)
+
+    def _read_answers(self, channel: Channel) -> Iterator[tuple[Message, bytes]]:
+        while "end" not in (answer := channel.receive())[0]:
+            yield answer
+        if "down" in (end := answer[0]):  # nothing was done
+            raise ConnectionRefusedError(end["down"])
+        if "error" in end:
+            place = self.name(end["key"]) if re.match(r"\d+(/|$)", str(end["key"])) else "a mount"
+            raise RestoreError(f"{place} cannot be saved or restored: {end['error']}")
+
+
+def decode_entry(fields: Collection[object]) -> Entry:
+    """Return an entry from its JSON form."""
+    return Entry._make(tuple(each) if isinstance(each, list) else each for each in fields)
+
+
+def _list_steps(plan: Plan, present: Mapping[str, Entry]) -> Iterator[tuple[Message, tuple[str, ...]]]:
+    """Yield each step with its chunks. A folder sorts before what it holds, and a file before its other names."""
+    keys = sorted(plan)
+    for key in reversed(keys):
+        old, new = present.get(key), plan[key]
+        if old and (not new or (old.kind == FOLDER) != (new.kind == FOLDER)):
+            yield {"do": "remove", "key": key}, ()
+    for key in keys:
+        if entry := plan[key]:
+            digests = entry.content if entry.kind == FILE and not entry.same_as else ()
+            yield {"do": "make" if entry.kind == FOLDER else "replace", "key": key, "entry": entry}, digests
+    for key in reversed(keys):
+        if (entry := plan[key]) and entry.kind == FOLDER:
+            yield {"do": "status", "key": key, "entry": entry}, ()

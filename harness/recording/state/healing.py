@@ -1,0 +1,143 @@
+"""Puts back the data that a killed run has overwritten, for `splitbrain heal`.
+
+People may have gone on working with that data. So this shows what differs, saves the present state, and asks before it overwrites anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import shutil
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.harness.clusters.admission import can_ask, is_agreed
+from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Attach, Say
+from splitbrain.harness.recording.state import journal
+from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.recording.state.ownership import Project
+from splitbrain.harness.recording.state.project import FILES, call_patiently, import_kind
+from splitbrain.harness.recording.state.restorable import Recovery
+from splitbrain.harness.scenarios.containers import ContainerApplication
+from splitbrain.harness.scenarios.stores.discovery import locate_server, name_target
+from splitbrain.harness.scenarios.templates import StepError
+
+SAVED = "overwritten"  # the folder, in the user's state folder, for what heal has replaced
+MAX_SHOWN_LINES, MIN_DRAFT_AGE_S = 30, 5
+
+
+def heal_data(is_confirmed: bool, say: Say) -> tuple[int, int]:
+    """Offer to restore the data of each dead run. Return how many journals were removed, and how many remain."""
+    removed = failed = 0
+    for folder in journal.list_journals():
+        try:
+            with contextlib.closing(Journal(folder)) as held:
+                if manifest := journal.read_manifest(folder):
+                    asyncio.run(_heal_run(folder, manifest, is_confirmed, say))
+                elif time.time() - folder.stat().st_mtime < MIN_DRAFT_AGE_S:  # its run is about to lock it
+                    continue
+                held.remove()
+            removed += 1
+            continue
+        except BlockingIOError:
+            say(f"kept the copy of the data of run {folder.name}, which is in progress")
+            continue
+        except SplitbrainError as error:
+            problem, remedy = error.seen, error.way_out
+        except StepError as error:
+            problem, remedy = f"Splitbrain {error}", error.hint
+        except (OSError, msgspec.DecodeError) as error:
+            problem, remedy = f"a file cannot be used: {error}", ""
+        failed += 1
+        say(f"the data that run {folder.name} has overwritten was not put back: {problem}")
+        say(f"  to put it back: {f'{remedy}; then ' if remedy else ''}run `splitbrain heal` in a terminal, or `splitbrain heal --yes`")
+        say(f"  to keep the data as it is now: delete {folder}")
+    return removed, failed
+
+
+async def _heal_run(folder: Path, manifest: Manifest, is_confirmed: bool, say: Say) -> None:
+    """Attach to the run's containers without intercepting them. Only finding a route to a container needs the event loop."""
+    with contextlib.closing(Engine()) as engine:
+        with engine.translate_errors("listing the containers"):
+            running = {each["Names"][0].lstrip("/") for each in engine.api.containers()} & manifest.containers.keys()
+        if down := [part.container for part in manifest.parts if part.container and part.container not in running]:
+            raise SetupError(f"{down[0]} is not running", way_out="start it")
+        if not running:
+            raise SetupError("none of its containers is running", way_out="start them")
+        run_id = secrets.token_hex(3)
+        application = ContainerApplication(engine, Attach(containers=tuple(sorted(running))), run_id)
+        try:
+            project = Project(application, run_id, manifest.mounts)
+            with contextlib.closing(project.engine), contextlib.ExitStack() as stack:
+                recoveries = await asyncio.to_thread(_open_recoveries, project, manifest, folder, stack)
+                anew = sorted(name for name, each in project.ids.items() if manifest.containers[name] != each)
+                # The routes are known now. In this thread, Ctrl-C reaches the question.
+                _offer(recoveries, folder.name, manifest.started, anew, is_confirmed, say)
+        finally:
+            application.close_routes()
+
+
+def _open_recoveries(project: Project, manifest: Manifest, folder: Path, stack: contextlib.ExitStack) -> dict[str, Recovery]:
+    """Return the recovery of each part, by the part's name for the user."""
+    application, recoveries = project.application, {}
+    systems = {Part(name_target(system), name): system for system in detect_systems(application.containers) for name in system.instances}
+    for index, part in enumerate(manifest.parts):
+        recover: Callable[..., Recovery] = import_kind(part.kind).recover
+        if not part.container:
+            recover = partial(recover, project)
+        elif part in systems:
+            locate = partial(locate_server, application, systems[part], part.container)
+            recover = partial(recover, project.build_site(part.container, locate))
+        else:
+            raise SetupError(f"the database in {part.container} has not started", way_out="wait until it has")
+        name = part.container or part.kind
+        recoveries[name] = call_patiently(name, partial(recover, folder / str(index)))
+        stack.callback(recoveries[name].close)
+    return recoveries
+
+
+def _offer(recoveries: dict[str, Recovery], run_id: str, started: float, anew: list[str], is_confirmed: bool, say: Say) -> None:
+    changes = {name: call_patiently(name, recovery.describe_changes) for name, recovery in recoveries.items()}
+    if not (lines := [line for each in changes.values() for line in each]):
+        say(f"the data is as it was before run {run_id}")
+        return
+    say(f"run {run_id} has not put back the data of {time.strftime('%Y-%m-%d %H:%M', time.localtime(started))}. This has changed since:")
+    for line in lines[:MAX_SHOWN_LINES] + [f"and {len(lines) - MAX_SHOWN_LINES} more"] * (len(lines) > MAX_SHOWN_LINES):
+        say(f"  {line}")
+    if anew := [name for name in anew if name in recoveries or changes.get(FILES)]:
+        say(f"  {anew[0]} was created anew since, and may hold other data")
+        if is_confirmed and not can_ask():
+            raise SetupError(f"--yes does not cover the new container {anew[0]}", way_out="use a terminal")
+    if not (is_confirmed or can_ask()):
+        raise SetupError("there is no terminal to ask at")
+    saved = journal.create_folder(SAVED, f"{run_id}-{time.strftime('%Y%m%d-%H%M%S')}")
+    try:
+        _save_present(recoveries, saved)
+        say(f"saved the present state in {saved}; it is not masked, so delete it when you no longer need it")
+        if anew or not is_confirmed:
+            if not is_agreed("Put back the data of that time?"):
+                raise SetupError("you have not agreed, so the saved state was deleted again")
+            _save_present(recoveries, saved)  # with what was written while the question waited
+    except BaseException:  # nothing has been overwritten
+        shutil.rmtree(saved, ignore_errors=True)
+        raise
+    for name, recovery in recoveries.items():
+        for clause in call_patiently(name, recovery.restore):
+            say(f"  {clause}")
+    say(f"put back the data as it was before run {run_id}")
+
+
+def _save_present(recoveries: dict[str, Recovery], folder: Path) -> None:
+    for name, recovery in recoveries.items():
+        shutil.rmtree(folder / name, ignore_errors=True)
+        (folder / name).mkdir(mode=0o700)
+        call_patiently(name, partial(recovery.save_current, folder / name))
+    journal.sync_folder(folder)

@@ -1,0 +1,52 @@
+"""Checks that a MongoDB server may be restored."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pymongo.errors import OperationFailure
+
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state.restorable import UNTOUCHED, Site
+from splitbrain.harness.scenarios.stores.mongodb import LOGIN_HINT, UNAUTHORIZED
+
+ACTIONS = {  # on every database
+    *("find", "insert", "update", "remove", "bypassDocumentValidation", "listCollections", "listIndexes"),
+    *("createCollection", "dropCollection", "createIndex", "dropIndex"),
+}
+EVERY_DATABASE = ({"db": "", "collection": ""}, {"anyResource": True})
+
+
+def check_server(site: Site, client: Any) -> None:
+    """Raise SetupError for a server that must not or cannot be restored."""
+    hello, no_privilege = client.admin.command("isMaster"), f"the login of {site.service} lacks a privilege that is needed to restore it"
+    if hello.get("msg") == "isdbgrid" or not hello["ismaster"]:
+        raise SetupError(f"{site.service} is a router, or is not a primary", UNTOUCHED, "run one server or replica set in the project")
+    login = client.admin.command("connectionStatus", showPrivileges=True)["authInfo"]
+    allowed = {action for each in login["authenticatedUserPrivileges"] if each["resource"] in EVERY_DATABASE for action in each["actions"]}
+    if login["authenticatedUsers"] and "anyAction" not in allowed and (missing := ACTIONS - allowed):
+        raise SetupError(f"{no_privilege}: {min(missing)} on every database", UNTOUCHED, f"it needs the role root; {LOGIN_HINT}")
+    try:
+        members = client.admin.command("replSetGetConfig")["config"]["members"] if "setName" in hello else ()
+        outsider, options = find_outsider(site, client), client.admin.command("getCmdLineOpts")["parsed"]
+    except OperationFailure as error:
+        if error.code != UNAUTHORIZED:
+            raise
+        raise SetupError(no_privilege, UNTOUCHED, f"it needs the role root; {LOGIN_HINT}") from error
+    for host in (each["host"].rpartition(":")[0].strip("[]") for each in members if each["host"] != hello["me"]):
+        if not site.is_inside(host) and ("." in host or ":" in host):  # a bare name is one of Docker's
+            outsider = f"{site.service} has a replica outside the project, at {host}"
+    if outsider:
+        raise SetupError(outsider, UNTOUCHED, "disconnect it, or run it as a service of the project")
+    folder = options.get("storage", {}).get("dbPath", "/data/db")
+    site.check_paths([folder if folder.startswith("/") else "/"])
+
+
+def find_outsider(site: Site, client: Any) -> str:
+    """Return a clause about a connection from outside the project, or ""."""
+    connections = [{"$currentOp": {"allUsers": True, "idleConnections": True}}, {"$match": {"clientMetadata": {"$exists": True}}}]
+    for each in client.admin.aggregate([*connections, {"$project": {"client": 1, "appName": 1}}]):
+        host = each.get("client", "").rpartition(":")[0].strip("[]")
+        if host and each.get("appName") != "splitbrain" and "unix socket" not in host and not site.is_inside(host):
+            return f"{site.service} has a replica or a client that may write outside the project, at {host}"
+    return ""

@@ -1,0 +1,113 @@
+"""Reads from MySQL or MariaDB how its tables are defined, and what stands in the way of a restore."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection
+from typing import Any
+
+from splitbrain.harness.recording.state.mysql_statements import Layout
+from splitbrain.harness.recording.state.sql_server import Counters, Refusal, Schema
+from splitbrain.harness.recording.state.timeline import TableId
+from splitbrain.harness.scenarios import queries
+from splitbrain.harness.scenarios.stores.ledger import Name
+from splitbrain.harness.scenarios.stores.mysql import COPIED_ENGINES
+from splitbrain.harness.scenarios.stores.mysql_activity import SYSTEM_DATABASES, Stamp
+from splitbrain.harness.scenarios.stores.mysql_table import Column, fetch, quote
+
+ENGINES = ("InnoDB", *COPIED_ENGINES)
+PRIVILEGES = ("SELECT", "INSERT", "DELETE", "ALTER", "TRIGGER", "LOCK TABLES", "PROCESS", "SUPER")
+GRANTED = """SELECT privilege_type FROM information_schema.user_privileges
+WHERE REPLACE(grantee, '''', '') = CURRENT_USER()"""
+COLUMNS = f"""SELECT table_schema, table_name, column_name, data_type, is_nullable = 'YES', IFNULL(generation_expression, '') <> '',
+column_type, character_set_name, collation_name FROM information_schema.columns
+WHERE table_schema NOT IN {SYSTEM_DATABASES} ORDER BY ordinal_position"""
+INDEXES = f"""SELECT table_schema, table_name, index_name, column_name, non_unique FROM information_schema.statistics
+WHERE table_schema NOT IN {SYSTEM_DATABASES} ORDER BY seq_in_index"""
+OBJECTS = (  # kind, then the columns for the database, the name and what may change, and the view of information_schema
+    ("trigger", "trigger_schema", "trigger_name", "MD5(action_statement)", "triggers"),
+    ("view", "table_schema", "table_name", "MD5(view_definition)", "views"),
+    ("routine", "routine_schema", "routine_name", "IFNULL(MD5(routine_definition), '')", "routines"),
+    ("event", "event_schema", "event_name", "MD5(event_definition)", "events"),
+    ("foreign key", "constraint_schema", "constraint_name", "CONCAT(update_rule, delete_rule)", "referential_constraints"),
+)
+COUNTERS = f"""SELECT table_schema, table_name, auto_increment FROM information_schema.tables
+WHERE table_schema NOT IN {SYSTEM_DATABASES} AND (auto_increment IS NOT NULL OR table_type = 'SEQUENCE')"""
+UNUSUAL = f"""SELECT table_schema, table_name,
+IF(table_type = 'BASE TABLE', CONCAT('the engine ', IFNULL(engine, '?')), 'system versioning')
+FROM information_schema.tables WHERE table_schema NOT IN {SYSTEM_DATABASES}
+AND (table_type = 'SYSTEM VERSIONED' OR table_type = 'BASE TABLE' AND IFNULL(engine, '') NOT IN {ENGINES}) LIMIT 1"""
+CLIENTS = "SELECT id, user, host, command FROM information_schema.processlist WHERE command <> 'Killed' AND user <> 'unauthenticated user'"
+PEERS = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('wsrep_on', 'group_replication_group_name')"
+
+
+def read_schema(connection: Any, stamps: dict[Name, Stamp]) -> tuple[Schema, dict[Name, Layout]]:
+    """Return what the server holds, and how each of the tables in `stamps` is written."""
+    layouts = {
+        name: Layout(".".join(map(quote, name)), [], [], [], stamp.engine) for name, stamp in stamps.items() if stamp.engine in ENGINES
+    }
+    definitions: dict[Name, list[str]] = {}
+    for database, table, column, kind, is_nullable, is_generated, full_type, charset, collation in fetch(connection, COLUMNS):
+        if layout := layouts.get((database, table)):
+            definitions.setdefault((database, table), []).append(f"{column} {full_type} {charset} {is_generated}")
+            if not is_generated:
+                layout.columns.append(Column(column, kind, bool(is_nullable)))
+                layout.charsets.append((charset, collation) if charset else None)
+    objects = {(name[0], f"the table {name[1]}"): "" for name in stamps.keys() - layouts.keys()}
+    for database, table, index, column, is_plain in fetch(connection, INDEXES):
+        name = database, f"the index {index} of {table}"
+        objects[name] = f"{objects.get(name, is_plain)} {column}"
+        if index == "PRIMARY" and (layout := layouts.get((database, table))):
+            layout.key.extend(place for place, each in enumerate(layout.columns) if each.name == column)
+    for kind, database, name_column, digest, view in OBJECTS:
+        query = f"SELECT {database}, {name_column}, {digest} FROM information_schema.{view} WHERE {database} NOT IN {SYSTEM_DATABASES}"
+        objects |= {(row[0], f"the {kind} {row[1]}"): row[2] for row in fetch(connection, query)}
+    rows = fetch(connection, f"SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN {SYSTEM_DATABASES}")
+    tables = {name: TableId(*name, ", ".join(columns)) for name, columns in definitions.items()}
+    return Schema(frozenset(name for (name,) in rows), tables, objects), layouts
+
+
+def read_counters(connection: Any) -> Counters:
+    """Return each table's next AUTO_INCREMENT, and the first value that each sequence has not cached."""
+    counters = {}
+    for database, table, value in fetch(connection, COUNTERS):
+        query = f"SELECT next_not_cached_value FROM {quote(database)}.{quote(table)}"
+        counters[database, table] = fetch(connection, query)[0][0] if value is None else value, False
+    return counters
+
+
+def find_obstacle(connection: Any) -> Refusal | None:
+    """Return a missing privilege, or a table that cannot be restored."""
+    granted = {name for (name,) in fetch(connection, GRANTED)}
+    if missing := [name for name in PRIVILEGES if name not in granted]:
+        problem = f"cannot be restored by {connection.user.decode()}, who lacks the global privilege {missing[0]}"
+        return Refusal(problem, "set the container's MYSQL_ROOT_PASSWORD to that of root, and let root connect from other hosts")
+    for database, table, feature in fetch(connection, UNUSUAL):
+        return Refusal(f"has the table {database}.{table} with {feature}, which cannot be restored", "test with plain InnoDB tables")
+    return None
+
+
+def find_outsider(connection: Any, is_inside: Callable[[str], bool], own_threads: Collection[int]) -> Refusal | None:
+    """Return a client, replica or source that is not known to be part of the project."""
+    for thread, user, host, command in fetch(connection, CLIENTS):
+        if thread not in own_threads and not is_inside(address := _remove_port(host or "")):
+            kind = "a replica or subscriber" if command.startswith("Binlog Dump") else "a client"
+            return Refusal(f"has {kind} outside the project ({user} at {address})", "disconnect it, since a restore would reach its data")
+    for statement in ("SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS"):
+        with contextlib.suppress(queries.import_driver("mariadb").ProgrammingError):  # each version knows some of them
+            if fetch(connection, statement):
+                return Refusal("is set up to receive rows from another server", "run STOP REPLICA and RESET REPLICA ALL")
+            break
+    peers = []
+    if (settings := dict(map(tuple, fetch(connection, PEERS)))).get("wsrep_on") == "ON":
+        peers = fetch(connection, "SHOW GLOBAL STATUS LIKE 'wsrep_incoming_addresses'")[0][1].split(",")
+    elif settings.get("group_replication_group_name"):
+        peers = [host for (host,) in fetch(connection, "SELECT member_host FROM performance_schema.replication_group_members")]
+    for peer in peers:
+        if not is_inside(_remove_port(peer)):
+            return Refusal(f"is in a cluster with {peer or 'a server'}, which may be outside the project", "test with a single server")
+    return None
+
+
+def _remove_port(host: str) -> str:
+    return (host.rpartition(":")[0] or host).strip("[]")

@@ -1,0 +1,122 @@
+"""Tells which addresses and which storage belong to a project, since nothing else may be overwritten."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import os
+import posixpath
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from pathlib import PurePosixPath
+from typing import Any, NamedTuple
+
+from splitbrain.harness.clusters.docker.attach import PROJECT
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state.restorable import UNTOUCHED, Site
+from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.queries import Server
+
+ANONYMOUS = "com.docker.volume.anonymous"
+MOUNT_OPTION = "--restore"
+
+
+class Mount(NamedTuple):
+    """A writable mount of a container.
+
+    source   a volume's name, a folder of Docker's host, or "" for a tmpfs
+    foreign  what it is, such as "the bind mount /srv/data", if it is neither the project's own nor named by the user; otherwise ""
+    """
+
+    path: str
+    kind: str
+    source: str
+    foreign: str
+
+
+class Project:
+    """The containers of an application in Docker. `mounts` and `ids` are by container; `named` are the mounts that the user has named.
+
+    `folders` are those of `named` that have the form SERVICE:/PATH, as the two parts.
+    """
+
+    def __init__(self, application: Application, run_id: str, named: Sequence[str] = ()) -> None:
+        self.application, self.run_id, self.named, self.engine = application, run_id, tuple(named), Engine()
+        self.databases: set[str] = set()  # the containers whose data is restored through their server
+        with self.engine.translate_errors("inspecting the containers"):
+            inspected = {name: self.engine.api.inspect_container(name) for name in application.containers}
+            self.ids: dict[str, str] = {name: each["Id"] for name, each in inspected.items()}
+            self._projects = {(each["Config"].get("Labels") or {}).get(PROJECT) for each in inspected.values()} - {None}
+            self.mounts = {
+                name: [self._classify(mount) for mount in each.get("Mounts") or () if mount.get("RW", True)]
+                for name, each in inspected.items()
+            }
+        self._hosts = {"", "localhost", *inspected, *(each["Config"]["Hostname"] for each in inspected.values())}
+        for name, each in inspected.items():
+            for network, settings in (each["NetworkSettings"].get("Networks") or {}).items():
+                self._hosts |= {f"{name}.{network}", settings.get("IPAddress") or "", settings.get("GlobalIPv6Address") or ""}
+        self._on_host = {name for name, each in inspected.items() if each["HostConfig"].get("NetworkMode") == "host"}
+        parts = [name.partition(":/") for name in named]
+        self.folders = [(service, posixpath.normpath(f"/{path.lstrip('/')}")) for service, mark, path in parts if mark]
+
+    def check_named(self) -> None:
+        """Raise SetupError if the user has named a mount that no container has."""
+        mounts = [mount for each in self.mounts.values() for mount in each]
+        if unknown := [name for name in self.named if ":/" not in name and not any(_is_named(mount.source, [name]) for mount in mounts)]:
+            sources = ", ".join(sorted({mount.source for mount in mounts if mount.foreign})) or "none"
+            raise SetupError(f"no container of the project writes to a mount {unknown[0]}", UNTOUCHED, f"those to name are: {sources}")
+
+    def list_named_sources(self) -> tuple[str, ...]:
+        """Return the named mounts as Docker has them, which does not depend on the current folder."""
+        sources = {mount.source for each in self.mounts.values() for mount in each if _is_named(mount.source, self.named)}
+        return (*sorted(sources), *(name for name in self.named if ":/" in name))
+
+    def build_site(self, container: str, locate: Callable[[], Server]) -> Site:
+        """Return the site of a container's database server."""
+        service = self.application.get_service(container)
+        if container in self._on_host:
+            problem = f"{service} uses the host's network, so its clients cannot be told from those outside the project"
+            raise SetupError(problem, UNTOUCHED, "remove its `network_mode: host`")
+        self.databases.add(container)
+        return Site(service, locate, self.is_inside, partial(self.check_paths, container))
+
+    def is_inside(self, host: str) -> bool:
+        """Return True if a client's address or name, as a server in a container shows it, is that of a container of the project."""
+        with contextlib.suppress(ValueError):
+            address = ipaddress.ip_address(host)
+            address = getattr(address, "ipv4_mapped", None) or address
+            return address.is_loopback or str(address) in self._hosts
+        return host in self._hosts
+
+    def check_paths(self, container: str, paths: Iterable[str]) -> None:
+        """Raise SetupError if a path, or something below it, is on a mount that must not be overwritten."""
+        for path in map(PurePosixPath, paths):
+            above = [mount for mount in self.mounts[container] if path.is_relative_to(mount.path)]
+            below = [mount for mount in self.mounts[container] if path in PurePosixPath(mount.path).parents]
+            for mount in (*sorted(above, key=lambda mount: len(mount.path))[-1:], *below):
+                if mount.foreign:
+                    problem = f"{self.application.get_service(container)} keeps its data on {mount.foreign}, which is not the project's own"
+                    raise SetupError(problem, UNTOUCHED, f"if that data may be overwritten, add {MOUNT_OPTION} {mount.source}")
+
+    def _classify(self, mount: dict[str, Any]) -> Mount:
+        kind, source = mount.get("Type", "bind"), mount.get("Name") or mount.get("Source") or ""
+        foreign = "" if kind == "tmpfs" else self._describe_foreign_volume(source) if kind == "volume" else f"the bind mount {source}"
+        return Mount(mount["Destination"], kind, source, "" if _is_named(source, self.named) else foreign)
+
+    def _describe_foreign_volume(self, name: str) -> str:
+        volume = self.engine.api.inspect_volume(name)
+        labels, options = volume.get("Labels") or {}, volume.get("Options") or {}
+        is_anonymous = ANONYMOUS in labels or (len(name) == 64 and not name.strip("0123456789abcdef"))
+        if not is_anonymous and labels.get(PROJECT) not in self._projects:
+            return f"the external volume {name}"
+        if volume.get("Driver") != "local" or (options.get("device") and options.get("type") != "tmpfs"):
+            return f"the volume {name}, a mount of {options.get('device') or 'the driver ' + volume['Driver']}"
+        for user in self.engine.api.containers(all=True, filters={"volume": name}):
+            if user["Id"] not in self.ids.values() and (user.get("Labels") or {}).get(PROJECT) not in self._projects:
+                return f"the volume {name}, shared with {user['Names'][0].lstrip('/')}"
+        return ""
+
+
+def _is_named(source: str, named: Sequence[str]) -> bool:
+    return any(source in (name, os.path.abspath(name), os.path.realpath(name)) for name in named if name)

@@ -1,0 +1,182 @@
+"""Saves and restores all data of a project, as numbered checkpoints."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import importlib
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+import msgspec
+
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.recording.state import journal
+from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.recording.state.ownership import Project
+from splitbrain.harness.recording.state.restorable import UNTOUCHED, Restorable, RestoreError
+from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.containers import ContainerApplication
+from splitbrain.harness.scenarios.queries import Server
+from splitbrain.harness.scenarios.stores.changes import Store
+from splitbrain.harness.scenarios.stores.discovery import OUTSIDE, Opened, open_stores
+from splitbrain.harness.scenarios.templates import StepError
+
+FILES = "files"
+MODULES = {  # a database's target, or FILES -> its module in this package (see restorable.py)
+    "postgres": "postgres",
+    "mariadb": "mysql",
+    "redis": "redis",
+    "mongodb": "mongodb",
+    FILES: "files",
+}
+PATIENCE_S, RETRY_S = 30.0, 0.2  # for a server that is unavailable, as after a crash
+DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
+T = TypeVar("T")
+
+
+class ProjectState:
+    """The data of an attached project. Its methods block, and are called by one thread at a time, which is not the event loop's.
+
+    Creating it changes nothing, and raises SetupError for what must be refused. `mounts` are the bind mounts and external volumes that the
+    user has named. Call `close` in any case; it also closes the stores.
+
+    opened      the stores, whose `take_changes` reports what `save` has read, and nothing from before the end of the last `restore`
+    unrestored  service -> a clause that says why data that it keeps or uses is not restored
+    """
+
+    def __init__(self, application: Application, run_id: str, mounts: Sequence[str] = ()) -> None:
+        if not isinstance(application, ContainerApplication):
+            raise SetupError("data is restored only in Docker containers", UNTOUCHED, "run the application with Docker Compose")
+        self._project, self._last = Project(application, run_id, mounts), 0
+        self._parts: dict[Part, Restorable] = {}
+        self._journal: Journal | None = None
+        self.notes: list[str] = []  # which files are not restored; to be shown before the user agrees
+        self.opened, self.unrestored = Opened([], {}), dict[str, str]()
+        try:
+            self._project.check_named()
+            self._refuse_earlier_journal()
+            self.opened = open_stores(application, self._open_database)
+            self.unrestored |= {service: each.reason for service, each in self.opened.unseen.items()}
+            if outside := next((reason for reason in self.unrestored.values() if OUTSIDE in reason), ""):
+                raise SetupError(outside, UNTOUCHED, "run that database as a service of the project, so that it can be restored")
+            if FILES in MODULES:
+                files = self._parts[Part(FILES)] = import_kind(FILES).open_state(self._project)
+                self.notes = files.notes
+        except BaseException:
+            self.close()
+            raise
+
+    def describe(self) -> list[str]:
+        """Return a phrase for each database and volume that would be overwritten."""
+        return [phrase for part in self._parts for phrase in self._call(part, self._parts[part].describe)]
+
+    def begin(self) -> None:
+        """Save checkpoint 0 on disk. Raise SetupError if that cannot be done."""
+        project, draft = self._project, Journal(journal.create_folder(journal.FOLDER, self._project.run_id))
+
+        def begin_part(index: int, state: Restorable) -> None:
+            state.begin(draft.add_folder(index))
+
+        try:
+            for index, (part, state) in enumerate(self._parts.items()):
+                self._call(part, partial(begin_part, index, state))
+            draft.commit(Manifest(project.ids, project.list_named_sources(), list(self._parts), time.time()))
+            self._journal = draft
+        except RestoreError as error:
+            raise SetupError(error.seen, UNTOUCHED, error.way_out) from error
+        except OSError as error:
+            problem = f"the data cannot be copied to {draft.folder}: {error.strerror}"
+            raise SetupError(problem, UNTOUCHED, "set XDG_STATE_HOME to a folder with enough space") from error
+        finally:
+            if not self._journal:
+                draft.remove()
+
+    def save(self) -> int:
+        """Save the present state, and return its checkpoint. Raise RestoreError if a server stays unavailable."""
+        assert self._journal, "begin() comes first"
+        self._last += 1
+        for part, state in self._parts.items():
+            self._call(part, partial(state.save, self._last))
+        return self._last
+
+    def restore(self, checkpoint: int) -> None:
+        """Put back any checkpoint. After a RestoreError, some parts may have been restored and others not, until the next `restore`."""
+        assert self._journal and 0 <= checkpoint <= self._last, "no such checkpoint"
+        for part, state in self._parts.items():
+            self._call(part, partial(state.restore, checkpoint))
+
+    def explain_unrestorable(self, first: int, last: int) -> str:
+        """Return a clause that says why a difference between two checkpoints cannot be restored, or ""."""
+        return next(filter(None, (state.explain_unrestorable(first, last) for state in self._parts.values())), "")
+
+    def close(self) -> list[str]:
+        """Put back checkpoint 0, and return what was left behind. The journal is removed, unless `splitbrain heal` still needs it."""
+        kept, self._journal, left, is_restored = self._journal, None, list[str](), True
+        with contextlib.ExitStack() as stack:
+            stack.callback(self._project.engine.close)
+            for close in [state.close for state in self._parts.values()] + [store.close for store in self.opened.stores]:
+                stack.callback(close)
+            if not kept:
+                return []
+            stack.callback(kept.close)
+            for part, state in self._parts.items():
+                try:
+                    left += self._call(part, state.finish)
+                except SplitbrainError as error:
+                    remedy = f"{error.way_out}, then " if error.way_out else ""
+                    left.append(f"the data is not as before the run: {error.seen}; {remedy}run `splitbrain heal`")
+                    is_restored = False
+            if is_restored:
+                kept.remove()
+        return left
+
+    def _open_database(self, target: str, container: str, locate: Callable[[], Server]) -> Store | None:
+        service = self._project.application.get_service(container)
+        if target not in MODULES:
+            self.unrestored[service] = f"{service} is observed, but its data is not restored"
+            return None
+        try:
+            state = self._parts[Part(target, container)] = import_kind(target).open_state(self._project.build_site(container, locate))
+        except StepError as error:
+            raise SetupError(f"Splitbrain {error}", UNTOUCHED, error.hint) from error
+        except OSError as error:
+            hint = f"read `{self._project.application.describe_logs(service)}`"
+            raise SetupError(f"{service} does not answer: {error}", UNTOUCHED, hint) from error
+        store: Store = state
+        return store
+
+    def _refuse_earlier_journal(self) -> None:
+        """Refuse to take for checkpoint 0 what another run has overwritten."""
+        for folder in journal.list_journals():
+            with contextlib.suppress(OSError, msgspec.DecodeError):
+                if (manifest := journal.read_manifest(folder)) and (shared := manifest.containers.keys() & self._project.ids.keys()):
+                    problem = f"the run {folder.name} has not put back the data of {min(shared)}"
+                    raise SetupError(problem, UNTOUCHED, f"run `splitbrain heal`, or delete {folder} to keep the data as it is now")
+
+    def _call(self, part: Part, function: Callable[[], T]) -> T:
+        return call_patiently(self._project.application.get_service(part.container) if part.container else "a volume", function)
+
+
+def import_kind(kind: str) -> Any:
+    """Return the module that restores a kind of data."""
+    return importlib.import_module(f"{__package__}.{MODULES[kind]}")
+
+
+def call_patiently(subject: str, function: Callable[[], T]) -> T:
+    """Call a function again while its server is unavailable, and in the end raise RestoreError."""
+    deadline = Deadline(PATIENCE_S)
+    while True:
+        try:
+            return function()
+        except StepError as error:  # such as a login that has stopped working
+            raise RestoreError(f"Splitbrain {error}", way_out=error.hint) from error
+        except OSError as error:
+            if error.filename or error.errno in DISK_ERRORS:
+                raise RestoreError(f"the copy of {subject} cannot be used: {error}", way_out="make room in the state folder") from error
+            if not deadline.left():
+                raise RestoreError(f"{subject} was unavailable for {deadline.limit_s:g} s: {error}") from error
+        time.sleep(RETRY_S)

@@ -1,0 +1,326 @@
+"""Saves and restores a Redis or Valkey server with DUMP and RESTORE, which are exact for every type.
+
+All keys are copied once. After that the server names each key that changes (scenarios/stores/redis.py), and only those are read.
+
+A key that is put back for a trial gets the time to live that it had at the checkpoint, so a session is valid again. So does an unchanged
+key that would expire during the trial. At the end each key has its original deadline, and is gone if that has passed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import redis
+
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state.journal import create_private
+from splitbrain.harness.recording.state.observed import ObservedState
+from splitbrain.harness.recording.state.redis_server import Command, check_server, find_outsider, read_max_bytes, read_time, transact
+from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreError, Site
+from splitbrain.harness.recording.state.versions import Archive, Versions, compute_digest
+from splitbrain.harness.scenarios.stores.redis import BATCH, READERS, RedisStore, Tracker, explain_errors
+from splitbrain.harness.scenarios.stores.redis_keys import name_table
+
+BATCH_BYTES, MAX_KEYS = 512 << 10, 2_000_000
+TRIAL_MS, REPLICA_WAIT_MS = 60_000, 2000
+JITTER_MS = 100  # of a deadline that is computed from PTTL, before Redis 7
+# These change a stream without a notice.
+GROUP_COMMANDS = tuple(b"cmdstat_" + name for name in (b"xreadgroup", b"xack", b"xclaim", b"xautoclaim", b"xgroup", b"xsetid", b"xnack"))
+OTHER_COMMANDS = (  # they change something that is not a key
+    *("function|load", "function|delete", "function|flush", "function|restore", "config|set", "acl|setuser", "acl|deluser"),
+    *("ft.create", "ft.alter", "ft.dropindex"),
+)
+
+Key = tuple[int, bytes]  # its logical database and name
+
+
+class Entry(NamedTuple):
+    """A key's value, as the digest and size of its DUMP, and its deadline in Unix ms, or 0."""
+
+    digest: bytes
+    size: int
+    deadline: int
+
+
+class Keyspace:
+    """The keys of one server, now and at each checkpoint. Its methods other than `close` are called within `connect`."""
+
+    def __init__(self, site: Site) -> None:
+        self.site, self.server = site, site.locate()
+        self.tracker, self.versions, self.counters = Tracker(self.server), Versions[Key, Entry](), Counter[bytes]()
+        self.archive: Archive
+        self._silent: dict[Key, bytes] = {}  # the streams and the values of modules, with their types
+        self._written: dict[Key, tuple[Entry, Entry]] = {}  # what was put back, and what it became: DUMP has no fixed order of members
+        self._deadlines: dict[Key, int] = {}
+        self._used: set[int] = set()  # the databases that have had keys
+        self._is_connected = self._is_current = False
+        with self.connect():
+            check_server(site, self.tracker.link)
+            self.max_bytes = read_max_bytes(self.tracker.link)
+            self._has_deadlines = self.tracker.link.call_all([("PEXPIRETIME", "")]) != [None]
+
+    @contextlib.contextmanager
+    def connect(self) -> Iterator[None]:
+        """Connect if necessary, and translate errors. After any error, all keys are compared again."""
+        try:
+            with explain_errors(self.server):
+                try:
+                    if not self._is_connected:
+                        self.server = self.site.locate()  # another container may have the old address
+                        self.tracker = Tracker(self.server)
+                        self.tracker.track()
+                        self._is_connected = True
+                    yield
+                except redis.ResponseError as error:
+                    if str(error).startswith("BUSY"):  # a script is running
+                        raise ConnectionError(str(error)) from error
+                    raise RestoreError(f"{self.site.service} refused a command: {str(error)[:200]}") from error
+        except BaseException:
+            self.close()
+            raise
+
+    def refresh(self, is_thorough: bool = False) -> int:
+        """Read the keys that may have changed, or all of them. Return the server's time."""
+        earlier, self.counters = self.counters, self.tracker.read_counters()
+        names = self.tracker.read_notices() if self.tracker.is_tracking else None
+        called = {name for name in {*earlier, *self.counters} if earlier[name] != self.counters[name]}
+        if names is None or is_thorough or not self._is_current or b"cmdstat_swapdb" in called:
+            keys = {*self.versions.present, *self._scan()}
+        else:
+            has_consumed = any(name.startswith(GROUP_COMMANDS) for name in called)
+            keys = {key for key, kind in self._silent.items() if has_consumed or kind != b"stream"}
+            self._used.update(self.tracker.list_databases() if names else ())  # a notice does not name the database
+            keys |= {(database, name) for database in self._used for name in names}
+        self._is_current = True
+        for key, kind, dump, deadline in self.read(sorted(keys)):
+            self._used.add(key[0])
+            entry, old = Entry(self.archive.add(dump), len(dump), deadline) if dump else None, self.versions.present.get(key)
+            if not (old and entry and old.digest == entry.digest and self._is_same_time(old.deadline, deadline)):
+                self.versions.put(key, entry)
+            self._silent.pop(key, None)
+            self._deadlines.pop(key, None)
+            if entry and deadline:
+                self._deadlines[key] = deadline
+            if entry and (kind == b"stream" or kind not in READERS):
+                self._silent[key] = kind
+        return read_time(self.tracker.link)
+
+    def read(self, keys: Sequence[Key]) -> Iterator[tuple[Key, bytes, bytes | None, int]]:
+        """Yield each key with its type, DUMP and deadline."""
+        for start in range(0, len(keys), BATCH):
+            yield from self._run(dict.fromkeys(keys[start : start + BATCH], ()))
+
+    def plan(self, checkpoint: int, now: int, shift: int) -> dict[Key, Entry | None]:
+        """Return the keys that must be written, with their entries at a checkpoint. Deadlines are to be `shift` ms later."""
+        present, targets = self.versions.present, self.versions.compare(checkpoint)
+        due = {key for key, deadline in self._deadlines.items() if deadline < now + TRIAL_MS} if shift else set()
+        plan: dict[Key, Entry | None] = {}
+        for key in {*targets, *due}:
+            target, entry = self.versions.get(key, checkpoint), present.get(key)
+            target = None if target and target.deadline and target.deadline + shift <= now else target
+            if target and entry and key not in due:
+                is_ours = self._written.get(key) == (target, entry)
+                if is_ours and (shift or self._is_same_time(entry.deadline, target.deadline)):
+                    continue
+            if target or entry:
+                plan[key] = target
+        return plan
+
+    def write(self, plan: Mapping[Key, Entry | None], shift: int) -> str:
+        """Carry out a plan, in one transaction unless it is large. Return a clause if that has cost other keys, or ""."""
+        for key, entry in plan.items():
+            if entry and entry.size > self.max_bytes:
+                raise RestoreError(self.explain_size(key))
+            if entry:
+                self.archive.read(entry.digest)  # damage is found before anything is written
+        link = self.tracker.link
+        for batch in _split(plan):
+            commands = {key: (self._build_command(key, plan[key], shift),) for key in batch}
+            try:
+                results = self._run(commands)
+            except redis.exceptions.OutOfMemoryError:  # a full server accepts no transaction, but it accepts DEL
+                link.call_all([each for database, name in batch for each in (("SELECT", database), ("DEL", name))], may_refuse=False)
+                results = self._run(commands)
+            for key, _, dump, deadline in results:
+                if (target := plan[key]) and dump:
+                    self._written[key] = target, Entry(compute_digest(dump), len(dump), deadline)
+        if plan and (replicas := link.call("INFO", "replication").count(b"state=online")):
+            link.call_all([("WAIT", replicas, REPLICA_WAIT_MS)])
+        evicted = self.tracker.read_counters()[b"evicted_keys"] - self.counters[b"evicted_keys"] if plan else 0
+        return f"{self.site.service} is full, and evicted {evicted} keys while it was restored" if evicted > 0 else ""
+
+    def explain_size(self, key: Key) -> str:
+        """Return the clause for a value that is larger than `max_bytes`."""
+        return f"a key {name_table(*key)} of {self.site.service} is larger than the server accepts in one command"
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._is_connected = self._is_current = False
+        self.tracker.close()
+
+    def _is_same_time(self, first: int, second: int) -> bool:
+        return abs(first - second) <= (0 if self._has_deadlines else JITTER_MS)
+
+    def _scan(self) -> Iterator[Key]:
+        """Yield each key that exists throughout. Any other has a notice."""
+        for database in self.tracker.list_databases():
+            self.tracker.link.call("SELECT", database)
+            cursor = None
+            while cursor != b"0":
+                cursor, names = self.tracker.link.call("SCAN", cursor or 0, "COUNT", BATCH)
+                yield from ((database, name) for name in names)
+
+    def _build_command(self, key: Key, entry: Entry | None, shift: int) -> Command:
+        return _build_restore(key[1], entry and self.archive.read(entry.digest), entry.deadline + shift if entry and entry.deadline else 0)
+
+    def _run(self, writes: Mapping[Key, Collection[Command]]) -> list[tuple[Key, bytes, bytes | None, int]]:
+        """Run each key's commands and read it, all in one transaction."""
+        commands: list[Command] = [("TIME",)]
+        places, selected = [], None
+        for (database, name), each in writes.items():
+            commands += [("SELECT", database)] * (database != selected)
+            commands += [*each, ("TYPE", name), ("DUMP", name), ("PEXPIRETIME" if self._has_deadlines else "PTTL", name)]
+            places.append(len(commands))
+            selected = database
+        try:
+            replies = transact(self.tracker.link, commands)
+        except redis.exceptions.OutOfMemoryError:
+            if any(writes.values()):
+                raise
+            replies = self.tracker.link.call_all(commands, may_refuse=False)
+        start = 0 if self._has_deadlines else int(replies[0][0]) * 1000 + int(replies[0][1]) // 1000
+        found = zip(writes, (replies[place - 3 : place] for place in places), strict=True)
+        return [(key, kind, dump if ms != -2 else None, start + ms if ms >= 0 else 0) for key, (kind, dump, ms) in found]
+
+
+class RedisState(ObservedState):
+    """The `Restorable` and `Store` for one server."""
+
+    def __init__(self, site: Site) -> None:
+        self._times: dict[int, int] = {}  # the server's time at each checkpoint
+        self._first_counters = Counter[bytes]()
+        with contextlib.ExitStack() as on_error:
+            self._keys = on_error.enter_context(contextlib.closing(Keyspace(site)))
+            with self._keys.connect():
+                self._count = sum(keys for keys, _ in self._keys.tracker.list_databases().values())
+            if self._count > MAX_KEYS:
+                raise SetupError(f"{site.service} has more than {MAX_KEYS} keys, too many to copy", UNTOUCHED, "test with fewer keys")
+            super().__init__(site, on_error.enter_context(contextlib.closing(RedisStore(self._keys.server))))
+            self._stack = on_error.pop_all()
+
+    def describe(self) -> list[str]:
+        return [f"all Redis keys in {self.service} ({self._count} now)"]
+
+    def begin(self, folder: Path) -> None:
+        keys = self._keys
+        keys.archive, keys.versions = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True))), Versions()
+        with keys.connect():
+            keys.refresh(is_thorough=True)
+        self.save(0)  # with what has changed during the copy
+        if large := next((key for key, entry in keys.versions.present.items() if entry.size > keys.max_bytes), None):
+            raise RestoreError(keys.explain_size(large), way_out="raise its proto-max-bulk-len and client-query-buffer-limit")
+        keys.archive.write_index(list(keys.versions.present.items()))
+        self._first_counters = keys.counters
+
+    def save(self, checkpoint: int) -> None:
+        with self._keys.connect():
+            self._times[checkpoint] = self._keys.refresh()
+        self._keys.versions.save(checkpoint)
+
+    def restore(self, checkpoint: int) -> None:
+        with self._keys.connect():
+            now = self._keys.refresh()
+            shift = max(now - self._times.get(checkpoint, now), 1)
+            plan = self._keys.plan(checkpoint, now, shift)
+            problem = (plan and find_outsider(self._site, self._keys.tracker.link)) or self._keys.write(plan, shift)
+        if problem:
+            raise RestoreError(problem)
+        self.take_changes()
+
+    def explain_unrestorable(self, first: int, last: int) -> str:
+        for key in self._keys.versions.list_changed(first, last):
+            if any((entry := self._keys.versions.get(key, each)) and entry.size > self._keys.max_bytes for each in (first, last)):
+                return self._keys.explain_size(key)
+        return ""
+
+    def finish(self) -> list[str]:
+        left = _put_back(self._keys)
+        called = {name.decode().lower().removeprefix("cmdstat_") for name in self._keys.counters - self._first_counters}
+        commands = [name.replace("|", " ").upper() for name in OTHER_COMMANDS if name in called]
+        return left + [f"{command} was run on {self.service}, and was not undone" for command in commands]
+
+    def close(self) -> None:
+        self._stack.close()
+
+
+class RedisRecovery:
+    """The `Recovery` for one server."""
+
+    def __init__(self, site: Site, folder: Path) -> None:
+        with contextlib.ExitStack() as on_error:
+            self._keys = on_error.enter_context(contextlib.closing(Keyspace(site)))
+            self._keys.archive = on_error.enter_context(contextlib.closing(Archive(folder, is_new=False)))
+            for key, entry in self._keys.archive.read_index(list[tuple[Key, Entry]]):
+                self._keys.versions.put(key, entry)
+            self._keys.versions.save(0)
+            self._stack = on_error.pop_all()
+
+    def describe_changes(self) -> list[str]:
+        counts: dict[str, Counter[str]] = {}
+        for key, entry in self._plan().items():
+            change = "added" if not entry else "changed" if key in self._keys.versions.present else "removed"
+            counts.setdefault(name_table(*key), Counter())[change] += 1
+        lines = ((table, ", ".join(f"{count} {change}" for change, count in sorted(each.items()))) for table, each in counts.items())
+        return sorted(f"{self._keys.site.service}: keys {table}: {text}" for table, text in lines)
+
+    def save_current(self, folder: Path) -> None:
+        """Write the commands that undo `restore`, for `redis-cli --pipe`."""
+        keys = sorted(self._plan())
+        with self._keys.connect(), create_private(folder / "load-with-redis-cli--pipe.resp") as file:
+            for (database, name), _, dump, deadline in self._keys.read(keys):
+                file.writelines(
+                    self._keys.tracker.link.connection.pack_commands([("SELECT", database), _build_restore(name, dump, deadline)])
+                )
+
+    def restore(self) -> list[str]:
+        return _put_back(self._keys)
+
+    def close(self) -> None:
+        self._stack.close()
+
+    def _plan(self) -> dict[Key, Entry | None]:
+        with self._keys.connect():
+            return self._keys.plan(0, self._keys.refresh(), 0)
+
+
+open_state, recover = RedisState, RedisRecovery
+
+
+def _put_back(keys: Keyspace) -> list[str]:
+    """Restore checkpoint 0 with its deadlines. Every key is compared, so that this does not depend on the notices."""
+    with keys.connect():
+        keys.refresh(is_thorough=True)
+        return list(filter(None, [keys.write(keys.plan(0, keys.refresh(), 0), 0)]))
+
+
+def _build_restore(name: bytes, dump: Any, deadline: int) -> Command:
+    return ("RESTORE", name, deadline, dump, "REPLACE", "ABSTTL") if dump else ("DEL", name)
+
+
+def _split(plan: Mapping[Key, Entry | None]) -> Iterable[list[Key]]:
+    """Yield the keys of each transaction. Removals come first, since they make room."""
+    batch: list[Key] = []
+    size = 0
+    for key in sorted(plan, key=lambda key: (plan[key] is not None, key)):
+        more = entry.size if (entry := plan[key]) else 0
+        if batch and (len(batch) == BATCH or size + more > BATCH_BYTES):
+            yield batch
+            batch, size = [], 0
+        batch.append(key)
+        size += more
+    if batch:
+        yield batch

@@ -1,0 +1,179 @@
+"""Finds what each recorded request changes, also after its answer.
+
+Waiting for late work after every request would make a long suite crawl. So only the first request of each kind is watched for long, and
+later ones only if that had late work. No other request is let in meanwhile, and the wait is cut short before their clients would give up.
+
+Tests may write to a database directly. Their connections do not pass through the relay, so changes after the answer are a request's only
+if a service has just sent that database something that may write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from dataclasses import dataclass, field, replace
+
+from splitbrain.harness.check.scenarios import roles
+from splitbrain.harness.check.scenarios.facts import Place, collect_facts
+from splitbrain.harness.recording.recorded import RecordedRequest
+from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.messages import append_message
+from splitbrain.harness.scenarios.sends import SendFilter
+from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
+from splitbrain.harness.store.trials import Message, Request, TrialRecord
+
+SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+IDLE_S = 2.5  # how long background work is learned
+FIRST_QUIET_S, SHORT_QUIET_S, QUIET_S = 2.5, 0.5, 0.15  # after the first request of a kind; the same after LEARNING_S; after known work
+LEARNING_S, REPEATING_S = 60.0, 60.0  # in all, for first requests, and for the late work of kinds that are known
+MAX_LATE_S, MAX_DELAY_S = 10.0, 3.0  # after one answer; for a request that waits while there is no sign of late work
+COMMIT_S, POLL_S = 0.5, 0.05  # from a message until its changes can be seen
+ENOUGH_OF_A_KIND = 3
+
+
+@dataclass
+class Kind:
+    """What the requests with the same route and the same changes before their answer have done after it."""
+
+    watched: int = 0
+    is_learned: bool = False
+    late_s: float = 0.0
+    late_writes: int = 0
+    tables: set[str] = field(default_factory=set)
+
+
+class EffectWatcher:
+    """Fills in the changes and messages of one request at a time."""
+
+    def __init__(self, application: Application, tracker: ChangeTracker) -> None:
+        self._application, self._tracker, self.proxies = application, tracker, application.list_proxies()
+        self._sends = SendFilter(self.proxies, tracker.stores)
+        self._background: set[Place] = set()
+        self._kinds: dict[tuple[object, ...], Kind] = {}
+        self._spent_s = {"learning": 0.0, "repeating": 0.0}
+        self._unwatched_until = 0.0  # until then, late work may arrive for which nobody has waited
+
+    @property
+    def is_behind(self) -> bool:
+        """True if an earlier request may still have late work, so that changes cannot be told apart."""
+        return time.monotonic() < self._unwatched_until
+
+    async def listen(self) -> None:
+        """Learn the background work: all messages and changes while no request is let in."""
+        idle = Ledger(given=None)
+        await self._application.call("listen")
+        await self._tracker.update(None)
+        await asyncio.sleep(IDLE_S)
+        await self._tracker.learn_background(idle)
+        await self._application.call("begin", values=[], earlier=[], traps=[])
+        self._background = set(collect_facts(self._tracker.list_changes(idle)))
+
+    async def catch_up(self) -> None:
+        """Wait for the late work of earlier requests."""
+        await asyncio.sleep(self._unwatched_until - time.monotonic())
+
+    async def take_others(self) -> Ledger:
+        """Return the changes since the last request, and drop the messages."""
+        ledger = Ledger(given=None)
+        await self._tracker.update(ledger)
+        await self._application.call("messages")
+        return ledger
+
+    async def read(self, request: RecordedRequest, origin: float) -> None:
+        """Add what has happened up to the answer. `origin` is when the request was let in, on the relay's clock."""
+        changes, messages = await self._take(request, origin)
+        written = {each.point.receiver for each in messages if may_write(each)}
+        _merge(request.ledger, changes, written if request.method in SAFE_METHODS else set(self._tracker.stores))
+
+    async def follow(self, request: RecordedRequest, origin: float, route: str) -> bool:
+        """Add the request's late work. Return False if it has some for which there was no time."""
+        tables = frozenset(place.table for place in self._list_places(request))
+        kind = self._kinds.setdefault((request.service, route, request.answer.status, tables), Kind())
+        has_job = self._has_job(request)  # a quick worker may have finished the earlier ones before their answers
+        if kind.is_learned and not kind.late_s and not has_job:
+            return True
+        if kind.is_learned and kind.watched >= ENOUGH_OF_A_KIND and self._spent_s["repeating"] > REPEATING_S:
+            self._unwatched_until = max(self._unwatched_until, time.monotonic() + kind.late_s + SHORT_QUIET_S)
+            return False
+        begun = time.monotonic()
+        late_writes, is_whole = await self._watch(request, origin, kind, has_job)
+        self._spent_s["repeating" if kind.is_learned else "learning"] += time.monotonic() - begun
+        kind.watched += 1
+        kind.is_learned |= is_whole or bool(request.late_s) or kind.watched >= ENOUGH_OF_A_KIND
+        if request.late_s or not kind.late_s:
+            kind.late_s, kind.late_writes, kind.tables = request.late_s, late_writes, set(request.late)
+        elif kind.watched == 2 and not has_job:  # the first may have met a timer's work by chance
+            kind.late_s = 0.0
+        return True
+
+    async def _watch(self, request: RecordedRequest, origin: float, kind: Kind, has_job: bool) -> tuple[int, bool]:
+        """Wait until the application is quiet. Return the number of late writes, and False if a waiting request cut that short."""
+        begun = active_at = now = time.monotonic()
+        writes, looked_at = 0, float("-inf")
+        first_s = FIRST_QUIET_S if self._spent_s["learning"] < LEARNING_S else SHORT_QUIET_S
+        # What was still under way at the answer may have been committed after `read` had looked.
+        unfinished = (each for each in request.messages if each.answered_s is None or each.answered_s > request.duration_s)
+        written_at = {each.point.receiver: begun for each in unfinished if may_write(each)}
+        while now < begun + MAX_LATE_S:
+            if not kind.is_learned:
+                quiet_s = 2 * FIRST_QUIET_S if has_job and not writes else first_s
+            else:
+                quiet_s = QUIET_S if writes >= kind.late_writes and kind.tables <= request.late else kind.late_s + SHORT_QUIET_S
+            if looked_at >= active_at + quiet_s:  # not the present time, since this process may have been held up
+                break
+            is_expected = has_job or kind.late_s or now < active_at + SHORT_QUIET_S
+            if not is_expected and (await self._application.call("next", timeout=0)).get("waited_s", 0) > MAX_DELAY_S:
+                return writes, False
+            await asyncio.sleep(POLL_S + (now - active_at) / 10)
+            await self._application.call("quiet", seconds=0, timeout=SHORT_QUIET_S)  # taking a message would lose its answer
+            looked_at, recent = time.monotonic(), min(now, time.monotonic() - COMMIT_S)
+            changes, messages = await self._take(request, origin)
+            now, writing = time.monotonic(), [each for each in messages if may_write(each)]
+            written_at |= {each.point.receiver: now for each in writing}
+            added = _merge(request.ledger, changes, {service for service, at in written_at.items() if at >= recent})
+            own = {each.table for each in added.rows.values()} if self._list_places(replace(request, ledger=added)) else set()
+            news = [each for each in writing if "background" not in each.traits and each.point.sender not in self.proxies]
+            if own or news:
+                active_at, writes, request.late_s = now, writes + len(news), round(now - begun, 3)
+                request.late |= own
+        return writes, True
+
+    def has_writes(self, request: RecordedRequest) -> bool:
+        """Return True if a request has changed the application's own data, or sent something such as a mail or a job."""
+        trial = TrialRecord(0, "", "", [], "", messages=request.messages)
+        trial.requests = [Request("", "", request.service, request.answer.outcome, "", 0.0, 0.0)]
+        sends = self._sends.list_sends(trial)
+        return any(not roles.is_side_call(each.table) for each in sends) or any(not each.is_side for each in self._list_places(request))
+
+    def _list_places(self, request: RecordedRequest) -> list[Place]:
+        """Return where a request has changed rows. What also changes in the background counts only if one of its messages names it."""
+        named = {table for each in request.messages if "background" not in each.traits for table in each.writes}
+        places = collect_facts(self._tracker.list_changes(request.ledger))
+        return [each for each in places if each not in self._background or each.table.lower().rpartition(".")[2] in named]
+
+    def _has_job(self, request: RecordedRequest) -> bool:
+        return any("publish" in each.meanings for each in request.messages) or any(
+            each.is_queue and each.action == "add" for each in self._list_places(request)
+        )
+
+    async def _take(self, request: RecordedRequest, origin: float) -> tuple[Ledger, list[Message]]:
+        """Return the new changes and messages, and add the messages to the request. Those that caused the changes are among them."""
+        changes, known = Ledger(given=None), len(request.messages)
+        await self._tracker.update(changes)
+        for entry in (await self._application.call("messages"))["messages"]:
+            self._sends.note(append_message(request.messages, entry, origin, self._tracker.stores))
+        return changes, request.messages[known:]
+
+
+def may_write(message: Message) -> bool:
+    """Return True unless a message certainly changes nothing."""
+    return "effect" in message.traits or bool(message.writes)
+
+
+def _merge(ledger: Ledger, changes: Ledger, services: set[str]) -> Ledger:
+    """Add the changes in these services to a ledger, and return them."""
+    added = Ledger(given=None, rows={row_id: row for row_id, row in changes.rows.items() if row_id[0] in services})
+    for row_id, row in added.rows.items():
+        ledger.rows[row_id] = replace(row, before=ledger.rows[row_id].before) if row_id in ledger.rows else row
+    ledger.is_complete &= changes.is_complete
+    return added

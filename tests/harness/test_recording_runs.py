@@ -1,0 +1,161 @@
+"""`splitbrain run -- COMMAND`: its options, the consent, and that the data is put back at every end. The project is scripted."""
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import splitbrain
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.errors import LostError, SetupError, UsageError
+from splitbrain.harness.recording import runs
+from splitbrain.harness.recording.recorded import Recording
+from splitbrain.harness.scenarios import runs as scenario_runs
+from splitbrain.harness.scenarios.observer import call_in_thread
+from splitbrain.harness.scenarios.stores.discovery import Opened
+from splitbrain.harness.testing import calls
+
+RUN = ["run", "--compose", "shop", "--no-html"]
+
+
+def note(event):
+    with Path("events").open("a") as file:
+        file.write(f"{event} ")
+
+
+class State:
+    def __init__(self, *_):
+        self.opened, self.unrestored, self.notes = Opened([], {}), {}, []
+
+    def describe(self):
+        return ["the PostgreSQL database shop in db"]
+
+    def begin(self):
+        note("begin")
+
+    def close(self):
+        note("close")
+        return []
+
+
+@pytest.fixture
+def script(tmp_path, monkeypatch):
+    """Return a function that runs the command, calls `during` while recording, and returns the exit code and what happened to the data."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
+
+    async def call(*_, **__):
+        return {"blocked": []}
+
+    @contextlib.asynccontextmanager
+    async def open_application(*_):
+        facts = {"count_services": lambda: {"api": 1}, "list_proxies": set, "notes": [], "left_behind": []}
+        yield SimpleNamespace(call=call, restart_exited=call, wait_for_workers=call, **facts)
+
+    monkeypatch.setattr(scenario_runs, "open_application", open_application)
+    monkeypatch.setattr(scenario_runs, "STORE_INTERVAL_S", 0.01)
+    monkeypatch.setattr(scenario_runs, "load_cluster_class", lambda _: None)
+    monkeypatch.setattr(runs, "ProjectState", State)
+
+    def run(*words, during=call):
+        async def record(_application, _state, _tracker, command, _say):
+            note(json.dumps(command).replace(" ", ""))
+            await during()
+            return Recording()
+
+        monkeypatch.setattr(runs, "record", record)
+        Path("events").write_text("")
+        return main([*RUN, *words]), Path("events").read_text().split()
+
+    return run
+
+
+def test_the_words_after_two_dashes_are_the_command_and_are_not_stored(script, capfd):
+    assert script("--yes", "--", "true", "--store", "-u", "ann:hunter2") == (2, ["begin", '["true","--store","-u","ann:hunter2"]', "close"])
+    assert "no recorded request changed data" in capfd.readouterr().out
+    assert not any(b"hunter2" in path.read_bytes() for path in Path("store/latest").rglob("*.*"))
+    assert script("--yes", "--record")[1] == ["begin", "null", "close"]
+
+
+def test_nothing_is_saved_or_recorded_without_consent(script, capfd):
+    assert script("--", "true") == (254, ["close"])
+    assert "the PostgreSQL database shop in db" in (said := capfd.readouterr().err) and "add --yes" in said
+    assert script("--yes", "--allow", "pay.example", "--", "true") == (254, ["close"])
+    assert "add --yes-outside" in capfd.readouterr().err
+    assert script("--yes-outside", "--allow", "pay.example", "--", "true") == (254, ["close"])
+    assert script("--yes", "--yes-outside", "--allow", "pay.example", "--", "true")[1][0] == "begin"
+
+
+def interrupt(number):
+    def restore():
+        os.kill(os.getppid(), number)
+        time.sleep(0.2)
+        note("restored")
+
+    return lambda: call_in_thread(restore)
+
+
+def fail(error):
+    async def during():
+        note("restored")
+        raise error
+
+    return during
+
+
+@pytest.mark.parametrize(
+    ("during", "code"),
+    [(interrupt(signal.SIGINT), 130), (interrupt(signal.SIGTERM), 130), (fail(LostError("gone")), 2), (fail(ValueError("oops")), 255)],
+    ids=["Ctrl-C", "SIGTERM", "error", "bug"],
+)
+def test_the_data_is_put_back_at_every_end_but_not_during_another_restore(script, during, code):
+    assert script("--yes", "--", "true", during=during) == (code, ["begin", '["true"]', "restored", "close"])
+    assert not json.loads(Path("store/latest/trials.json").read_text())["left_behind"]
+
+
+def test_a_killed_run_says_that_the_data_has_not_been_put_back(script, capfd):
+    async def die():
+        while b"put back" not in await asyncio.to_thread(Path("store/latest/trials.json").read_bytes):
+            await asyncio.sleep(0.01)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    assert script("--yes", "--", "true", during=die) == (2, ["begin", '["true"]'])
+    assert runs.NOT_RESTORED in capfd.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("words", "text", "problem"),
+    [
+        ("--", "", "no command follows"),
+        ("--record -- true", "", "cannot be combined"),
+        ("-- no-such-program x", "", "the command no-such-program does not exist"),
+        ("redis -- true", "", "takes no target"),
+        ("--nemesis kill --record", "", "--nemesis does not apply"),
+        ("--namespace shop --record", "", "only in Docker"),
+        ("--accept a.toml", "", "--accept applies only to recorded requests"),
+        ("--accept b.toml --record", "", "b.toml cannot be read"),
+        ("--accept a.toml --record", "[", "no file of accepted findings"),
+        ("--accept a.toml --record", "acept = 1", "unknown field `acept`"),
+        ("--accept a.toml --record", 'accept."race: orders" = "x"', "is not the name of a finding"),
+        ("--accept a.toml --record", "within = nan", "within"),
+        ("--allow a/b/c --record", "", "allow"),
+    ],
+)
+def test_bad_input_gets_one_sentence_and_touches_nothing(script, capfd, words, text, problem):
+    Path("a.toml").write_text(text)
+    assert script("--yes", *words.split()) == (254, [])
+    assert problem in (said := capfd.readouterr().err) and "hint: " in said
+
+
+def test_the_python_call_puts_the_command_last(monkeypatch):
+    monkeypatch.setattr(calls, "_run_process", lambda words: (254, "", " ".join(words)))
+    with pytest.raises(SetupError, match=r"run --json --compose shop --yes -- pytest tests/e2e"):
+        splitbrain.run(command=["pytest", Path("tests/e2e")], compose="shop", yes=True)
+    with pytest.raises(UsageError, match="list of words"):
+        splitbrain.run(command="pytest tests/e2e", compose="shop")

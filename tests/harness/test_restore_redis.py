@@ -1,0 +1,230 @@
+"""Checkpoints of real Redis and Valkey servers on loopback, compared with all their keys as read by ordinary commands."""
+
+import contextlib
+import os
+import random
+import signal
+import socket
+import subprocess
+import time
+
+import pytest
+import redis
+
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state import redis as restoring
+from splitbrain.harness.recording.state.restorable import RestoreError, Site
+from splitbrain.harness.recording.state.versions import Versions
+from splitbrain.harness.scenarios.queries import Server
+from tests.targets.loopback_nodes import needs_micromamba
+from tests.targets.store_servers import fetch_program, start_redis, start_redis_replica
+
+DATABASES = (0, 3)
+cluster = pytest.mark.cluster
+
+
+def build_site(port, is_inside=lambda host: host == "127.0.0.1", check_paths=lambda paths: None, **login):
+    return Site("cache", lambda: Server("redis", "cache", "127.0.0.1", port, login), is_inside, check_paths)
+
+
+@contextlib.contextmanager
+def begin(port, folder):
+    with contextlib.closing(restoring.open_state(build_site(port))) as state:
+        state.begin(folder)
+        yield state
+
+
+def retry(function, *arguments):
+    for _ in range(2):  # it has two subscriptions, which a test may have ended
+        with contextlib.suppress(ConnectionError):
+            return function(*arguments)
+    return function(*arguments)
+
+
+def connect(port, database=0):
+    connection = redis.Connection(host="127.0.0.1", port=port, db=database, protocol=2)
+    return lambda *command: (connection.send_command(*command), connection.read_response())[1]
+
+
+def read_all(port, exact=False):
+    """Return each key's value without using DUMP, and its deadline or else only whether it has one."""
+    found = {}
+    for database in DATABASES:
+        call = connect(port, database)
+        for key in call("KEYS", "*"):
+            kind = call("TYPE", key).decode()
+            read = {"string": ("GET", key), "hash": ("HGETALL", key), "list": ("LRANGE", key, 0, -1), "set": ("SMEMBERS", key)}
+            read |= {"zset": ("ZRANGE", key, 0, -1, "WITHSCORES"), "stream": ("XINFO", "STREAM", key, "FULL", "COUNT", 0)}
+            value, deadline = call(*read[kind]), call("PEXPIRETIME", key)
+            value = (
+                dict(zip(value[::2], value[1::2], strict=True)) if kind in ("hash", "stream") else set(value) if kind == "set" else value
+            )
+            found[database, key] = kind, value, deadline if exact else deadline > 0
+    return found
+
+
+def write_randomly(calls, rng):
+    key, other, stream = b"k\xff:%d" % rng.randrange(12), b"k\xff:%d" % rng.randrange(12), f"s:{rng.randrange(2)}"
+    value, many = rng.randbytes(rng.choice([0, 3, 100])), [rng.randbytes(70) for _ in range(20)]
+    commands = [
+        *(("SET", key, value), ("SET", key, 1, "EX", 9999), ("INCR", key), ("DEL", key), ("RENAME", key, other), ("SETBIT", key, 99, 1)),
+        *(("EXPIRE", key, 999), ("EXPIRE", key, 50), ("PERSIST", key), ("PFADD", key, value), ("PFCOUNT", key), ("GETEX", key, "EX", 99)),
+        *(("HSET", key, *many), ("HINCRBYFLOAT", key, "n", 0.1), ("RPUSH", key, value, value), ("LPOP", key), ("SADD", key, *many)),
+        *(("SPOP", key), ("ZINCRBY", key, rng.random(), value), ("ZADD", key, "inf", "x"), ("MOVE", key, rng.choice(DATABASES))),
+        *(("XADD", stream, "MAXLEN", 5, "*", "f", value), ("XGROUP", "CREATE", stream, "g", 0), ("XGROUP", "SETID", stream, "g", 0)),
+        *(("XREADGROUP", "GROUP", "g", "c", "COUNT", 1, "STREAMS", stream, ">"), ("XAUTOCLAIM", stream, "g", "d", 0, 0)),
+        ("EVAL", "redis.call('set', ARGV[1], ARGV[2])", 0, key, value),
+    ]
+    rare = [("FLUSHDB",), ("SWAPDB", *DATABASES), ("CLIENT", "KILL", "TYPE", "pubsub")]
+    with contextlib.suppress(redis.ResponseError):  # the wrong type
+        rng.choice(calls)(*rng.choice(rare if rng.random() < 0.01 else commands))
+
+
+def test_versions_against_whole_copies():
+    rng, versions, copies = random.Random(1), Versions(), []
+    for number in range(60):
+        for _ in range(rng.randrange(4)):
+            versions.put(rng.randrange(6), rng.choice([None, "a", "b"]))
+        for at, copy in enumerate(copies):
+            assert versions.compare(at) == {key: copy.get(key) for key in range(6) if copy.get(key) != versions.present.get(key)}
+        versions.save(number)
+        copies.append(dict(versions.present))
+        at = rng.randrange(len(copies))
+        assert sorted(versions.list_changed(number, at)) == [key for key in range(6) if copies[at].get(key) != copies[-1].get(key)]
+
+
+@cluster
+@pytest.mark.parametrize(("name", "seed"), [("redis", 0), ("redis", 1), pytest.param("valkey-server", 2, marks=needs_micromamba)])
+def test_random_jumps(tmp_path, name, seed):
+    rng = random.Random(seed)
+    with start_redis(program=None if name == "redis" else fetch_program(name)) as server:
+        calls = [connect(server.port, each) for each in DATABASES]
+        for _ in range(100):
+            write_randomly(calls, rng)
+        original, copies = read_all(server.port, exact=True), [read_all(server.port)]
+        with begin(server.port, tmp_path) as state:
+            for _ in range(80):
+                for _ in range(rng.choice([0, 1, 3, 30])):
+                    write_randomly(calls, rng)
+                if rng.random() < 0.5:
+                    retry(state.save, len(copies))
+                    copies.append(read_all(server.port))
+                else:
+                    retry(state.restore, at := rng.randrange(len(copies)))
+                    assert read_all(server.port) == copies[at] and state.take_changes() == []
+            assert retry(state.finish) == []
+        assert read_all(server.port, exact=True) == original
+
+
+@cluster
+def test_a_trial_gets_the_time_to_live_of_its_checkpoint_and_the_end_the_deadline(tmp_path):
+    with start_redis("--enable-debug-command", "yes") as server:
+        server.execute_command("DEBUG", "SET-ACTIVE-EXPIRE", 0)  # so no notice tells that a key has expired
+        server.set("session", "a", ex=50)
+        with begin(server.port, tmp_path) as state:
+            deadline = server.pexpiretime("session")
+            server.set("token", "b", px=1000)
+            token = server.pexpiretime("token")
+            state.save(1)
+            time.sleep(1.05)
+            state.restore(1)
+            assert server.pexpiretime("session") - deadline == server.pexpiretime("token") - token > 1000
+            assert state.finish() == [] and server.keys() == ["session"] and server.pexpiretime("session") == deadline
+
+
+@cluster
+def test_only_what_has_changed_is_read_and_written(tmp_path):
+    with start_redis() as server:
+        server.mset({f"k:{number}": number for number in range(2000)})
+        server.sadd("unordered", *(f"m{number}" for number in range(999)))
+        server.expire("unordered", 9999)
+        with begin(server.port, tmp_path) as state:
+            server.spop("unordered")
+            state.restore(0)
+            server.config_resetstat()
+            for number in range(1, 4):
+                server.incr("k:1")
+                state.save(number)
+                assert len(state.take_changes()) == 1
+                state.restore(0)
+            calls = server.info("commandstats")
+            assert calls["cmdstat_restore"]["calls"] == 3 and calls["cmdstat_dump"]["calls"] < 20
+
+
+@cluster
+def test_heal_after_a_kill_in_the_middle_of_a_restore(tmp_path):
+    with start_redis() as server:
+        server.mset({f"k:{number}": number for number in range(1200)})
+        server.set("session:1", "secret", ex=999)
+        original = read_all(server.port, exact=True)
+        if not (child := os.fork()):
+            try:
+                with begin(server.port, tmp_path) as state:
+                    connect(server.port)("FLUSHALL")
+                    split = restoring._split
+                    restoring._split = lambda plan: (os.kill(os.getpid(), 9) if at else each for at, each in enumerate(split(plan)))
+                    state.restore(0)
+            finally:
+                os._exit(1)
+        assert os.waitpid(child, 0)[1] == signal.SIGKILL
+        server.mset({"k:0": "later", "new": 1})
+        damaged = read_all(server.port, exact=True)
+        with contextlib.closing(restoring.recover(build_site(server.port), tmp_path)) as recovery:
+            lines = ["cache: keys k:*: 1 changed, 700 removed", "cache: keys new: 1 added", "cache: keys session:*: 1 removed"]
+            assert recovery.describe_changes() == lines
+            (saved := tmp_path / "saved").mkdir()
+            recovery.save_current(saved)
+            assert read_all(server.port, exact=True) == damaged
+            assert recovery.restore() == [] and read_all(server.port, exact=True) == original and recovery.describe_changes() == []
+        subprocess.run(["redis-cli", "-p", str(server.port), "--pipe"], input=next(saved.iterdir()).read_bytes(), check=True)
+        assert read_all(server.port, exact=True) == damaged
+
+
+@cluster
+def test_a_damaged_copy_a_full_server_and_a_value_that_is_too_large(tmp_path):
+    with start_redis("--proto-max-bulk-len", "1mb") as server:
+        server.set("a", "original")
+        with begin(server.port, tmp_path) as state:
+            server.rpush("large", *(os.urandom(500_000) for _ in range(12)))
+            server.set("a", "changed")
+            state.save(1)
+            assert "a key large of cache is larger" in state.explain_unrestorable(0, 1)
+            server.config_set("maxmemory", server.info()["used_memory"] - 1_000_000)
+            state.restore(0)
+            with pytest.raises(RestoreError, match="larger than"):
+                state.restore(1)
+            assert server.keys() == ["a"] and server.get("a") == "original"
+            assert state.finish() == ["CONFIG SET was run on cache, and was not undone"]
+            server.mset({"a": "changed", "b": 1})
+            (tmp_path / "contents").write_bytes(b"")
+            with pytest.raises(RestoreError, match="is damaged"):
+                state.restore(0)
+            assert server.mget("a", "b") == ["changed", "1"]
+
+
+@cluster
+def test_refusals(tmp_path):
+    def refuse(message, port, **options):
+        with pytest.raises(SetupError, match=message):
+            restoring.open_state(build_site(port, **options))
+
+    with start_redis("--protected-mode", "no") as server:
+        server.client_setname("splitbrain")
+        server.set("a", 1)
+        for name, rules in {"reader": "~* +@all -restore", "some": "~a* +@all", "single": "~* +@all -multi"}.items():
+            server.execute_command("ACL", "SETUSER", name, "on", ">x", "&*", *rules.split())
+            refuse("refuses a command that is needed", server.port, user=name, password="x")
+        paths = []
+        restoring.open_state(build_site(server.port, check_paths=paths.extend)).close()
+        assert f"{server.config_get('dir')['dir']}/dump.rdb" in paths
+        with begin(server.port, tmp_path) as state, socket.create_connection(("127.0.0.1", server.port), 5, ("127.0.0.2", 0)) as outsider:
+            server.set("a", 2)
+            with pytest.raises(RestoreError, match=r"a client that may write outside the project, at 127\.0\.0\.2"):
+                state.restore(0)
+            outsider.sendall(b"SUBSCRIBE news\r\n")
+            outsider.recv(99)
+            refuse("a subscriber outside", server.port)
+        with start_redis_replica(server) as replica:
+            refuse("has a replica outside", server.port, is_inside=lambda host: False)
+            refuse("is a replica", replica.port)
+        assert server.keys() == ["a"] and server.get("a") == "2"

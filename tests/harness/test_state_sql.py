@@ -1,0 +1,351 @@
+"""Checkpoints of a real PostgreSQL and MariaDB, compared with the dumps of their own programs."""
+
+import contextlib
+import multiprocessing
+import os
+import random
+import signal
+import threading
+from functools import partial
+
+import pytest
+
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state import mysql, postgres, sql
+from splitbrain.harness.recording.state.project import call_patiently
+from splitbrain.harness.recording.state.restorable import RestoreError
+from splitbrain.harness.scenarios.stores import ledger, mysql_table, postgres_database
+from testkit import servers
+from testkit.sql_changes import connect, count_rows
+from testkit.sql_states import build_site, check_jumps, dump, run_client
+
+pytestmark = pytest.mark.cluster
+MODULES = {"postgres": postgres, "mariadb": mysql}
+SCHEMAS = {
+    "postgres": """CREATE SCHEMA other;
+CREATE TABLE item (id int PRIMARY KEY, n int, note text, serial int GENERATED ALWAYS AS IDENTITY UNIQUE,
+  twice int GENERATED ALWAYS AS (2 * n) STORED);
+CREATE TABLE line (id int PRIMARY KEY REFERENCES item ON DELETE CASCADE ON UPDATE CASCADE, n int, note text);
+CREATE TABLE bag (id int, n int, note text);
+CREATE UNLOGGED TABLE other.named (id int, n int, note text, PRIMARY KEY (n, id));
+CREATE TABLE parted (id int PRIMARY KEY, n int, note text) PARTITION BY RANGE (id);
+CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (12);
+CREATE TABLE high PARTITION OF parted DEFAULT;
+CREATE TABLE flat (id int, n int, note text, place serial);
+CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.bag VALUES (-1, 0); RETURN NULL; END';
+CREATE TRIGGER log AFTER INSERT OR DELETE ON line FOR EACH ROW EXECUTE FUNCTION log();
+CREATE TRIGGER always AFTER INSERT OR DELETE ON parted FOR EACH ROW EXECUTE FUNCTION log();
+ALTER TABLE parted ENABLE ALWAYS TRIGGER always;
+CREATE RULE never AS ON DELETE TO flat DO INSTEAD NOTHING;
+ALTER TABLE flat ENABLE REPLICA RULE never""",
+    "mariadb": """CREATE TABLE item (id int PRIMARY KEY AUTO_INCREMENT, n int, note mediumtext,
+  twice int AS (2 * n) STORED, thrice int AS (3 * n) VIRTUAL INVISIBLE,
+  at timestamp(6) DEFAULT NOW(6) ON UPDATE NOW(6));
+CREATE TABLE line (id int PRIMARY KEY, n int, note text, FOREIGN KEY (id) REFERENCES item (id) ON DELETE CASCADE ON UPDATE CASCADE);
+CREATE TABLE bag (id int, n int, note text);
+CREATE TABLE other.named (id varchar(9) COLLATE latin1_german2_ci, n int, note text CHARSET latin1, PRIMARY KEY (id, n));
+CREATE TABLE parted (id int PRIMARY KEY, n int, note text) PARTITION BY HASH (id) PARTITIONS 3;
+CREATE TABLE flat (id int, n int, note text, place int AUTO_INCREMENT UNIQUE) ENGINE MyISAM;
+CREATE TRIGGER log AFTER INSERT ON line FOR EACH ROW INSERT INTO bag VALUES (-1, 0, 'é');
+CREATE TRIGGER earlier AFTER INSERT ON line FOR EACH ROW PRECEDES log INSERT INTO bag VALUES (-2, 0, NULL);
+CREATE TRIGGER gone BEFORE DELETE ON parted FOR EACH ROW INSERT INTO bag VALUES (-3, 0, NULL)""",
+}
+ROWS = ["INSERT INTO item (id, n) VALUES (1, 1), (2, 2), (3, 3)", "INSERT INTO line VALUES (1, 1, 'a'), (2, 1, 'b')"]
+TABLES = ["item", "line", "bag", "other.named", "parted", "flat"]
+VALUES = {  # a type -> values
+    "postgres": {
+        "float8": ["0.1::float8 + 0.2", "'-0'", "'NaN'", "5e-324"],
+        "float4": ["1.0000001", "'Infinity'"],
+        "numeric": ["1.500", "1e-40", "'NaN'"],
+        "text": ["''", "E'(a,\"b\\\\)\\n é😀%s'", "'NULL'", "repeat(md5('x'), 10000)"],
+        "bytea": ["'\\x00ff5c'", "decode(repeat('00ff', 300000), 'hex')"],
+        "json": ["""'{"b": 1.0,  "a": 1, "a": 2}'""", "'null'"],
+        "jsonb": ["'[1.10, 1e400]'", "'null'"],
+        "timestamptz": ["'infinity'", "'0044-03-15 12:00:00.000001+01 BC'"],
+        "interval": ["'1 month -30 days 25:00:00.5'"],
+        "int[]": ["'[0:1]={NULL,1}'", "'{}'"],
+        "char(4)": ["'a '"],
+        "money": ["-1.25"],
+        "point": ["'(0.1,1e300)'"],
+        "xml": ["'text <a/>'"],
+        "tsvector": ["'a:1B b'"],
+        "regclass": ["'item'"],
+        "bag": ["ROW(NULL, NULL, NULL)", "ROW(1, 2, '')"],
+    },
+    "mariadb": {
+        "double": ["0.1e0 + 0.2e0", "4.9e-324", "1.7976931348623157e308"],
+        "float": ["1.0000001", "16777215", "3.4e38"],
+        "decimal(65, 30)": ["-1.000000000000000000000000000001"],
+        "bigint unsigned": ["18446744073709551615"],
+        "int(5) zerofill": ["7"],
+        "varchar(20)": ["''", "'a '", "'\\\\''\\0é😀%s'", "'NULL'"],
+        "varchar(9) CHARSET utf16": ["'é😀'"],
+        "varchar(9) CHARSET latin1": ["x'81e9'"],
+        "longtext": ["repeat('é', 140000)"],
+        "longblob": ["x'00ff5c'", "repeat(x'00ff', 300000)"],
+        "binary(4)": ["x'61'"],
+        "bit(64)": ["x'ffffffffffffffff'", "0"],
+        "enum('2', '1', '')": ["'1'", "''", "'none of them'"],
+        "set('2', '1')": ["'1,2'", "''"],
+        "datetime(6)": ["'0000-00-00'", "'2020-02-30 01:02:03.000004'"],
+        "timestamp NULL": ["'2021-10-31 00:30:00'", "0"],
+        "time(3)": ["'-838:59:59'"],
+        "year": ["0", "2000"],
+        "json": ["""'{"b": 1.0,  "a": 1}'"""],
+        "uuid": ["'123e4567-e89b-12d3-a456-426655440000'"],
+        "inet6": ["'::ffff:192.0.2.1'"],
+        "geometry": ["ST_GeomFromText('POINT(0.1 2)', 4326)"],
+    },
+}
+
+OBSTACLES = {  # what creates one, what removes it, and the refusal
+    "postgres": [
+        ("SELECT lo_create(7)", "SELECT lo_unlink(7)", "has large objects in the database shop"),
+        ("ALTER TABLE item ADD CONSTRAINT c CHECK (n > 1) NOT VALID", "ALTER TABLE item DROP CONSTRAINT c", "NOT VALID constraint c"),
+        ("SELECT pg_create_physical_replication_slot('far')::text", "SELECT pg_drop_replication_slot('far')::text", "replication slot far"),
+    ],
+    "mariadb": [
+        ("CREATE TABLE past (id int) WITH SYSTEM VERSIONING", "DROP TABLE past", "shop.past with system versioning"),
+        ("CREATE TABLE merged (id int) ENGINE MERGE", "DROP TABLE merged", "shop.merged with the engine MRG_MyISAM"),
+        ("CHANGE MASTER TO master_host = '127.0.0.1'", "RESET REPLICA ALL", "receive rows from another server"),
+    ],
+}
+
+
+class Server:
+    """A server with the database `shop`, and a session of the application in `run`."""
+
+    def __init__(self, target, port, folder, stack):
+        self.target, self.port, self.folder, self._stack, self.module = target, port, folder, stack, MODULES[target]
+        if target == "postgres":
+            with contextlib.closing(connect(target, port, "postgres")) as admin:
+                admin(*(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)" for name in ("shop", "young")), "CREATE DATABASE shop")
+        self.run = self.connect()
+        if target == "mariadb":
+            self.run("SET lock_wait_timeout = 20, sql_mode = 'ALLOW_INVALID_DATES'", "DROP DATABASE IF EXISTS young")
+            for name in ("other", "shop"):
+                self.run(f"DROP DATABASE IF EXISTS {name}", f"CREATE DATABASE {name} CHARSET utf8mb4", f"USE {name}")
+        self.run(*SCHEMAS[target].split(";\n"), *ROWS)
+
+    def connect(self):
+        return self._stack.enter_context(contextlib.closing(connect(self.target, self.port)))
+
+    def open(self, **options):
+        return self._stack.enter_context(contextlib.closing(self.module.open_state(build_site(self.target, self.port, **options))))
+
+    def begin(self):
+        (state := self.open()).begin(self.folder)
+        return state
+
+    def recover(self):
+        return self._stack.enter_context(contextlib.closing(self.module.recover(build_site(self.target, self.port), self.folder)))
+
+    def dump(self):
+        return dump(self.target, self.port)
+
+
+@pytest.fixture(scope="module", params=MODULES)
+def address(request):
+    if not servers.PROGRAMS[request.param]:
+        pytest.skip(f"{request.param} is not installed")
+    with servers.run_postgres() if request.param == "postgres" else servers.run_mariadb("--innodb-flush-log-at-trx-commit=2") as port:
+        yield request.param, port
+
+
+@pytest.fixture
+def server(address, tmp_path, monkeypatch):
+    monkeypatch.setattr(sql, "OUTSIDER_WAIT_S", 0.1)
+    with contextlib.ExitStack() as stack:
+        yield Server(*address, tmp_path, stack)
+
+
+@pytest.mark.parametrize(("seed", "max_changed_rows"), [(1, 10_000), (2, 2)])
+def test_random_jumps_equal_the_dumps(server, monkeypatch, seed, max_changed_rows):
+    chores = ["TRUNCATE bag", "TRUNCATE line", "TRUNCATE flat", "TRUNCATE parted"]
+    chores += ["VACUUM FULL item", "TRUNCATE item RESTART IDENTITY CASCADE"] if server.target == "postgres" else ["ALTER TABLE item FORCE"]
+    state = server.begin()
+    if max_changed_rows == 2:  # the observer misses most changes, and reports none of those
+        for module in (ledger, mysql_table, postgres_database):
+            monkeypatch.setattr(module, "MAX_CHANGED_ROWS", max_changed_rows)
+    assert check_jumps(random.Random(seed), state, server.run, server.dump, TABLES, 250, chores, max_changed_rows > 2) > 5
+
+
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+def test_values_come_back_exactly(server, key):
+    values, table = VALUES[server.target], '"Odd ""%s"' if server.target == "postgres" else "`Odd ``%s`"
+    server.run(f"CREATE TABLE {table} (id int {key}, {', '.join(f'c{place} {kind}' for place, kind in enumerate(values))})")
+    cells = [(place, value) for place, listed in enumerate(values.values()) for value in listed]
+    inserts = [f"INSERT INTO {table} (id, c{place}) VALUES ({row}, {value})" for row, (place, value) in enumerate(cells)]
+    floats = f"SELECT id, c1 * 1e0 AS exact FROM {table} WHERE c1 < 1e30 ORDER BY id"  # MariaDB's dump has six digits of them
+    server.run(*inserts)
+    before, state = (server.dump(), server.run(floats)), server.begin()
+    server.run(f"TRUNCATE {table}")
+    state.restore(0)  # from the copy
+    assert (server.dump(), server.run(floats)) == before
+    server.run(f"UPDATE {table} SET id = id + 100")
+    state.save(1)
+    moved = server.dump(), server.run(floats)
+    for checkpoint, expected in ((0, before), (1, moved), (0, before)):  # from the observer's images
+        state.restore(checkpoint)
+        assert (server.dump(), server.run(floats)) == expected
+
+
+def test_a_restore_is_not_reported_and_a_checkpoint_hides_nothing(server, monkeypatch):
+    state = server.begin()
+    server.run("INSERT INTO item (id) VALUES (7), (8), (9)")
+    state.save(1)
+    assert sorted(change.key for change in state.take_changes()) == [(7,), (8,), (9,)]
+    for module in (ledger, mysql_table, postgres_database):
+        monkeypatch.setattr(module, "MAX_CHANGED_ROWS", 1)
+    state.restore(0)
+    server.run("UPDATE item SET n = 5 WHERE id = 3")
+    assert ([(change.before["n"], change.after["n"]) for change in state.take_changes()], state.unseen) == ([(3, 5)], {})
+
+
+def test_an_open_transaction_is_awaited_and_a_stuck_one_ended(server, monkeypatch):
+    before, state, late, reader = server.dump(), server.begin(), server.connect(), server.connect()
+    late("BEGIN", "INSERT INTO bag VALUES (7, 7, 'late')")
+    (timer := threading.Timer(0.4, late, ["COMMIT"])).start()
+    state.restore(0)
+    timer.join()
+    assert server.dump() == before
+    monkeypatch.setattr(sql, "TRANSACTION_WAIT_S", 1.0)
+    late("BEGIN", "DELETE FROM item")
+    state.restore(0)
+    with pytest.raises(Exception, match=r"(?i)terminating|lost|gone|killed"):
+        late("COMMIT")
+    reader("BEGIN", "SELECT * FROM bag")  # a transaction that only reads is left alone
+    server.run("DELETE FROM bag")
+    state.restore(0)
+    reader("COMMIT")
+    assert server.dump() == before
+
+
+def test_changes_while_the_connections_were_lost(server):
+    before, state = server.dump(), server.begin()
+    if server.target == "postgres":
+        server.run("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'splitbrain'")
+    else:
+        others = server.run("SELECT id FROM information_schema.processlist WHERE user = 'app' AND id <> CONNECTION_ID()")
+        server.run(*(f"KILL {each['id']}" for each in others))
+    server.run("DELETE FROM item WHERE id = 1")
+    changed = server.dump()
+    call_patiently("db", partial(state.save, 1))
+    for checkpoint, expected in ((0, before), (1, changed)):
+        state.restore(checkpoint)
+        assert server.dump() == expected
+
+
+def test_changes_of_the_schema_are_named_and_nothing_is_written_without_its_table(server):
+    before, state = server.dump(), server.begin()
+    server.run("CREATE INDEX quick ON item (n)")
+    state.save(1)
+    assert "the index" in state.explain_unrestorable(0, 1) and "was created, which is not undone" in state.explain_unrestorable(0, 1)
+    server.run("DROP INDEX quick" + " ON item" * (server.target == "mariadb"), "DELETE FROM item WHERE id = 1", "ALTER TABLE bag ADD x int")
+    state.save(2)
+    altered = server.dump()
+    assert state.explain_unrestorable(0, 2) == "the table bag in db/shop was changed, which is not undone"
+    with pytest.raises(RestoreError, match="the table bag in db/shop has other columns now"):
+        state.finish()
+    assert server.dump() == altered
+    server.run("DROP TABLE bag")
+    with pytest.raises(RestoreError, match="the table bag in db/shop was dropped or renamed"):
+        state.restore(0)
+    server.run("CREATE TABLE bag (id int, n int, note text)", "CREATE TABLE extra (id int)", "INSERT INTO extra VALUES (1)")
+    assert state.finish() == ["the table extra in db/shop was created, which is not undone"]
+    assert server.run("SELECT * FROM extra") == []
+    server.run("DROP TABLE extra")
+    assert server.dump() == before
+
+
+def test_a_database_that_was_not_asked_about_is_left_alone(server):
+    state = server.begin()
+    assert state.describe()[-1].startswith(("the PostgreSQL database shop in db (7 tables)", "the MariaDB database shop in db (5 tables)"))
+    server.run("CREATE DATABASE young")
+    with contextlib.closing(connect(server.target, server.port, "young")) as run:
+        run("CREATE TABLE kept (id int)", "INSERT INTO kept VALUES (1)")
+        state.save(1)
+        assert state.finish() == ["the database young in db was created, which is not undone"]
+        assert run("SELECT * FROM kept") == [{"id": 1}]
+
+
+def die_in_a_restore(target, port, folder):
+    state, run = MODULES[target].open_state(build_site(target, port)), connect(target, port)
+    state.begin(folder)
+    run("DELETE FROM item WHERE id = 1", "INSERT INTO item (id) VALUES (9)", "INSERT INTO line (id) VALUES (9)", "TRUNCATE bag")
+    builder = "_build_insert" if target == "postgres" else "build_inserts"  # after rows were deleted, and triggers dropped
+    setattr(MODULES[target], builder, lambda *_: os.kill(os.getpid(), signal.SIGKILL))
+    state.restore(0)
+
+
+def test_recovery_after_a_kill_in_the_middle_of_a_restore(server, tmp_path_factory):
+    before, saved = server.dump(), tmp_path_factory.mktemp("saved")
+    process = multiprocessing.get_context("fork").Process(target=die_in_a_restore, args=(server.target, server.port, server.folder))
+    process.start()
+    process.join()
+    assert process.exitcode == -signal.SIGKILL
+    server.run("UPDATE item SET note = 'after the kill' WHERE id = 2", "INSERT INTO flat (id) VALUES (1)")
+    recovery, found, rows = server.recover(), server.dump(), count_rows(server.run, TABLES)
+    lines = recovery.describe_changes()
+    assert "the table item in db/shop: 2 rows new or changed, 2 gone or changed" in lines
+    assert any("dropped by an interrupted restore" in line for line in lines) == (server.target == "mariadb")
+    recovery.save_current(saved)
+    assert server.dump() == found
+    assert recovery.restore() == [] and server.dump() == before
+    client = ["psql", "-v", "ON_ERROR_STOP=1", "shop"] if server.target == "postgres" else ["mariadb", "--comments"]
+    run_client(server.target, server.port, *client, script=(saved / "shop.sql").read_bytes())
+    assert count_rows(server.run, TABLES) == rows
+    assert server.recover().restore() == [] and server.dump() == before
+
+
+def test_a_damaged_copy_overwrites_nothing(server):
+    server.begin().close()
+    (server.folder / sql.ROWS).write_bytes((server.folder / sql.ROWS).read_bytes()[:-3])
+    server.run("DELETE FROM item", "DELETE FROM bag")
+    found = server.dump()
+    with pytest.raises(RestoreError, match="is damaged"):
+        server.recover().restore()
+    assert server.dump() == found
+
+
+def test_refusals(server, monkeypatch):
+    with pytest.raises(SetupError, match=r"db has a client outside the project \(\w+ at 127.0.0.1\). Nothing was touched"):
+        server.open(is_inside=lambda _: False)
+    if server.target == "postgres":
+        server.run("DROP USER IF EXISTS clerk", f"CREATE USER clerk PASSWORD '{servers.PASSWORD}' IN ROLE pg_read_all_data")
+    else:
+        server.run(f"CREATE OR REPLACE USER clerk IDENTIFIED BY '{servers.PASSWORD}'", "GRANT ALL ON shop.* TO clerk")
+    with pytest.raises(SetupError, match=r"db cannot be restored by clerk, who (is not a superuser|lacks the global privilege SELECT)"):
+        server.open(user="clerk")
+    monkeypatch.setattr(sql, "MAX_COPIED_ROWS", 4)
+    with pytest.raises(RestoreError, match="db holds more than 4 rows"):
+        server.begin()
+    for create, drop, problem in OBSTACLES[server.target]:
+        server.run(create)
+        with pytest.raises(SetupError, match=problem):
+            server.open()
+        server.run(drop)
+
+
+def test_a_client_from_outside_that_comes_later_stops_a_restore(server):
+    inside = {"127.0.0.1", "localhost", ""}
+    (state := server.open(is_inside=inside.__contains__)).begin(server.folder)
+    server.run("DELETE FROM line")
+    inside.remove("127.0.0.1")
+    with pytest.raises(RestoreError, match="a client outside the project"):
+        state.finish()
+    assert server.run("SELECT * FROM line") == []
+
+
+def test_sequences_with_blocks_and_caches(server):
+    is_postgres = server.target == "postgres"
+    server.run("CREATE SEQUENCE cached CACHE 20", *["CREATE SEQUENCE blocks INCREMENT 50"] * is_postgres)
+    draw = "SELECT nextval('{}') AS id" if is_postgres else "SELECT nextval({}) AS id"
+    state = server.begin()
+    assert server.run(draw.format("cached")) == [{"id": 1}]
+    state.restore(0)
+    assert server.run(draw.format("cached")) == [{"id": 1}]
+    if is_postgres:
+        server.run(draw.format("blocks"))
+        assert state.finish() == ["the counter of blocks in db/shop has advanced, which only leaves a gap in its ids"]
+        assert server.run(draw.format("blocks")) == [{"id": 51}]
