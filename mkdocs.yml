@@ -74,6 +74,7 @@ nav:
       - guides/compose.md
       - guides/kubernetes.md
       - guides/isolation.md
+      - guides/recording.md
       - guides/applications.md
       - guides/check-a-history.md
       - guides/inject-by-hand.md
@@ -156,6 +157,8 @@ nav:
       - reference/crash-points.md
       - reference/checkers.md
       - reference/scenarios.md
+      - reference/effects.md
+      - reference/recording.md
       - reference/python-api.md
       - reference/results.md
       - reference/stability.md

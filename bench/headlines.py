@@ -5,7 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator
 
-from program_list import CONTROLS, PROGRAMS
+from program_list import CONTROLS, FURTHER_PROGRAMS, PROGRAMS
 from series_pages import OWN_SYSTEMS, read_newest_rows, read_program_findings
 from validation import FIGURES, TOP
 
@@ -43,7 +43,8 @@ def _describe_crash_findings() -> str:
     swept = [row for row in counted if row["found by"] == "sweep"]
     verdicts = {row["case"]: row["verdict"] for row in read_newest_rows("programs") if "verdict" in row}
     return (
-        f"**Crash points:** sweeps of {len(PROGRAMS)} other programs ({sum(each.faults == 'messages' for each in PROGRAMS.values())} "
+        f"**Crash points:** sweeps of {len(PROGRAMS) + len(FURTHER_PROGRAMS)} other programs "
+        f"({sum(each.faults == 'messages' for each in PROGRAMS.values())} "
         f"of them at their requests to S3) gave {len(swept)} findings in {len({row['program'] for row in swept})} programs, and missed "
         f"{len(counted) - len(swept)} that a schedule found. For {sum(row['reported'] == 'no' for row in swept)} findings, a search "
         f"of GitHub's issues showed no earlier report. {sum(verdicts.get(name) == 'valid' for name in CONTROLS)} of {len(CONTROLS)} "

@@ -108,6 +108,13 @@ def format_first_checks() -> Iterator[str]:
         yield f"{row['case']} | {plain} | {compiling} | {first:.2f} s | {row['ratio']:.2f} | {', '.join(f'{s:.1f}' for s in later)} s"
 
 
+def format_shapes() -> Iterator[str]:
+    """Yield a table line with the latest times of each shape of file."""
+    for _, row in sorted({row["case"]: row for row in read_rows("shapes")}.items()):
+        times = f"{row['plain_s']:.2f} s | {row['s']:.2f} s | {row['clock']}"
+        yield f"{row['case']} | {row['mb']} MB | {times} | {row['ratio']:.1f} | {row['per_byte']:.1f}"
+
+
 def format_checker_validations() -> Iterator[str]:
     """Yield a table line for each checker validation: the number of histories since the last difference, summed over its cases."""
     for name, subject in CHECKER_VALIDATIONS.items():
@@ -162,6 +169,7 @@ def main() -> int:
         "speed": (SPEED_COLUMNS, format_speed("realistic")),
         "synthetic_speed": (SPEED_COLUMNS, format_speed("synthetic")),
         "workload_speed": ("workload | file | valid | times kv | memory | invalid | times kv | memory", format_workload_speed()),
+        "shapes": ("history, shape | uncompressed | plain | this shape | clock | ratio | per byte", format_shapes()),
         "first_check": ("history | plain | compile first | first check | ratio | later checks", format_first_checks()),
         "oracles": ("checker | histories | command", format_checker_validations()),
         "mutants": ("code | mutants | killed | command", format_mutants()),

@@ -113,6 +113,7 @@ PROGRAMS = {
         finds=("power cut between two operations",),
     ),
 }
+FURTHER_PROGRAMS = ("jammdb", "LevelDB", "rocksdict", "ZooKeeper")  # swept outside it; they have findings, but no row in the table
 CONTROLS = {
     "SQLite": Program(
         "control",

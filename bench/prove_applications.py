@@ -63,9 +63,10 @@ def install_program(name: str) -> str:
     if not (stamp := target / "requirements.txt").is_file() or stamp.read_text() != pins:
         shutil.rmtree(target, ignore_errors=True)
         options = ["--target", str(target), "--python-version", "3.11", "--only-binary", ":all:", "--no-deps"]
+        options += ["--no-binary", "django-haystack"]  # pure Python, but it has no wheel
         run_checked([sys.executable, "-m", "pip", "install", *options, "-r", "requirements.txt"], PROJECTS / name, {})
         stamp.write_text(pins)
-    return dict(line.split("==") for line in pins.splitlines())[name]
+    return dict(line.removeprefix("django-").split("==") for line in pins.splitlines())[name]
 
 
 def run_setup(name: str, setup: Setup) -> dict[str, Any]:

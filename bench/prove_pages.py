@@ -26,12 +26,15 @@ from validation import TOP, Validation
 sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
+from splitbrain.harness.store.kinds import HISTORY_RUN, identify_run
 from testkit.harness.stored_runs import write_stored_run
 
 COMMAND = [sys.executable, "-P", "-m", "splitbrain"]
 OPTIONS = {"--workload": "register", "--nemesis": "partition", "--interval": "3", "--healthy": "2", "--time-limit": "8", "--seed": "1"}
 RUN = ["quorum_store", "--quiet", *(word for option in OPTIONS.items() for word in option)]
 TIME_AXIS = "const t = Bokeh.documents[0].get_model_by_name('time'); return [t.start, t.end]"
+WAIT_FOR_PLOTS = "const done = arguments[0], ask = () => Bokeh.documents[0]?.is_idle ? done(performance.now()) : setTimeout(ask, 5); ask()"
+LINKS_HAVE_TARGETS = "return [...document.querySelectorAll('a[href^=\"#\"]')].every(each => document.getElementById(each.hash.slice(1)))"
 PICTURE_TOP = "return document.querySelector('#lead .sb-picture').getBoundingClientRect().top + scrollY"
 LOCATE = """
 const [name, lane, share] = arguments, view = Bokeh.index.find_one(Bokeh.documents[0].get_model_by_name(name));
@@ -67,7 +70,7 @@ def start_browser(width: int, scheme: str) -> Any:
 
 
 def check_page(folder: Path, width: int, scheme: str) -> dict[str, Any]:
-    """Open a run's page and exercise it: zoom, hover, jump to a finding's time, and check the first screen and accessible names."""
+    """Open the page of a run of any kind, use its plots, and check the first screen, links and accessible names."""
     start = time.perf_counter()
     page = ensure_report_page(folder)
     build_s, size = time.perf_counter() - start, page.stat().st_size
@@ -75,18 +78,15 @@ def check_page(folder: Path, width: int, scheme: str) -> dict[str, Any]:
     run_script = driver.execute_script
     try:
         driver.get(page.as_uri())
-        wait = "const done = arguments[0], ask = () => Bokeh.documents[0]?.is_idle ? done(performance.now()) : setTimeout(ask, 5); ask()"
-        drawn_ms = driver.execute_async_script(wait)
+        has_plots = identify_run(folder) is HISTORY_RUN
+        drawn_ms = driver.execute_async_script(WAIT_FOR_PLOTS) if has_plots else run_script("return performance.now()")
         text_ms = run_script("return performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? -1")
         _save_screenshot(driver, f"{folder.name}-{width}-{scheme}")
-        full_range, wide = run_script(TIME_AXIS), run_script("return document.documentElement.scrollWidth > innerWidth + 1")
-        used = {"zoom": _can_zoom(driver), "hover": _shows_tooltip(driver), "operation": _shows_operation(driver)}
+        wide = run_script("return document.documentElement.scrollWidth > innerWidth + 1")
+        used = _use_plots(driver) if has_plots else {}
         if run_script("return document.querySelector('#lead .sb-picture') !== null"):
             used["first screen"] = run_script(PICTURE_TOP) < (400 if width > 600 else 700)  # on a phone, the headline wraps
-        if run_script("return document.querySelector('.finding [data-ops]') !== null"):
-            run_script("document.querySelector('.finding [data-ops]').click()")
-            zoomed_range = run_script(TIME_AXIS)
-            used["moment"] = zoomed_range[1] - zoomed_range[0] <= full_range[1] - full_range[0] + 1e-9
+        used["links"] = run_script(LINKS_HAVE_TARGETS)
         used["names"] = _has_accessible_names(driver)
         errors = [entry["message"][:200] for entry in driver.get_log("browser") if entry["level"] == "SEVERE"]
         hacked = "HACKED" in driver.title
@@ -101,6 +101,18 @@ def check_page(folder: Path, width: int, scheme: str) -> dict[str, Any]:
         "text_ms": round(text_ms),
         "drawn_ms": round(drawn_ms),
     }
+
+
+def _use_plots(driver: Any) -> dict[str, bool]:
+    """Zoom, hover, and jump to a finding's time. Return whether each worked."""
+    run_script = driver.execute_script
+    full_range = run_script(TIME_AXIS)
+    used = {"zoom": _can_zoom(driver), "hover": _shows_tooltip(driver), "operation": _shows_operation(driver)}
+    if run_script("return document.querySelector('.finding [data-ops]') !== null"):
+        run_script("document.querySelector('.finding [data-ops]').click()")
+        zoomed_range = run_script(TIME_AXIS)
+        used["moment"] = zoomed_range[1] - zoomed_range[0] <= full_range[1] - full_range[0] + 1e-9
+    return used
 
 
 def _save_screenshot(driver: Any, name: str, whole_page: bool = True) -> None:

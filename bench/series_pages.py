@@ -18,6 +18,7 @@ from hunt import PUBLISHED, SEARCHES
 from program_list import CONTROLS
 from program_list import PROGRAMS as SWEPT
 from prove_applications import KNOWN, PROGRAMS
+from prove_effects import CASES as WITHOUT_RULES
 from prove_search import FINDINGS as SEARCHED
 from prove_search import SIDES
 from validation import FIGURES, TOP
@@ -97,6 +98,34 @@ def applications() -> Iterator[str]:
             known = _format_source(KNOWN.get(name, "-"))
             lines.append((tested, row["lines"], points, faults, f"{row['run_s']} s", verdict, checked, known))
     return format_table("program | scenario lines | points | faults | time | result | control | known", lines)
+
+
+def effects() -> Iterator[str]:
+    """Yield the table of scenarios without rules, and name the cases that have not run."""
+
+    def format_range(values: Iterable[float | None], unit: str = "") -> str:
+        known = sorted({round(each) for each in values if each is not None})
+        return " to ".join(map(str, dict.fromkeys([known[0], known[-1]]))) + unit if known else "-"
+
+    # A run is replaced only by one of another commit, so that repeating a failed run does not hide it.
+    commits = {row["case"]: row["commit"] for row in read_newest_rows("effects")}
+    rows = [row for row in map(json.loads, (FIGURES / "effects.jsonl").read_text().splitlines()) if row["commit"] == commits[row["case"]]]
+    lines, not_run = [], []
+    for name in WITHOUT_RULES:
+        for mode, suffix in {"": "", "first ": ", to its first finding", "exhaustive ": ", exhaustive"}.items():
+            title, prefix = f"`{name}`{suffix}", f"{name}, {mode}run "
+            if own := [row for row in rows if row["case"].startswith(prefix)]:
+                done, right = [row for row in own if "verdict" in row], f"{sum(row['passed'] for row in own)} of {len(own)}"
+                found = [each["bug"] or f"unexpected: {each['rule']}" for row in done for each in row["findings"]]
+                found += [f"{key.replace('_', ' ')}: {bug}" for key in ("only_warned", "missed") for row in done for bug in row[key]]
+                result = "; ".join(dict.fromkeys(found or (row["verdict"] for row in done))) or "error"
+                counts = format_range(row["coverage"]["cases_tried"] for row in done), format_range(row["trials"] for row in done)
+                times = (format_range((row[key] for row in done), " s") for key in ("first_finding_s", "run_s"))
+                lines.append((title, result, right, *counts, *times, ", ".join(dict.fromkeys(row["commit"] for row in own))))
+            elif not mode:
+                not_run.append(title)
+    yield from format_table("case | result | right | faults | trials | first finding | time | commit", lines)
+    yield from ["", f"Not measured: {', '.join(not_run)}."] if not_run else []
 
 
 def programs() -> Iterator[str]:
@@ -212,7 +241,7 @@ def write_blocks(blocks: Mapping[str, Iterable[str]]) -> None:
 
 def write_series() -> None:
     """Regenerate this module's blocks. A block's marker holds the name of the function that generates it."""
-    makers = (track, published, applications, programs, program_findings, searches, comparison, shrunk)
+    makers = (track, published, applications, effects, programs, program_findings, searches, comparison, shrunk)
     write_blocks({make.__name__: make() for make in makers})
 
 
