@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.workload import Completion, Workload, Wor
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 REMOVAL_LAG = 20  # the most recent acknowledged elements are not removed, so that a removed element has had time to reach the replicas
+GOLDEN_RATIO = (5**0.5 - 1) / 2  # its multiples modulo 1 are spread evenly, and have no period
 
 
 class _Settings(NamedTuple):
@@ -31,6 +32,7 @@ class _Settings(NamedTuple):
     seed: int
     reads: float
     removes: float
+    even: bool = False
 
 
 class SetWorkload(Workload):
@@ -41,6 +43,7 @@ class SetWorkload(Workload):
     options: ClassVar[Mapping[str, Option]] = {
         "reads": Option(0.0, "fraction of operations that read the whole set during the run, such as 0.02"),
         "removes": Option(0.0, "fraction of operations that remove an acknowledged element, each at most once, such as 0.2"),
+        "even": Option(False, "spread reads and removes evenly among the adds, whatever the seed"),
         "snapshots": Option(True, "require each read to be a snapshot; false checks each element separately, as quorum reads need"),
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"read"})
@@ -50,7 +53,8 @@ class SetWorkload(Workload):
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
         self.set_name = f"{context.prefix}set"
-        self.rules = _Settings(context.seed, float(context.options.get("reads", 0.0)), float(context.options.get("removes", 0.0)))
+        reads, removes = (float(context.options.get(name, 0.0)) for name in ("reads", "removes"))
+        self.rules = _Settings(context.seed, reads, removes, bool(context.options.get("even", False)))
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
@@ -104,7 +108,9 @@ class _Adds(Generator):
         if not ctx.free:
             return PENDING, self
         process, rules = ctx.process_of[ctx.free[0]], self.rules
-        sample = Dice(rules.seed, self.n).random() if rules.reads or rules.removes else 1.0
+        sample = 1.0
+        if rules.reads or rules.removes:
+            sample = self.n * GOLDEN_RATIO % 1 if rules.even else Dice(rules.seed, self.n).random()
         if sample < rules.reads:
             return Op(-1, ctx.time, process, INVOKE, "read"), _Adds(rules, self.n + 1, self.added, self.acked)
         if sample < rules.reads + rules.removes and len(self.acked) > REMOVAL_LAG:

@@ -51,6 +51,7 @@ class CheckRequest(NamedTuple):
     require_faults: bool = False
     options: Mapping[str, Any] = MappingProxyType({})  # the checkers' options, from `-o`
     allow_code: bool = False  # allow importing code that is named by a run recorded elsewhere
+    notes_route: bool = False  # add a note on whether the check took the fast path, and why
 
 
 class Case(NamedTuple):
@@ -85,11 +86,13 @@ def read_case(path: Path, request: CheckRequest) -> Case:
 
 def _read_file_case(path: Path, request: CheckRequest) -> Case:
     from splitbrain.harness.check.infer import explain_read_only_history, infer_model, normalize_op_names
+    from splitbrain.harness.history.arrays.reading import add_arrays
     from splitbrain.harness.history.read import read_history
 
     history = read_history(path, request.format)
     if ".py" not in request.as_model:  # a user's model has its own names of operations
         normalize_op_names(history)
+        add_arrays(history)
     name = request.as_model or infer_model(history)
     if ".py" in name and not request.as_model:  # never run code named by a history, which may be untrusted
         raise UsageError(

@@ -40,6 +40,7 @@ from splitbrain.harness.store.kinds import HISTORY_RUN, SCENARIO_RUN, identify_r
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, combine_verdicts, make_error_results
 
 MAX_SMALL_HISTORY_LINES = 10_000
+DECODED = "needed objects"  # a fact that `_describe_route` takes from the checkers' processes
 INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict
 _last_history: list[History | None] = [None]  # keeping a reference saves the time to free it before exit
 
@@ -65,12 +66,16 @@ def check_run(path: Path, request: CheckRequest, *, has_idle_core: bool = True) 
     from splitbrain.harness.check.scenarios.verdict import check_trials
     from splitbrain.harness.store.trials import read_trials
 
-    if request._replace(budget=CheckRequest().budget, options=dict(request.options), allow_code=False) != CheckRequest(options={}):
+    if request._replace(budget=CheckRequest().budget, options=dict(request.options), allow_code=False, notes_route=False) != CheckRequest(
+        options={}
+    ):
         raise UsageError(
             f"{path} is {kind.title}, which is checked only against its own rules",
             way_out="leave out the options that choose a model, a format or a checker's settings",
         )
-    return None, check_trials(read_trials(path), str(path)) if kind is SCENARIO_RUN else check_sweep(path)
+    if kind is SCENARIO_RUN:
+        return None, check_trials(read_trials(path), str(path))
+    return None, check_sweep(path, partial(check_path, request=request, has_idle_core=has_idle_core))
 
 
 def read_and_check(path: Path, request: CheckRequest, *, has_idle_core: bool = True) -> tuple[Case, Results]:
@@ -99,9 +104,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     jobs: dict[bool, list[Job]] = {False: [], True: []}  # keyed by `spec.informs`
     for spec in specs:
         checker = checkers[spec.name]
-        jobs[spec.informs].append(
-            Job(spec.name, partial(check_conforming, checker, history, context), is_builtin_check(checker, spec, request))
-        )
+        judge = partial(_check_and_trace if request.notes_route and not spec.informs else check_conforming, checker, history, context)
+        jobs[spec.informs].append(Job(spec.name, judge, is_builtin_check(checker, spec, request)))
     if history.table is not None and not all(job.pure for job in (*jobs[False], *jobs[True])):
         iter(history.ops)  # a user's checker needs objects: decode them once, and outside its budget
     # counting a few ops needs no budget, and takes less time than starting a process
@@ -115,7 +119,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.
-    notes = list(history.notes)
+    notes = [*history.notes, *([_describe_route(history, verdicts)] if request.notes_route else ())]
     with _note_if_fails("the search for assumptions", notes):
         annotate_assumptions(case, request, verdicts, make_checker)
     informing_verdicts = run_jobs(jobs[True], min(request.budget.timeout_s, INFORM_LIMIT_S), request.budget.memory_mb)
@@ -141,6 +145,25 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     if results.valid is False:  # its summary shows no notes
         results.warnings += [note for note in history.notes if note.startswith((FILLED, KEY_ALONE))]
     return results
+
+
+def _check_and_trace(checker: Checker, history: History, context: CheckContext) -> Verdict:
+    """Return the verdict, with the fact DECODED if the checker needed all ops of a history with arrays as objects."""
+    was_decoded, verdict = history.is_decoded, check_conforming(checker, history, context)
+    verdict.facts = verdict.facts | ({DECODED: True} if history.is_decoded and not was_decoded else {})
+    return verdict
+
+
+def _describe_route(history: History, verdicts: Mapping[str, Verdict]) -> str:
+    """Return a note on which path the check took, and why. Remove the fact DECODED from the verdicts."""
+    decoders = [name for name, verdict in verdicts.items() if verdict.facts.pop(DECODED, False)]
+    if isinstance(history.ops, list) and history.table is None and history.txns is None:
+        return f"general path: {history.route}"
+    if decoders or history.is_decoded:
+        return f"partly fast path: {history.route}; {', '.join(decoders) or 'some steps'} needed every operation as a Python object"
+    return (
+        f"partly fast path: {history.route}; the checkers used arrays" if "Python read" in history.route else f"fast path: {history.route}"
+    )
 
 
 def _find_misfits(case: Case, request: CheckRequest, checkers: Mapping[str, Checker]) -> dict[str, Verdict]:

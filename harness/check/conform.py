@@ -25,6 +25,7 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.history.arrays.code_layout import NULL as NULL_CODE
+from splitbrain.harness.history.arrays.reading import add_arrays
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.history.keys import has_named_key, has_tuple_results, is_keyed_by_tuples, is_keyed_txn, is_pair
 
@@ -58,9 +59,11 @@ def conform_history(checker: object, history: History, *, is_run: bool = False) 
     keyed = getattr(checker, "keyed", "auto")
     if history.table is not None:
         from splitbrain.harness.history.arrays.call_classes import list_call_classes
+        from splitbrain.harness.history.arrays.tokens import view_as_registers
 
+        table = view_as_registers(history.table, keyed) if signature.whole_values else history.table
         unrelated = {f for f, each in signature.by_name().items() if each.result and each.argument is not NULL and not each.repeats}
-        if (classes := list_call_classes(history.table, unrelated)) is not None:
+        if (classes := list_call_classes(table, unrelated)) is not None:
             review = _Review(signature, [each.call for each in classes], keyed, is_run)
             if not review.changes and all(map(review.covers, classes)):
                 review.check_late_values()
@@ -79,6 +82,9 @@ def conform_history(checker: object, history: History, *, is_run: bool = False) 
         history.ops, history.table, history.columns, history.txns = [review.changes.get(op.index, op) for op in ops], None, None, None
         history.shared.clear()
         history.notes += [f"{what} ({len(indices)} in all, first #{indices[0]})" for what, indices in review.rewritten.items()]
+        history.route += "; Python rewrote some operations"
+        if not is_run:
+            add_arrays(history)
 
 
 def _iter_indeterminate(table: Table) -> Iterator[Op]:
@@ -275,7 +281,8 @@ class _Review:
             return True
         if operation.result is None or operation.repeats:
             return not members.opaque_result
-        return not (operation.argument is NULL and members.opaque_argument)
+        # With a null argument, it is the key that is opaque: a token, which the class has compared.
+        return not (operation.argument is NULL and members.opaque_argument) or self._split(members.call.invoke)[1] is None
 
     def _make_error(self, call: Call, problem: str, hint: str = "") -> HistoryError:
         """Return the error for a call: its lines, the problem, and what its operation must look like."""

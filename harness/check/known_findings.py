@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.check.findings import Finding
 
 TYPES_SPANNING_CAUSE = ("lost-write", "nonlinearizable")  # anomalies whose ops begin before their cause and end after it
+OBSERVING_OPTIONS = frozenset({"log_level"})  # a schedule may need them, but the bug does not
 MULTI_NODE_FACTS = ("some", "replica")  # key facts that a single node cannot show
 
 
@@ -63,7 +64,7 @@ def _has_settings(plan: Plan, finding: Finding) -> bool:
         return False
     settings = {name: str(value) for name, value in plan.target_options.items()}
     return (
-        all(settings.get(name) == risky.options.get(name) for name in {*risky.options, *safe.options})
+        all(settings.get(name) == risky.options.get(name) for name in {*risky.options, *safe.options} - OBSERVING_OPTIONS)
         and risky.nodes <= plan.nodes
         and (plan.nodes > 1 or finding.facts.node not in MULTI_NODE_FACTS)
         and not any(_is_off(plan.workload_options.get(name)) and not _is_off(value) for name, value in risky.load.items())

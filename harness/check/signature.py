@@ -137,11 +137,13 @@ class Signature(msgspec.Struct, frozen=True):
     keys        how values may carry the key of an independent object (harness/history/keys.py): "" not at all; "named" only as
                 {"key": k, "value": v} or with `-o keyed=tuple`; "tuples" also as [k, v] if queries are invoked with [k, null];
                 "results" only if the queries' results are pairs too
+    whole_values  values are only compared with each other, as a register's are, so arrays may hold them as tokens
     """
 
     operations: Mapping[str, Operation]
     others: Operation | None = None
     keys: str = "tuples"
+    whole_values: bool = False
 
     def by_name(self) -> dict[str, Operation]:
         """Return the operations by single names."""

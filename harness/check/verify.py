@@ -61,7 +61,7 @@ def check_conforming(checker: Checker, history: History, context: CheckContext) 
     try:
         verdict = _check_and_verify(checker, history, context)
     except (HistoryError, LookupError, TypeError, AttributeError):
-        if is_examined or (misfit := find_misfit(checker, History(list(history.ops)), context)) is None:
+        if history.table is None or (misfit := find_misfit(checker, History(list(history.ops)), context)) is None:
             raise
         return misfit
     if not is_examined and history.is_decoded != was_decoded and (misfit := find_misfit(checker, History(list(history.ops)), context)):

@@ -52,6 +52,7 @@ def look_(
     option: TargetOptions = [],
     time_limit: Annotated[float, value("SECONDS", "Duration of the fault phase in the suggested command.")] = 60.0,
     write: Annotated[str, value("FILE", "Draft scenarios for an application (FILE.toml), or a target (FILE.py).")] = "",
+    openapi: Annotated[str, value("PATH", "For --write: the OpenAPI document, as a path of the application or a JSON file.")] = "",
     compose: Compose = "",
     service: Services = [],
     label: Labels = [],
@@ -99,7 +100,7 @@ def look_(
     plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = split_list_option(ssh_hosts), ssh_user, ssh_key, ssh_jump
     plan.ssh_password, plan.ssh_accept_new = ssh_password, ssh_accept_new
     plan.target_options = parse_key_values(option, "-o")
-    return look_command(plan, json, write)
+    return look_command(plan, json, write, openapi)
 
 
 @app.command(cls=RepeatWarningCommand)
@@ -216,7 +217,7 @@ def heal(
     """Clean up after runs that were killed.
 
     Removes the faults, containers, pods, networks and processes that they left behind or, given a URL, the data that they wrote there.
-    A URL, a namespace or ssh hosts limit it to that place.
+    Offers to put back the data that a recording run has overwritten. A URL, a namespace or ssh hosts limit it to that place.
 
     Exit codes: 0 if nothing is left.
 

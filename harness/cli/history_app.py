@@ -83,7 +83,7 @@ def check(
 def explain(
     path: Annotated[Path, typer.Argument(help="Run folder or history file.")],
     anomaly: Annotated[str, value("TYPE", "Only anomalies of this type (default: all; with --minimize, the first).")] = "",
-    most: Annotated[int, value("N", "Number of anomalies to explain in full.")] = 3,
+    most: Annotated[int, value("N", "Number of anomalies to explain in full.")] = defaults.MOST_EXPLAINED,
     dot: Annotated[Path | None, value("FILE", "Write dependency cycles as Graphviz graphs.")] = None,
     as_: Model = "",
     format: Format = "auto",
@@ -91,7 +91,9 @@ def explain(
     out: Annotated[
         Path | None, value("FILE", "Output file (default: RUN/minimal.jsonl or ./NAME.minimal.jsonl).", group=MINIMIZING)
     ] = None,
-    patience: Annotated[float, value("SECONDS", "Time limit; the smallest history so far is written.", group=MINIMIZING)] = 120.0,
+    patience: Annotated[
+        float, value("SECONDS", "Time limit; the smallest history so far is written.", group=MINIMIZING)
+    ] = defaults.MINIMIZE_PATIENCE,
     consistency: Consistency = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],

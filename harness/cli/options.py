@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.check.case import Budget, CheckRequest
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.registry import check_consistency
@@ -27,11 +28,11 @@ _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 
 def resolve_history_path(path: Path) -> Path:
     """Return the path if it exists, or else the folder of the run with that name (such as `latest`) in the default store."""
-    if path.exists() or len(path.parts) != 1 or not is_stored_run(Path("store") / path):
+    if path.exists() or len(path.parts) != 1 or not is_stored_run(Path(defaults.STORE) / path):
         return path
     from splitbrain.harness.store.runs import find_stored_run
 
-    return find_stored_run(Path("store"), str(path))
+    return find_stored_run(Path(defaults.STORE), str(path))
 
 
 def validate_request(request: CheckRequest) -> None:

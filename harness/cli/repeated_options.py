@@ -12,6 +12,7 @@ from typing import Any
 from splitbrain.harness.cli.command_classes import Command
 
 SINGLE_VALUE_OPTIONS = {"compose", "context", "namespace", "schedule", "workload", "target", "as_"}
+COMMAND = "splitbrain.command"  # in a context's `meta`: the words after `--`
 
 
 class RepeatWarningCommand(Command):
@@ -25,3 +26,18 @@ class RepeatWarningCommand(Command):
             if parameter.name in SINGLE_VALUE_OPTIONS and order.count(parameter) > 1:
                 print(f"warning: {parameter.opts[0]} is given more than once; using {ctx.params[parameter.name]}", file=sys.stderr)
         return rest
+
+
+class RunCommand(RepeatWarningCommand):
+    """`run`, which takes the words after `--` for a command to record if it attaches to containers."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the words before `--`. After it, a scenario file or a URL is still the target."""
+        if "--" in args:
+            own, command = args[: args.index("--")], args[args.index("--") + 1 :]
+            is_target = len(command) == 1 and (command[0].lower().endswith(".toml") or "://" in command[0])
+            if not is_target and (
+                len(command) > 1 or any(word.partition("=")[0] in ("--compose", "--label", "--containers") for word in own)
+            ):
+                args, ctx.meta[COMMAND] = (args, None) if command and "://" in command[0] else (own, command)
+        return super().parse_args(ctx, args)

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from splitbrain.harness.cli.command_classes import Command
-from splitbrain.harness.cli.repeated_options import RepeatWarningCommand
+from splitbrain.harness.cli.repeated_options import COMMAND, RunCommand
 from splitbrain.harness.cli.shared_options import (
     ADVANCED,
     ATTACH,
@@ -55,6 +55,7 @@ from splitbrain.harness.cli.shared_options import (
 from splitbrain.harness.core import defaults
 
 app = typer.Typer()
+RECORDING = "Recording an application"
 
 
 @app.command(cls=Command)
@@ -94,6 +95,7 @@ Schedule = Annotated[
         "NAME|FILE", "Fault schedule: a name from `splitbrain list schedules`, a file, or a run's schedule.toml to replay.", group=FAULTS
     ),
 ]
+FinalWait = Annotated[float, value("SECONDS", "Maximum wait for lagging replicas before the final reads.", group=LOAD)]
 RUN_HELP = """Test a system under faults and check its consistency.
 
 Starts a cluster or attaches to yours, runs clients while injecting faults, heals the cluster, and checks the recorded history.
@@ -106,13 +108,14 @@ Examples:
     splitbrain run postgresql://app@db.example/shop    # test a running server
     splitbrain run --compose shop    # test a running Compose project
     splitbrain run --context kind-dev --namespace shop    # test pods
+    splitbrain run --compose shop -- pytest tests/e2e    # record and replay
     splitbrain run market.toml --compose market    # test an application
     splitbrain run store/latest      # repeat the last run
     splitbrain run store/latest --repeat 10    # how often does it fail?
 """
 
 
-@app.command(cls=RepeatWarningCommand, help=RUN_HELP)
+@app.command(cls=RunCommand, help=RUN_HELP)
 def run(
     invocation: typer.Context,
     target: RunTarget = "",
@@ -129,15 +132,14 @@ def run(
     concurrency: Annotated[str, value("N", "Number of clients; 2n means two per node.", group=LOAD)] = defaults.CONCURRENCY,
     op_timeout: Annotated[float, value("SECONDS", "Timeout of one operation.", group=LOAD)] = defaults.OP_TIMEOUT,
     healthy: Annotated[float, value("SECONDS", "Duration of the load before the first fault.", group=LOAD)] = defaults.HEALTHY,
-    final_wait: Annotated[
-        float, value("SECONDS", "Maximum wait for lagging replicas before the final reads.", group=LOAD)
-    ] = defaults.FINAL_WAIT,
+    final_wait: FinalWait = defaults.FINAL_WAIT,
     workload_option: WorkloadOptions = [],
     client: Annotated[str, value("PROGRAM", "Your own client, in any language, for a running system; use -o port=PORT.", group=LOAD)] = "",
     schedule: Schedule = "",
     interval: Annotated[float, value("SECONDS", "Mean time between faults of one kind.", group=FAULTS)] = defaults.INTERVAL,
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault cannot be injected here.", FAULTS)] = False,
-    trial: Annotated[str, value("NAME", "With a scenario file: run only this trial, or only this scenario.", group=FAULTS)] = "",
+    trial: Annotated[str, value("NAME", "Run only this trial or scenario of a file, or this finding of a recording.", group=FAULTS)] = "",
+    exhaustive: Annotated[bool, flag("--exhaustive", "With a scenario file: also try the faults that are equivalent.", FAULTS)] = False,
     consistency: Consistency = "",
     stop_on_anomaly: Annotated[bool, flag("--stop-on-anomaly", "Stop the load at the first violation; heal and check.", CHECKING)] = False,
     repeat: Annotated[int, value("N", "Repeat a stored invalid run N times, and say whether its anomaly is fixed.", group=CHECKING)] = 0,
@@ -149,6 +151,11 @@ def run(
     label: Labels = [],
     containers: Containers = [],
     keep_data: Annotated[bool, flag("--keep-data", "Do not delete the test data afterwards.", ATTACH)] = False,
+    record: Annotated[bool, flag("--record", "Record your requests until you press Enter; `-- COMMAND` records its.", RECORDING)] = False,
+    accept: Annotated[str, value("FILE", "TOML file with accepted findings, and tables to ignore.", group=RECORDING)] = "",
+    restore: Annotated[list[str], value("MOUNT", "Also overwrite this bind mount or external volume.", group=RECORDING)] = [],
+    allow: Annotated[list[str], value("HOST", "Let the application reach this host outside the project.", group=RECORDING)] = [],
+    yes_outside: Annotated[bool, flag("--yes-outside", "Do not ask before replaying requests with --allow.", RECORDING)] = False,
     context: KubeContext = "",
     namespace: Namespace = "",
     agent_image: AgentImage = "",
@@ -178,7 +185,7 @@ def run(
     given = {name: value for name, value in locals().items() if name != "invocation"}
     from splitbrain.harness.cli.commands.run_command import run_command
 
-    return run_command(given, find_explicit_options(invocation, given))
+    return run_command({**given, "command": invocation.meta.get(COMMAND)}, find_explicit_options(invocation, given))
 
 
 @app.command(cls=Command)

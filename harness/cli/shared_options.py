@@ -64,7 +64,7 @@ Urls = Annotated[
     list[str] | None, typer.Argument(metavar="URL", help="Connection URLs of a running system: its primary, then any read replicas.")
 ]
 Yes = Annotated[
-    bool, flag("--yes", "Do not ask before writing to a server given by URL, or despite a risk that the preflight check names.", BY_URL)
+    bool, flag("--yes", "Do not ask before writing to a server given by URL, despite a preflight risk, or before restoring data.", BY_URL)
 ]
 SshHosts = Annotated[
     list[str], value("H1,H2", "One host per node, each [user@]host[:port][=address]; or @FILE with one per line.", group=SSH)

@@ -13,7 +13,6 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, UntrustedCodeError
@@ -28,7 +27,12 @@ NOT_CHECKED = "this is the verdict stored in the folder; it was not checked agai
 def read_results(folder: Path) -> Results | None:
     """Return a run's results.json, or None if it is missing, damaged or a symlink. Its path is where the run is now."""
     if not (folder / "results.json").exists() and (folder / SWEEP_FILE).exists():  # earlier releases stored only that for a sweep
-        return results if (results := check_path(folder, CheckRequest())).valid is not None else None
+        from splitbrain.harness.check.crash_sweep import check_sweep
+
+        try:
+            return check_sweep(folder)
+        except (SplitbrainError, OSError):
+            return None
     try:
         results = msgspec.json.decode(mask_urls(read_regular_file(folder / "results.json").decode()), type=Results)
     except (ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""The defaults that the command line and a `Plan` share. Durations are in seconds.
+"""The defaults that the command line shares with a `Plan` and the commands. Durations are in seconds.
 
 A stored plan omits the values that equal these, so changing one changes what stored runs mean. This module imports nothing, so that the
 commands can be declared without loading the code that runs them.
@@ -18,3 +18,5 @@ MAX_CONNECTIONS = 50
 MAX_TRAFFIC_MB = 200.0
 CHECK_TIMEOUT = 120.0
 CHECK_MEMORY_MB = 4096
+MOST_EXPLAINED = 3
+MINIMIZE_PATIENCE = 120.0

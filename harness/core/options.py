@@ -112,6 +112,8 @@ def _convert(kind: type, value: Any) -> Any:
         if text in ("false", "no", "off", "0"):
             return False
         raise ValueError(text)
+    if kind is int and isinstance(value, float) and not value.is_integer():
+        raise ValueError(value)
     if kind is object or (isinstance(value, kind) and not isinstance(value, bool)):
         return value
     return kind(value)

@@ -13,6 +13,7 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.util.user_code import PACKAGE_FOLDER
 from splitbrain.harness.store.plan import Plan, format_plan, locate_files, read_plan
@@ -35,7 +36,7 @@ class Parcel:
         self.files: dict[str, bytes] = {}
         self.local_names: dict[str, str] = {}
         self.arguments: list[str] = []
-        self.store, self._warn = Path("store"), warn
+        self.store, self._warn = Path(defaults.STORE), warn
         self._recipe_files: set[str] = set()
         options = dict(word.partition("=")[::2] for flag, word in pairwise(arguments) if flag in OPTION_FLAGS)
         for before, argument in pairwise(["", *arguments]):
@@ -52,7 +53,7 @@ class Parcel:
                 self.arguments.append(self._add_code(argument))
 
     def _add_plan(self, plan: Plan) -> str:
-        self.store, plan.store, plan.target = Path(plan.store), "store", self._add_target(plan)
+        self.store, plan.store, plan.target = Path(plan.store), defaults.STORE, self._add_target(plan)
         plan.workload, plan.schedule = self._add_code(plan.workload), self._add_code(plan.schedule)
         plan.nemesis, plan.own_faults = list(map(self._add_code, plan.nemesis)), list(map(self._add_code, plan.own_faults))
         plan.target_options = {name: self._add_option(value) for name, value in plan.target_options.items()}

@@ -85,16 +85,18 @@ class Run(Protocol):
         """Return the report on what was recorded, or None if that allows no verdict; and the exit code of the run itself."""
 
 
-def complete_run(run: Run, in_child: bool = True) -> RunEnd:
+def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], None] | None = None) -> RunEnd:
     """Take a run through all steps. An invalid verdict takes precedence over any error, and an interruption gives exit code 130.
 
     Raise UsageError or SetupError for problems found before anything is started; later errors set the exit code. Unless `in_child` is set,
-    the run is executed in this process, and raises those too.
+    the run is executed in this process, and raises those too. `meanwhile` is called with the run's folder again and again while the child
+    runs.
     """
     run_id = secrets.token_hex(3)
     folder = run.prepare(run_id)
     execute = partial(run.execute, folder, run_id)
-    process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder)) if in_child else ProcessExit(execute())
+    watch = partial(meanwhile, folder) if meanwhile else None
+    process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder), watch) if in_child else ProcessExit(execute())
     # The child crashed, so it could not clean up or mask passwords itself.
     if process_exit.code is None:
         _report_crash(process_exit, folder, run.quiet)

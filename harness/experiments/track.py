@@ -16,6 +16,7 @@ import msgspec
 
 from splitbrain.harness.check.findings import RISKY, SIDES, Finding
 from splitbrain.harness.check.key_facts import locate_anomaly
+from splitbrain.harness.core import defaults
 from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s, run_arguments
 from splitbrain.harness.experiments.result_rows import read_rows
 from splitbrain.harness.store.results import Results
@@ -72,9 +73,9 @@ def run_side(finding: Finding, side: str, seed: int, cluster: str, store: str) -
 
 
 def find_cluster_option(arguments: Sequence[str]) -> str:
-    """Return the last --cluster in a command line, or "local"."""
+    """Return the last --cluster in a command line, or the default."""
     clusters = [value for option, value in pairwise(arguments) if option == "--cluster"]
-    return clusters[-1] if clusters else "local"
+    return clusters[-1] if clusters else defaults.CLUSTER
 
 
 def build_track_result(finding: Finding, side: str, seed: int, cluster: str, result: ChildResult, seconds: float) -> TrackResult:

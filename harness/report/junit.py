@@ -1,7 +1,8 @@
 """Writes verdicts as JUnit XML, for the --junit option of `run`, `check` and `search --crash-points`.
 
-The output follows junit-10.xsd, the schema of Jenkins's xUnit plugin, which other servers accept too. Each path is one test case, and an
-unknown verdict is an error rather than a failure. Servers identify a test by its name, so a run's name contains no time or run id.
+The output follows junit-10.xsd, the schema of Jenkins's xUnit plugin, which other servers accept too. Each path is one test case, or each
+route of a recording, and an unknown verdict is an error rather than a failure. Servers identify a test by its name, so a run's name
+contains no time or run id.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from xml.etree import ElementTree
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_distinctive
 from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.report.outline import ReportedCase
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
@@ -22,26 +24,19 @@ _FORBIDDEN = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]"
 
 def write_junit(path: Path, timed_results: Sequence[tuple[Results, float]], name: str = "") -> None:
     """Write a test case for each (results, seconds) pair. `name`, if given, replaces the path as the name of a single result."""
-    failures = sum(results.valid is False for results, _ in timed_results)
-    errors = sum(results.valid not in (True, False) for results, _ in timed_results)
+    suite = ElementTree.Element("testsuite", {"name": "splitbrain"})
+    for results, seconds in timed_results:
+        cases = [] if results.error else make_report(results).list_cases()
+        for each in cases or [_describe_whole(results, name or results.path)]:
+            attributes = {"classname": "splitbrain", "name": _sanitize(each.name), "time": f"{seconds / max(1, len(cases)):.3f}"}
+            _add_child(ElementTree.SubElement(suite, "testcase", attributes), each.outcome, each.text, each.message, each.type)
     counts = {
-        "tests": str(len(timed_results)),
-        "failures": str(failures),
-        "errors": str(errors),
+        "tests": str(len(suite)),
+        "failures": str(len(suite.findall("*/failure"))),
+        "errors": str(len(suite.findall("*/error"))),
         "time": f"{sum(seconds for _, seconds in timed_results):.3f}",
     }
-    suite = ElementTree.Element("testsuite", {"name": "splitbrain", "skipped": "0", **counts})
-    for results, seconds in timed_results:
-        case = ElementTree.SubElement(
-            suite, "testcase", {"classname": "splitbrain", "name": _sanitize(name or results.path), "time": f"{seconds:.3f}"}
-        )
-        if results.error:
-            _add_child(case, "error", results.error, results.error.splitlines()[0], "error")
-        elif results.valid is True:
-            _add_child(case, "system-out", make_report(results).format())
-        else:
-            kind, message = "failure" if results.valid is False else "error", make_report(results).describe_headline().partition(": ")[2]
-            _add_child(case, kind, make_report(results).format(), message, ", ".join(results.broken) or str(results.valid))
+    suite.attrib |= {"skipped": str(len(suite.findall("*/skipped"))), **counts}
     root = ElementTree.Element("testsuites", counts)
     root.append(suite)
     try:
@@ -58,6 +53,16 @@ def make_test_case_name(plan: Plan) -> str:
     faults = ", ".join([*plan.nemesis, *([f"schedule {Path(plan.schedule).name}"] if plan.schedule else [])])
     parts = (Path(file).name + colon + cls or plan.compose or plan.namespace, plan.workload, f"({faults})" if faults else "")
     return " ".join(part for part in parts if part)
+
+
+def _describe_whole(results: Results, name: str) -> ReportedCase:
+    if results.error:
+        return ReportedCase(name, "error", results.error, results.error.splitlines()[0], "error")
+    report = make_report(results)
+    if results.valid is True:
+        return ReportedCase(name, "system-out", report.format())
+    outcome, message = "failure" if results.valid is False else "error", report.describe_headline().partition(": ")[2]
+    return ReportedCase(name, outcome, report.format(), message, ", ".join(results.broken) or str(results.valid))
 
 
 def _add_child(case: ElementTree.Element, kind: str, text: str, message: str = "", type_: str = "") -> None:

@@ -62,6 +62,10 @@ class RunReport(ABC):
         """Return the other runs that show its findings, one each."""
         return []
 
+    def list_cases(self) -> Sequence[outline.ReportedCase]:
+        """Return its test cases for CI, or none if the whole run is one."""
+        return ()
+
 
 def make_report(results: Results, case: Case | None = None) -> RunReport:
     """Return the report of any results. `case` is their history, if it has been read already."""
@@ -160,3 +164,6 @@ class OutlineReport(RunReport):
 
     def list_finding_runs(self) -> list[Path]:
         return [finding.run for finding in self._outline.findings if finding.run is not None]
+
+    def list_cases(self) -> Sequence[outline.ReportedCase]:
+        return self._outline.cases

@@ -19,7 +19,7 @@ from splitbrain.harness.report.summary import LABEL_COLUMNS, WIDTH, format_label
 Part = tuple[str, list[str]]  # a label and its lines; a part without lines is not shown
 COVERAGE_LABEL = "tested"
 NUMBERED_LABELS = ("finding ", "warning ")  # each begins a paragraph
-COMMAND_LABELS = ("replay", "run again", "try again", "full evidence")
+COMMAND_LABELS = ("replay", "run again", "try again", "full evidence", "crashed data")
 MAX_LISTED = 8
 
 
@@ -58,6 +58,16 @@ class Entry(NamedTuple):
     run: Path | None = None
 
 
+class ReportedCase(NamedTuple):
+    """A test case for CI. `outcome` is JUnit's element: "failure", "error", "skipped", or "system-out" if it passed."""
+
+    name: str
+    outcome: str
+    text: str
+    message: str = ""
+    type: str = ""
+
+
 class Outline(NamedTuple):
     """All that is said about such a run.
 
@@ -66,6 +76,7 @@ class Outline(NamedTuple):
     missed        the cases that were not injected
     explained     what `splitbrain explain` shows
     build_tables  returns title -> table; `faults` are their columns, and `legend` explains their cells
+    cases         its test cases, if it is more than one
     """
 
     headline: str
@@ -80,6 +91,7 @@ class Outline(NamedTuple):
     build_tables: Callable[[], dict[str, Table]] = dict
     faults: Sequence[str] = ()
     legend: str = ""
+    cases: Sequence[ReportedCase] = ()
 
 
 def iter_parts(outline: Outline) -> Iterator[Part]:
@@ -102,7 +114,7 @@ def format_parts(parts: Iterable[tuple[str, str]], width: int) -> list[str]:
     lines: list[str] = []
     for label, text in parts:
         lines += [""] if label.startswith(NUMBERED_LABELS) or (label == COVERAGE_LABEL and "" in lines) else []
-        lines += wrap_paragraph(label, text, width, unwrapped=(*COMMAND_LABELS, "pattern"))
+        lines += wrap_paragraph(label, text, width, unwrapped=(*COMMAND_LABELS, "pattern", "to accept"))
     return lines
 
 

@@ -118,7 +118,8 @@ class LiveView:
             if self.text_only and not self.silent:
                 print(f"{event['time'] / 1e9:7.1f} s  {self.phase}: {event.get('says', '')}".rstrip(": "), flush=True)
         elif kind in ("unexpected-exit", "not-recovered", "agent-lost"):
-            self.notes.append(f"{event['time'] / 1e9:.1f} s {kind}: {event.get('node', '')} {event.get('says', '')}")
+            node, says = event.get("node", ""), event.get("says", "")
+            self.notes.append(f"{event['time'] / 1e9:.1f} s {kind}: {says if says.startswith(node) else f'{node} {says}'}")
         elif kind in ANNOUNCED_EVENTS or (kind == "kubernetes" and event["reason"] in ("BackOff", "Deleted", "Replaced")):
             self.say(event["says"])
 

@@ -319,17 +319,9 @@ class _Orchestrator:
 
     async def _run_with_deadline(self, limit_s: float, step: Awaitable[T], message: str) -> T:
         """Await a step. On timeout raise SetupError, starting with `message`; on an interruption raise KeyboardInterrupt."""
-        task = asyncio.ensure_future(step)
-        stopped = asyncio.ensure_future(self.stop.wait())
-        deadline = Deadline(limit_s)
-        await deadline.wait(task, stopped)
-        stopped.cancel()
-        if task.done():
+        task, deadline = asyncio.ensure_future(step), Deadline(limit_s)
+        if await deadline.finish(task, self.stop):
             return task.result()
-        # Timed out or interrupted. Wait for the cancellation, so that the step does not overlap the tear-down.
-        task.cancel()
-        with contextlib.suppress(asyncio.CancelledError, Exception):
-            await task
         if self.interrupted:
             raise KeyboardInterrupt
         raise SetupError(

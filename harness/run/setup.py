@@ -166,7 +166,7 @@ def _resolve_crash_effects(setup: Setup, sweep: SweepSettings | None) -> frozens
     faults = sweep.needs if sweep else read_crash(plan.crash).needs
     if why := next(filter(None, (explain_unpromised(fault, setup.target) for fault in faults)), ""):
         raise UsageError(f"{setup.target.name} cannot be tested with this crash: {why}", way_out="repeat it with its own options")
-    return list_crash_effects(faults, record=sweep is not None)
+    return list_crash_effects(faults)
 
 
 def check_points_supported(plan: Plan, cluster: type[Cluster]) -> None:

@@ -21,6 +21,7 @@ import resource
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, NoReturn
@@ -35,6 +36,7 @@ Enclose = Callable[[Main], int]
 SPAWNED_COMMAND = "--spawned-run"  # splitbrain/__main__.py passes it to `run_spawned`
 RECORD_BYTES = 2  # shared with the child: (has returned, exit code)
 MIN_OPEN_FILES = 1024  # as is usual on Linux; macOS allows 256 unless a process asks for more
+POLL_INTERVAL_S = 0.1
 FORWARDED = (signal.SIGINT, signal.SIGTERM)
 _FRAME = re.compile(r'\(most recent call first\):\n(?:  Garbage-collecting\n)?  File "(.*)", line (\d+) in (.*)')
 
@@ -59,20 +61,23 @@ class ProcessExit(NamedTuple):
         return self.code if self.code is not None else EXIT_INTERRUPTED if self.interrupted else EXIT_UNKNOWN
 
 
-def supervise(enclose: Enclose, main: Main) -> ProcessExit:
+def supervise(enclose: Enclose, main: Main, meanwhile: Callable[[], None] | None = None) -> ProcessExit:
     """Run `enclose(main)` in a child process, and return how it ended.
 
     `enclose` sets up the environment for `main`, such as a local cluster's namespaces, and may fork again. Signals for the command reach
-    the child exactly once. Except on Linux, both arguments must be picklable.
+    the child exactly once. Except on Linux, both arguments must be picklable. `meanwhile` is called again and again while the child
+    runs; if it raises KeyboardInterrupt, the child is interrupted.
     """
     with tempfile.TemporaryFile() as stacks, tempfile.TemporaryFile() as record_file:
         record_file.truncate(RECORD_BYTES)
         fds = stacks.fileno(), record_file.fileno()
         with mmap.mmap(-1 if is_linux() else record_file.fileno(), RECORD_BYTES) as record:
             if is_linux():
-                status, interrupted = _start_and_wait(partial(_fork, partial(_run_recorded, lambda: (enclose, main), fds[0], record)))
+                status, interrupted = _start_and_wait(
+                    partial(_fork, partial(_run_recorded, lambda: (enclose, main), fds[0], record)), meanwhile
+                )
             else:
-                status, interrupted = _start_and_wait(partial(_spawn, pickle.dumps((enclose, main)), fds))
+                status, interrupted = _start_and_wait(partial(_spawn, pickle.dumps((enclose, main)), fds), meanwhile)
             has_returned, code = record[:]
         # Without the record the process died before it could return, whatever its exit code says.
         if has_returned:
@@ -146,7 +151,7 @@ def run_spawned(parent: int, work_fd: int, stacks_fd: int, record_fd: int) -> No
     _run_child(partial(_run_recorded, load, stacks_fd, mmap.mmap(record_fd, RECORD_BYTES)), parent)
 
 
-def _start_and_wait(start: Callable[[], int]) -> tuple[int, bool]:
+def _start_and_wait(start: Callable[[], int], meanwhile: Callable[[], None] | None = None) -> tuple[int, bool]:
     """Call `start`, which returns a child's pid. Return its exit code (or 128 + its signal), and whether a signal was forwarded to it."""
     sys.stdout.flush()
     sys.stderr.flush()
@@ -172,7 +177,14 @@ def _start_and_wait(start: Callable[[], int]) -> tuple[int, bool]:
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, old_mask)
     try:
-        code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        while not (ended := os.waitpid(child, os.WNOHANG if meanwhile and not forwarded else 0))[0]:
+            assert meanwhile is not None
+            try:
+                meanwhile()
+            except KeyboardInterrupt:
+                forward(signal.SIGINT, None)
+            time.sleep(POLL_INTERVAL_S)
+        code = os.waitstatus_to_exitcode(ended[1])
     finally:
         for signal_number, handler in old_handlers.items():
             signal.signal(signal_number, handler)

@@ -26,9 +26,12 @@ FORMER_MEANINGS = {
     "invalidate": r"\b(DEL|UNLINK|HDEL|P?EXPIRE|P?SET(EX|NX)?|HM?SET|MSET)\b",
 }
 INTERRUPTED, UNFINISHED = "it was interrupted", "it was killed, or is still going on"  # values of `cut_short`
+FROM_TESTS, FROM_BROWSER = "-- COMMAND", "--record"  # values of `source` if the requests were recorded
 SERIAL, ALL_OR_NOTHING = "serial", "all_or_nothing"  # the built-in checks, as a rule names them
 FaultName = Literal["race", "lost-answer", "lost-request", "duplicate", "crash-before", "crash-after"]
 Outcome = Literal["ok", "refused", "unsure"]
+Action = Literal["add", "remove", "update", "send"]
+Value = str | int | float
 
 
 class Point(msgspec.Struct, frozen=True):
@@ -55,6 +58,8 @@ class Message(msgspec.Struct, omit_defaults=True):
             "opaque": TLS or an unknown protocol; "by_value": it carried one of the trial's ids; "background": it also occurs when idle
     fault   the fault that was injected at it
     meanings  what its protocol's parser says that it does, such as "read" or "publish" (nemeses/intercept/protocols/exchange.py)
+    reads, writes  the tables that it may read and write; "*" stands for any
+    delivery_id    a hash of the id by which its receiver could recognize a repeat
     """
 
     point: Point
@@ -64,6 +69,9 @@ class Message(msgspec.Struct, omit_defaults=True):
     traits: list[str] = []
     fault: str = ""
     meanings: list[str] = []
+    reads: list[str] = []
+    writes: list[str] = []
+    delivery_id: str = ""
 
     def list_meanings(self) -> list[str]:
         """Return its meanings. Earlier releases stored none, and took them from the names that their parsers gave."""
@@ -81,7 +89,10 @@ class Injection(msgspec.Struct):
 
 
 class Request(msgspec.Struct):
-    """A `do` step. `text` is the request as the scenario has it, `service` where it went, and `answer` its status or error."""
+    """A `do` step. `text` is the request as the scenario has it, `service` where it went, and `answer` its status or error.
+
+    `shape` is the kind of answer without its data, such as `302 /orders/*/` or `200 {id, status=done}` (scenarios/shapes.py).
+    """
 
     step: str
     text: str
@@ -90,20 +101,42 @@ class Request(msgspec.Struct):
     answer: str
     at_s: float
     answered_s: float
+    shape: str = ""
+
+
+class Change(msgspec.Struct, omit_defaults=True):
+    """A row that a trial added, removed or updated in the service `source`, or a message that it sent there, with `table` as its name.
+
+    values        column -> its masked value (scenarios/cells.py); for an update only what changed, and for a number by how much
+    row           the `given` step that created the row
+    is_linked     it is the trial's for certain: it holds one of the trial's values, or refers to one of its rows
+    is_temporary  it expires, or is a job that a service of the project takes
+    """
+
+    source: str
+    table: str
+    action: Action
+    values: dict[str, Value] = {}
+    row: str = ""
+    is_linked: bool = False
+    is_temporary: bool = False
+    delivery_id: str = ""
 
 
 class Observation(msgspec.Struct, omit_defaults=True):
-    """One evaluation of the rules.
+    """One evaluation of the rules, and the trial's effects so far.
 
     seen       `see` step -> its value; None if a step failed or the values are too large to store
     broken     rule -> the values that broke it, such as `len(charges) = 2, len(orders) = 1`
     undecided  key of a step or rule -> why it could not be evaluated
+    changes    its effects; None if they were not observed
     """
 
     at_s: float
     seen: dict[str, Any] | None = None
     broken: dict[str, str] = {}
     undecided: dict[str, str] = {}
+    changes: list[Change] | None = None
 
 
 class TrialRecord(msgspec.Struct, omit_defaults=True):
@@ -118,6 +151,7 @@ class TrialRecord(msgspec.Struct, omit_defaults=True):
     final      if a rule was broken then: the rules after all other trials were over
     disturbed  another trial injected a fault before this one's deadline
     exited     containers that exited by themselves during it, and were restarted
+    is_copy    it was not run: it stands for the recording, or for a fault-free trial of the same requests from the same state
     """
 
     number: int
@@ -134,16 +168,52 @@ class TrialRecord(msgspec.Struct, omit_defaults=True):
     final: Observation | None = None
     disturbed: bool = False
     exited: list[str] = []
+    is_copy: bool = False
 
 
 class ScenarioRecord(msgspec.Struct):
-    """A scenario's steps, its rules (words -> expression, "" for a Python function), and the points of each step."""
+    """A scenario's steps, its rules (words -> expression, "" for a Python function), and the points of each step.
+
+    has_effects  its trials' effects were recorded, which earlier releases did not do
+    ignore       patterns of tables and columns that are not compared
+    accept       a finding's name -> why it is acceptable
+    problem      why it was not run, with a hint
+    routes       if its steps are recorded requests: their route, or those of a pair
+    varying      `table.column` for the values that differed between the recording of such a request and its replay
+    """
 
     name: str
     steps: list[str]
     rules: dict[str, str]
     within: float
     points: dict[str, list[Point]] = {}
+    has_effects: bool = False
+    ignore: list[str] = []
+    accept: dict[str, str] = {}
+    problem: str = ""
+    routes: list[str] = []
+    varying: list[str] = []
+
+
+class RequestGroup(msgspec.Struct):
+    """Recorded requests with the same route, answer and kinds of effect. One is tested for all, unless `problem` says why not."""
+
+    route: str
+    count: int
+    problem: str = ""
+
+
+class Recorded(msgspec.Struct):
+    """What a run that sends recorded requests again had to do.
+
+    groups     the requests that write
+    only       the one finding that was asked for
+    unplanned  how many requests and pairs were not yet taken up
+    """
+
+    groups: list[RequestGroup] = []
+    only: str = ""
+    unplanned: int = 0
 
 
 class TrialLog(msgspec.Struct):
@@ -155,6 +225,10 @@ class TrialLog(msgspec.Struct):
     blocked    connections to the outside that were blocked, as (service, host, port)
     only       the one trial or scenario that was asked for
     cut_short  why the run ended early
+    background  what changed while no request was sent
+    unseen     why some of the project's data could not be observed at all
+    missed     `service` or `service table` -> why some changes were missed there, although the service was observed
+    recorded   set if the scenarios were made from recorded requests (harness/recording/)
     """
 
     source: str
@@ -170,6 +244,10 @@ class TrialLog(msgspec.Struct):
     only: str = ""
     cut_short: str = ""
     seconds: float = 0.0
+    background: list[Change] = []
+    unseen: list[str] = []
+    missed: dict[str, str] = {}
+    recorded: Recorded | None = None
 
 
 def write_trials(folder: Path, log: TrialLog) -> None:

@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
 from splitbrain.harness.store.files import read_regular_file, replace_file
 
@@ -100,7 +101,7 @@ def _is_too_broad(folder: Path) -> bool:
 
 
 def _is_store(folder: Path, store: str) -> bool:
-    return folder.name in ("store", Path(store).name) or (folder / "latest").is_symlink()
+    return folder.name in (defaults.STORE, Path(store).name) or (folder / "latest").is_symlink()
 
 
 def is_in_store_of(project: Path, run: Path, store: str) -> bool:
@@ -131,7 +132,7 @@ def _is_project_file(project: Path, file: Path, run: Path, store: str) -> bool:
     if file.stat().st_uid not in (os.geteuid(), project.stat().st_uid):
         return False
     folders_between = [folder for folder in file.parents if folder != project and folder.is_relative_to(project)]
-    stores = (run.resolve().parent, project / "store", Path.cwd() / "store", project / store)
+    stores = (run.resolve().parent, project / defaults.STORE, Path.cwd() / defaults.STORE, project / store)
     return not any(
         folder in stores or folder.name in INSTALLED_FOLDERS or (folder / "pyvenv.cfg").exists() or is_run_folder(folder)
         for folder in folders_between

@@ -14,7 +14,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -63,26 +63,31 @@ def run(
     options: Mapping[str, Any] | None = None,
     workload_options: Mapping[str, Any] | None = None,
     allow_unknown: bool = False,
+    command: Sequence[str | os.PathLike[str]] | None = None,
     **settings: Any,
 ) -> Judged:
     """Execute one run, like `splitbrain run TARGET`, and return its verdict.
 
     `options` and `workload_options` are those of the target (-o) and the workload (-w). `settings` are the command's other options by name,
     such as workload="set", nemesis=["partition", "kill"], time_limit=20, seed=7, compose="shop". With crash_points=True, they are those
-    of `splitbrain search --crash-points`. Raise UsageError or SetupError if nothing was tested.
+    of `splitbrain search --crash-points`. `command` is a list of words, such as ["pytest", "tests/e2e"], whose requests are recorded and
+    tested. Raise UsageError or SetupError if nothing was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
     verb = "search" if settings.get("crash_points") else "run"
-    command = [sys.executable, "-P", "-m", "splitbrain", verb, *([os.fspath(target)] if target else []), "--json"]
+    words = [sys.executable, "-P", "-m", "splitbrain", verb, *([os.fspath(target)] if target else []), "--json"]
     for flag, values in (("-o", options), ("-w", workload_options)):
-        command += [word for name, value in (values or {}).items() for word in (flag, f"{name}={_format_argument(value)}")]
+        words += [word for name, value in (values or {}).items() for word in (flag, f"{name}={_format_argument(value)}")]
     for name, value in settings.items():
         flag = f"--{name.rstrip('_').replace('_', '-')}"
         value = [f"{key}={_format_argument(each)}" for key, each in value.items()] if isinstance(value, Mapping) else value
         # A list repeats its option, True gives a bare flag, and False or None leaves the option out.
         for each in value if isinstance(value, list | tuple) else [value]:
-            command += [flag] if each is True else [] if each is False or each is None else [flag, _format_argument(each)]
-    code, out, err = _run_process(command)
+            words += [flag] if each is True else [] if each is False or each is None else [flag, _format_argument(each)]
+    if isinstance(command, str):
+        raise UsageError("`command` is a list of words", way_out=f"command={command.split()!r}")
+    words += [] if command is None else ["--", *(os.fspath(word) for word in command)]
+    code, out, err = _run_process(words)
     line = next((line for line in out.splitlines() if line.startswith("{")), "")
     if not line:
         if code < 0 or code == EXIT_INTERRUPTED:

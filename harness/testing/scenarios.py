@@ -9,6 +9,7 @@ import os
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.experiments.single_run import complete_run
 from splitbrain.harness.scenarios.campaign import Settings
@@ -32,13 +33,17 @@ def run_scenarios(
     headers: Mapping[str, str] | None = None,
     trial: str = "",
     time_limit: float | None = None,
-    store: str | os.PathLike[str] = "store",
+    store: str | os.PathLike[str] = defaults.STORE,
     allow_unknown: bool = False,
+    ignore: Sequence[str] = (),
+    exhaustive: bool = False,
+    quiet: bool = False,
 ) -> Judged:
     """Test a running compose project, or the pods of a namespace, with these scenarios, and return the verdict.
 
-    `ready`, `service`, `within`, `allow`, `given` and `headers` are the keys at the top of a scenario file; `trial` and `time_limit` are
-    the command's options. Raise UsageError or SetupError if nothing was tested.
+    `ready`, `service`, `within`, `allow`, `ignore`, `given` and `headers` are the keys at the top of a scenario file; `trial`,
+    `time_limit` and `exhaustive` are the command's options. Progress goes to stderr unless `quiet`.
+    Raise UsageError or SetupError if nothing was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
     if not all(isinstance(each, Scenario) for each in scenarios):
@@ -46,12 +51,13 @@ def run_scenarios(
             "run_scenarios takes splitbrain.Scenario objects", way_out='for a file, call splitbrain.run("market.toml", compose=...)'
         )
     suite = Suite(list(scenarios), service, ready, within, [allow] if isinstance(allow, str) else list(allow), given or {}, headers or {})
+    suite.ignore = [ignore] if isinstance(ignore, str) else ignore
     validate_suite(suite)
-    settings = Settings(time_limit, trial)
+    settings = Settings(time_limit, trial, exhaustive)
     plan = Plan("scenarios", compose=compose, context=context, namespace=namespace, store=os.fspath(store))
     plan.cluster = plan.attached_cluster
     check_attach(plan)
-    run = ScenarioRun(suite, plan, settings, quiet=True)
+    run = ScenarioRun(suite, plan, settings, quiet=quiet)
     if _has_running_loop():  # an async test or a notebook
         with ThreadPoolExecutor(1) as pool:
             try:

@@ -22,6 +22,7 @@ STARTED_BY = {
     "harness/clusters/kubernetes/faults/node": "harness/clusters/kubernetes/faults/agent_pod.py",
     "nemeses/agent/pods": "harness/clusters/kubernetes/faults/services.py",
     "nemeses/intercept": "harness/scenarios/trials.py",
+    "nemeses/intercept/entrance": "harness/recording/recorder.py",
     "nemeses/intercept/pods.py": "harness/scenarios/pods.py",
     "nemeses/intercept/protocols": "harness/scenarios/trials.py",
 }

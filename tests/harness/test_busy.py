@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -43,6 +44,26 @@ def test_a_deadline_is_extended_by_load_that_begins_after_its_start(load):
         with pytest.raises(TimeoutError):
             await deadline.run(step)
         assert deadline.limit_s == 30 and step.cancelled()
+
+    virtual_time.run(main)
+
+
+@pytest.mark.parametrize(("step_s", "stop_s", "ends_s", "finished"), [(3, 99, 3, True), (30, 99, 11, False), (30, 5, 6, False)])
+def test_a_step_that_is_late_or_stopped_has_ended_when_finish_returns(monkeypatch, step_s, stop_s, ends_s, finished):
+    async def step():
+        try:
+            await asyncio.sleep(step_s)
+        except asyncio.CancelledError:
+            await asyncio.sleep(1)
+            raise
+
+    async def main():
+        loop, stop, task = asyncio.get_running_loop(), asyncio.Event(), asyncio.ensure_future(step())
+        monkeypatch.setattr(deadlines, "time", SimpleNamespace(monotonic=loop.time))
+        start = loop.time()
+        loop.call_later(stop_s, stop.set)
+        assert await deadlines.Deadline(10).finish(task, stop) is finished
+        assert task.done() and loop.time() - start == pytest.approx(ends_s, abs=0.01)
 
     virtual_time.run(main)
 

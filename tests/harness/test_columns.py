@@ -216,4 +216,5 @@ def test_node_named_index_is_not_taken_for_index_field():
     from splitbrain.harness.history.arrays.columns import read_columns
 
     line = '{{"time":{},"process":0,"type":"{}","f":"write","value":1,"node":"index"}}\n'
-    assert read_columns((line.format(1, "invoke") + line.format(2, "ok")).encode(), 0) is None
+    calls = [(line.format(start, "invoke") + line.format(start + 1, "ok")).encode() for start in (1, 900)]
+    assert read_columns(calls[0] + calls[1], 0) is not None and read_columns(calls[1] + calls[0], 0) is None

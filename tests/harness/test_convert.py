@@ -58,11 +58,6 @@ def test_compiled_code_writes_the_same_edn(ops, keyed):
     assert list(map(repr, values_of(b"".join(compiled)))) == list(map(repr, values_of(b"".join(plain))))
 
 
-def test_edn_kernel_can_be_precompiled():
-    """This is the writer's part of `splitbrain prepare --kernels`."""
-    write_edn.compile_kernels()
-
-
 def test_register_keys_become_edn_tuples_with_same_verdict(tmp_path, capsys):
     """Keys become Jepsen's independent keys, and the stale read of b is still found."""
     lines, index = [], 0

@@ -14,14 +14,14 @@ REQUESTS, ANSWERS = ("a", "b"), ("b", "a")
 
 
 @contextlib.asynccontextmanager
-async def relayed(allows_half_close=True):
+async def relayed(allows_half_close=True, counted=True):
     """Yield a relay, and the streams of a caller and a server that are connected through it."""
     accepted, relay = asyncio.Queue(), FaultRelay()
     relay.allows_half_close = allows_half_close
     async with asyncio.timeout(60), await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), "127.0.0.1", 0) as listener:
         upstream = listener.sockets[0].getsockname()
         address = await relay.listen(
-            lambda ends: relay.forward(REQUESTS, ends, asyncio.open_connection(*upstream)), host="127.0.0.1", port=0
+            lambda ends: relay.forward(REQUESTS, ends, asyncio.open_connection(*upstream), counted), host="127.0.0.1", port=0
         )
         caller, server = await asyncio.open_connection(*address), await accepted.get()
         yield relay, caller, server
@@ -83,6 +83,29 @@ async def test_blocked_link_holds_back_the_end_of_the_stream():
         assert not (await asyncio.wait([end], timeout=0.05))[0]
         relay.block([])
         assert await end == b""
+
+
+@pytest.mark.parametrize("link", [REQUESTS, ANSWERS])
+async def test_reset_of_either_direction_ends_the_connection(link):
+    async with relayed() as (relay, caller, server):
+        caller[1].write(b"x")
+        await server[0].readexactly(1)
+        assert (relay.reset([("a", "c")]), relay.reset([link])) == (0, 1)
+        for reader, _ in (caller, server):
+            with pytest.raises(ConnectionResetError):
+                await reader.read()
+
+
+@pytest.mark.parametrize("counted", [True, False], ids=["traffic", "probe"])
+async def test_link_stays_blocked_when_another_changes_and_a_probe_is_not_counted(counted):
+    async with relayed(counted=counted) as (relay, caller, server):
+        relay.block([REQUESTS])
+        caller[1].write(b"x")
+        arrival = asyncio.ensure_future(server[0].readexactly(1))
+        for blocked in ([REQUESTS, ANSWERS], []):
+            assert not (await asyncio.wait([arrival], timeout=0.05))[0]
+            relay.block(blocked)
+        assert await arrival == b"x" and relay.held[REQUESTS] <= counted
 
 
 async def test_lossy_relay_forwards_the_request_and_closes_without_the_response():

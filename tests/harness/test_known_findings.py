@@ -30,7 +30,7 @@ def test_match_requires_settings_faults_and_anomalies(asked, options, found):
     assert match_finding(*asked, **options) == found
 
 
-@pytest.mark.parametrize(("nodes", "found"), [(1, None), (3, ("etcd/13766", {"version": "3.4.23"}))])
+@pytest.mark.parametrize(("nodes", "found"), [(1, None), (3, ("etcd/13766", {"version": "3.5.16"}))])
 def test_multi_node_finding_does_not_match_single_node(nodes, found):
     assert match_finding("etcd", ["lost-write"], ["kill"], nodes=nodes, version="3.5.1") == found
 

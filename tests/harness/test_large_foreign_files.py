@@ -305,7 +305,13 @@ def test_edn_line_reader_rejects_lines_that_need_full_parser(second):
     line = "{:process 0, :type :invoke, :f :put, %s}\n"
     assert read_edn_lines((line % ":value :a" + line % ':value "b"').encode()) is not None
     assert read_edn_lines((line % ":value :a" + line % second).encode()) is None
-    assert read_edn_lines((line % ":Value 1").encode()) is None
+    assert read_edn_lines((line % ":Value 1").encode())[0].value == 1
+
+
+@pytest.mark.parametrize("prefix", ["#_", "^", "#:a"])
+def test_a_prefix_without_its_form_does_not_change_the_next_operation(prefix):
+    with pytest.raises(EdnError, match="with nothing after it"):
+        parse_forms(b"{:value [%s]}\n{:value [1 2]}" % prefix.encode())
 
 
 def find_edn_end(text):

@@ -14,6 +14,7 @@ from splitbrain.harness.cli.commands import look_command as command
 from splitbrain.harness.cli.diagnostics import application as probing
 from splitbrain.harness.cli.diagnostics.application import Api, ApplicationReport, format_application, inspect_application, probe_port
 from splitbrain.harness.cli.diagnostics.look import NodeRow, ProjectReport, SystemReport
+from splitbrain.harness.cli.diagnostics.scenario_draft import draft_scenarios
 from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.clusters.services import find_links, list_application_services, map_services
 from splitbrain.harness.core.errors import UsageError
@@ -56,7 +57,7 @@ async def inspect(containers, monkeypatch, send_requests=True):
     async def locate_ports(name, ports, avoid):
         return {port: (name, port) for port in ports}, []
 
-    def probe(address, service):
+    def probe(address, service, openapi):
         probed.append(service)
         return Api(service, "/health") if "payments" in service else Api(service, "/health", DOCUMENT, "/openapi.json")
 
@@ -125,14 +126,14 @@ def test_exporters_idle_shells_and_unknown_clusters_are_no_application():
 
 
 @contextlib.contextmanager
-def serve(answers):
+def serve(answers, host=""):
     """Serve path -> (status, body, Location) on loopback. Yield the address and the requests that arrived."""
     requests = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             status, body, location = answers.get(self.path, (404, b"", ""))
-            self.send_response(status)
+            self.send_response(status if host in ("", self.headers["Host"]) else 400)
             self.send_header("Location", location)
             self.end_headers()
             self.wfile.write(body)
@@ -162,6 +163,37 @@ def test_probe_sends_only_get_skips_other_bodies_and_follows_no_redirect():
     assert followed == [] and {method for method, _ in requests} == {"GET"}
 
 
+@pytest.mark.parametrize("openapi", ["", "/spec", "file"])
+def test_the_prefix_of_a_document_is_checked_with_a_request(openapi, tmp_path):
+    document = {
+        "openapi": "3.1.0",
+        "paths": {"/health": {"get": {}}, "/flows/": {"post": {}}, "/flows/{id}": {"patch": {}}},
+    }  # as Prefect's
+    (tmp_path / "api.json").write_text(json.dumps(document))
+    answers = {openapi or "/openapi.json": (200, json.dumps(document).encode(), ""), "/api/health": (200, b"true", "")}
+    with serve(answers, host="localhost") as (address, _):
+        api = probe_port(address, "api:80", probing.read_openapi_option(str(tmp_path / "api.json") if openapi == "file" else openapi))
+    assert "given.flow = 'POST /api/flows/'" in draft_scenarios(api, "").text
+
+
+@pytest.mark.parametrize(
+    ("openapi", "content", "message"),
+    [
+        ("http://web/spec", None, "neither a file nor a path"),
+        ("/spec", None, "/spec is no file, and nginx:80 serves no OpenAPI document as JSON there"),
+        ("api.yaml", "openapi: 3", "api.yaml is not JSON"),
+        ("api.json", "{}", "api.json is not an OpenAPI or Swagger document"),
+    ],
+)
+def test_a_document_that_cannot_be_used_is_refused(openapi, content, message, detected, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    if content:
+        (tmp_path / openapi).write_text(content)
+    with pytest.raises(UsageError, match=message):
+        command.look_command(Plan("", compose="market"), False, "shop.toml", openapi)
+    assert not (tmp_path / "shop.toml").exists()
+
+
 def test_oversized_document_and_silent_port_are_not_used(monkeypatch):
     monkeypatch.setattr(probing, "MAX_DOCUMENT_BYTES", 10)
     with serve({"/openapi.json": (200, json.dumps(DOCUMENT).encode(), "")}) as (address, _):
@@ -178,7 +210,7 @@ def detected(monkeypatch):
     system = SystemReport("redis", "Redis", [NodeRow("n6", "market_redis_1", "primary")], workload="set", faults=["pause", "kill"])
     report = ProjectReport([system], {"market_api_1": "runs python3", "market_job_1": "finished"})
     report.application = ApplicationReport(list_application_services(services, links), services, links)
-    monkeypatch.setattr(command, "probe_project", lambda attach, options: (report, Api("nginx:80", "/health")))
+    monkeypatch.setattr(command, "probe_project", lambda attach, options, openapi: (report, Api("nginx:80", "/health")))
     monkeypatch.setattr(command, "inspect_project", lambda attach, options, target: report)
     monkeypatch.setattr(command, "probe_possible_faults", lambda project: None)
     return report
@@ -187,7 +219,8 @@ def detected(monkeypatch):
 def test_look_says_that_the_database_is_not_the_application(detected, capsys):
     assert command.look_command(Plan("", compose="market"), as_json=False) == 0
     out = capsys.readouterr().out
-    assert "Testing Redis does not test this application" in out and out.endswith("splitbrain look --compose market --write market.toml\n")
+    assert out.startswith("Application\n")
+    assert out.index("splitbrain look --compose market --write market.toml\n") < out.index("Testing Redis does not test this application")
     assert "--nemesis pause,kill --service api,nginx,payments,postgres,redis,worker " in out
     assert "ignored: market_job_1 (finished)\n" in out
     detected.systems = []

@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.clients.relay_control import RelayedSite
 from splitbrain.harness.clusters.local.cluster import LocalCluster
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.options import get_options
-from splitbrain.harness.core.protocols.cluster import ClusterDefaults, HostDefaults
+from splitbrain.harness.core.protocols.cluster import AgentHost, Cluster, ClusterDefaults, HostDefaults, LinkController
 from splitbrain.harness.core.protocols.fault import Fault, FaultDefaults, load_fault_class
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node
@@ -155,6 +155,27 @@ def test_a_default_does_not_hide_the_member_of_a_mixin():
         name = "mine"
 
     assert (Mine().instant, Mine().needs({}), Mine().long) == (True, ["disk"], False)
+
+
+@pytest.mark.parametrize(("protocol", "member"), [(Cluster, "fragile"), (AgentHost, "shared"), (LinkController, "lossy")])
+def test_no_default_of_a_cluster_hides_the_member_of_a_mixin(protocol, member):
+    mixin = type("Mixin", (), {member: "mixin"})
+    assert getattr(type("Mine", (protocol, mixin), {}), member) == "mixin"
+    assert getattr(type("Mine", (protocol, mixin), {member: "own"}), member) == "own"
+
+
+def test_a_mixin_wins_over_two_defaults_and_keeps_its_class_methods():
+    class Mixin:
+        traces_calls = True
+
+        @classmethod
+        def list_live_runs(cls):
+            return [cls.__name__]
+
+    class Mine(Cluster, AgentHost, Mixin):
+        pass
+
+    assert (Mine.traces_calls, Mine.list_live_runs(), Mine.holds) == (True, ["Mine"], False)
 
 
 def test_a_subclass_can_extend_the_former_tables_of_a_builtin_fault():

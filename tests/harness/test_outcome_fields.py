@@ -44,16 +44,16 @@ def write_history(folder, name, count, usual, odd):
 
 
 @pytest.mark.parametrize(("name", "count"), SIZES)
-@pytest.mark.parametrize("field", ["success", "result"])
-def test_an_ok_that_did_not_succeed_is_reported(tmp_path, name, count, field):
-    with pytest.raises(HistoryError, match=f"operation {count // 2 * 2 + 1} has the type ok, but its field {field} is false"):
-        read_history(write_history(tmp_path, name, count, {field: True}, {field: False}))
+@pytest.mark.parametrize(("field", "usual"), [("success", {"success": True}), ("result", {}), ("Applied", {})])
+def test_an_ok_that_did_not_succeed_is_reported(tmp_path, name, count, field, usual):
+    with pytest.raises(HistoryError, match=f"operation {count // 2 * 2 + 1} has the type ok, but its field {field.lower()} is false"):
+        read_history(write_history(tmp_path, name, count, usual, {field: False}))
 
 
 @pytest.mark.parametrize(("name", "count"), SIZES)
 def test_a_read_whose_value_is_in_another_field_is_reported(tmp_path, name, count):
-    with pytest.raises(HistoryError, match="operation 1 is a read without a value"):
-        read_history(write_history(tmp_path, name, count, {"f": "read", "value": None, "result": 5}, {}))
+    with pytest.raises(HistoryError, match=f"operation {count // 2 * 2 + 1} is a read without a value"):
+        read_history(write_history(tmp_path, name, count, {}, {"f": "read", "value": None, "result": 5}))
 
 
 @pytest.mark.parametrize(("name", "count"), SIZES)

@@ -44,6 +44,8 @@ def test_options_are_read_by_the_type_of_their_default():
         ({"rr": "1"}, "target x has no option 'rr'"),
         ({"mode": "cp"}, "lww|abd"),
         ({"r": "many"}, "option r='many' is not an integer"),
+        ({"r": 1.5}, "option r=1.5 is not an integer"),
+        ({"r": math.inf}, "option r=inf is not an integer"),
         ({"fsync": "perhaps"}, "option fsync='perhaps'"),
     ],
 )
@@ -51,6 +53,14 @@ def test_invalid_option_error_names_the_valid_values(options, says):
     with pytest.raises(UsageError) as error:
         read_options(DECLARED, options, "target x")
     assert says in str(error.value) and "hint:" in str(error.value)
+
+
+def test_bounds_are_inclusive_and_a_switch_is_no_number():
+    share = Option(0.5, "share", bounds=(0, 1))
+    assert [share.read("share", text) for text in ("0", "1")] == [0.0, 1.0]
+    for value, says in ((-0.01, "out of range"), (1.01, "out of range"), (math.nan, "out of range"), (True, "is not a number")):
+        with pytest.raises(UsageError, match=says):
+            share.check("share", value)
 
 
 def test_plan_round_trips_through_its_file(tmp_path):

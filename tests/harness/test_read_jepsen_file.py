@@ -9,9 +9,9 @@ from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.fressian import FressianReader
 from splitbrain.harness.history.read import read_history
+from testkit.checkers.jepsen_file import FRESSIAN, STREAM, File, Key, Ref, encode_fressian, encode_ops, encode_run
 from tests.harness.fuzzing import try_read
 from tests.harness.history_samples import EXPECTED_OPS, to_rows, write_history_file
-from tests.harness.jepsen_file import FRESSIAN, STREAM, File, Key, Ref, encode_fressian, encode_ops, encode_run
 
 OPS = [(i, time, Key(process) if isinstance(process, str) else process, *rest) for i, time, process, *rest in EXPECTED_OPS]
 

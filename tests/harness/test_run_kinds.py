@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shutil
 import tarfile
 from pathlib import Path
@@ -142,6 +143,8 @@ def test_repeat_counts_the_anomaly_of_the_first_finding(run, capsys, monkeypatch
 async def test_live_views_follow_the_faults(stored):
     for name in ("results.json", "sweep.json"):
         (stored.folder / name).unlink(missing_ok=True)
+    for confirming in list_recordings(stored.folder)[1:]:
+        shutil.rmtree(confirming)
     (path := list_recordings(stored.folder)[-1] / "events.jsonl").unlink(missing_ok=True)
     events, view, console, shown = EventLog(path), LiveView(Plan("shop"), text_only=True), Console(width=100), []
     events.listeners.append(view.on_event)
@@ -162,6 +165,39 @@ async def test_live_views_follow_the_faults(stored):
     assert b'id="phase"' in await asyncio.to_thread(get, STORE, f"/run/{stored.folder.name}")
 
 
+def test_live_page_of_a_sweep_says_when_it_confirms_a_finding():
+    (SWEEP.folder / "sweep.json").unlink()
+    assert json.loads(get(STORE, f"/run/{SWEEP.folder.name}/state"))["phase"] == "confirming a finding: end"
+
+
+@pytest.mark.parametrize("says", ["n1 exited with code 1", "exited with code 1"])
+def test_live_view_names_a_node_once(says):
+    view = LiveView(Plan("shop"), text_only=True)
+    view.on_event({"time": 0, "event": "unexpected-exit", "node": "n1", "says": says})
+    assert list(view.notes) == ["0.0 s unexpected-exit: n1 exited with code 1"]
+
+
+def test_check_of_a_sweep_withdraws_a_finding_whose_run_is_valid(capsys):
+    history = CONFIRMING_RUN / "history.jsonl"
+    history.write_text(re.sub(r'\{"damaged":.*?\}', "null", history.read_text()))
+    code, out, _ = run_cli(capsys, "check", SWEEP.folder)
+    assert code == 2 and "are valid when checked again" in out and "not confirmed" in out
+    assert run_cli(capsys, "show", SWEEP.folder)[0] == 1  # the stored verdict
+
+
+@pytest.mark.parametrize(("damage", "note"), [("none", ""), ("gone", "is gone"), ("link", "is gone"), ("garbled", "history.jsonl")])
+def test_check_of_a_sweep_says_which_finding_it_could_not_check(damage, note, capsys):
+    if damage == "garbled":
+        (CONFIRMING_RUN / "history.jsonl").write_text("{]\n{]\n")
+    elif damage != "none":
+        moved = CONFIRMING_RUN.rename("moved").absolute()
+        if damage == "link":
+            CONFIRMING_RUN.symlink_to(moved)
+    code, out, _ = run_cli(capsys, "check", SWEEP.folder, "--json")
+    notes = [each for each in json.loads(out)["notes"] if "not checked again" in each]
+    assert code == 1 and len(notes) == bool(note) and note in "".join(notes)
+
+
 def test_sweeps_are_listed_in_the_order_of_time(capsys):
     shutil.copytree(HISTORY.folder, STORE / "20270101T000000-embedded-49a584")
     names = [line.split()[0] for line in run_cli(capsys, "list", "runs")[1].splitlines()[2:]]
@@ -176,7 +212,8 @@ def test_moved_sweep_names_its_runs_where_they_are_now(capsys):
 def test_page_of_a_sweep_has_each_fault_at_each_point(capsys):
     make_report(read_results(SWEEP.folder)).write()
     rows = (SWEEP.folder / "report.md").read_text().partition("### crash points")[2].splitlines()
-    assert [row.split(" | ")[1:5] for row in rows if "before fsync of `log`" in row] == [["passed", "", "", "finding 1"]]
+    assert [row.partition(" | ")[2] for row in rows if "before fsync of `log`" in row] == ["passed | finding 1 |"]
+    assert "| point | kill | torn |" in rows
     assert sum("not tried" in row for row in rows) == 3
 
 

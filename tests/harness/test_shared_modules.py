@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,13 @@ from splitbrain.nemeses.agent.processes.trial_child import call_in_child
 
 CLUSTERS = Path(__file__).parents[2] / "harness" / "clusters"
 BARE_PYTHON = [sys.executable, "-I", "-S"]  # cannot import Splitbrain
+DIVIDER = """
+import asyncio, runpy, sys
+class Divider:
+    async def do_divide(self, by):
+        return 6 / by
+asyncio.run(runpy.run_path(sys.argv[1])["serve_commands"](Divider()))
+"""
 
 
 def test_reader_joins_parts_of_lines_and_skips_heartbeats():
@@ -56,6 +64,33 @@ def test_every_command_gets_a_reply():
     assert reply(lambda command: 1 // 0) == {"id": 3, "error": "integer division or modulo by zero"}
     assert "not JSON serializable" in reply(lambda command: {1})["error"]
     assert reply(lambda command: os.stat(""))["missing"] is True
+
+
+def test_a_line_longer_than_a_non_blocking_pipe_is_written_whole(monkeypatch):
+    line, (source, sink) = json_lines.encode_line("x" * 1_000_000), os.pipe()
+    os.set_blocking(sink, False)
+    monkeypatch.setattr(json_lines, "STDOUT", sink)
+    with open(source, "rb") as pipe, ThreadPoolExecutor() as pool:
+        received = pool.submit(pipe.read)
+        try:
+            json_lines.write_line(line)
+        finally:
+            os.close(sink)
+        assert len(received.result()) == len(line)
+
+
+def test_concurrent_server_replies_with_the_error_of_a_command():
+    with subprocess.Popen([*BARE_PYTHON, "-c", DIVIDER, json_lines.__file__], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
+        server.stdin.write(b'{"id": 1, "do": "divide", "by": 0}\n{"do": "beat"}\n{"id": 2, "do": "divide", "by": 3}\n')
+        server.stdin.flush()
+        replies = [json.loads(server.stdout.readline()) for _ in range(2)]
+    assert replies == [{"id": 1, "error": "division by zero"}, {"id": 2, "ok": 2}]
+
+
+def test_a_zombie_is_not_alive():
+    with subprocess.Popen(["true"]) as child:
+        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+        assert not procfs.read_stat(child.pid).is_alive
 
 
 def test_processes_and_sockets_are_read_whatever_a_program_is_called(tmp_path):

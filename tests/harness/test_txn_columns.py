@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checkers.transactions.txns import UNSEEN, JsonValue, read_list_txns, read_register_txns
+from splitbrain.checkers.transactions.txns import UNSEEN, JsonValue, read_list_txns, read_register_txns, to_hashable
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import pieces as pieces_module
 from splitbrain.harness.history.arrays.columns import LazyOps
@@ -246,11 +246,9 @@ def test_lines_outside_grammar_give_no_columns():
     assert try_read_columns(good, False) is not None
     for bad in (
         good[:-2],  # torn
-        good.replace(b'"index":1', b'"index":2'),
-        good.replace(b"[1,2]", b"[1,2.0]"),
-        good.replace(b"[1,2]", b"[1,[2]]"),
-        good.replace(b"[1,2]", b"[1,true]"),
-        good.replace(b"[1,2]", b"[1,1234567890123456789]"),
+        good.replace(b'"index":0', b'"index":2'),
+        good.replace(b"[1,2]", b"[1,null]"),
+        good.replace(b"[1,2]", b"[1,-0]"),
         good.replace(b"[1,2]", b"[01,2]"),
         good.replace(b'"f":"txn"', b'"f":"txns"'),
         good.replace(b'"time":0', b'"time":0,"time":0'),
@@ -264,6 +262,9 @@ def test_lines_outside_grammar_give_no_columns():
         good + b"\n",
     ):
         assert try_read_columns(bad, False) is None, bad
+    for element in (2.0, [2], True, 1234567890123456789):  # none is taken for an integer
+        found = try_read_columns(good.replace(b"[1,2]", json.dumps([1, element]).encode()), False)
+        assert decode_transactions(found)[0][4] == [("r", 1, [1, to_hashable(element)])]
 
 
 def test_single_ops_are_decoded_without_reading_all():

@@ -32,6 +32,12 @@ def test_each_element_is_added_once(complete, reads):
     assert share == 0 if not reads else 0.05 < share < 0.16
 
 
+def test_even_removes_leave_no_long_gap_whatever_the_seed():
+    loads = [make_workload(SetWorkload, 1, seed, removes=0.4, even=True).load() for seed in (1, 2)]
+    first, second = ("".join(op.f[0] for op in list_invocations(simulate(limit(1000, load), perfect, 1))) for load in loads)
+    assert first == second and "aaa" not in first[25:] and 380 < first.count("r") <= 400
+
+
 @pytest.mark.parametrize("concurrency", [1, 2, 3, 5, 6, 12])
 @pytest.mark.parametrize("nodes", [1, 3, 5])
 def test_every_node_gets_a_final_read_whatever_the_concurrency(concurrency, nodes):

@@ -38,7 +38,11 @@ def check_command(paths: Sequence[Path], request: CheckRequest, as_json: bool, d
         usage_error = str(error)
     codes, timed_results, explained = [], list[tuple[Results, float]](), list[str]()
     paths = list(map(resolve_history_path, paths))
-    outcomes = ((make_error_results(str(path), usage_error), 0.0) for path in paths) if usage_error else check_paths(paths, request)
+    outcomes = (
+        ((make_error_results(str(path), usage_error), 0.0) for path in paths)
+        if usage_error
+        else check_paths(paths, request._replace(notes_route=details))
+    )
     for path, (results, seconds) in zip(paths, outcomes, strict=True):
         if results.error:
             results = use_stored_verdict(path, request, results.error) or results

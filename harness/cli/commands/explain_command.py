@@ -17,6 +17,7 @@ from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
 from splitbrain.harness.cli.stored_verdict import use_stored_verdict
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import UntrustedCodeError
 from splitbrain.harness.core.util.formatting import escape_lines, format_times
@@ -38,8 +39,8 @@ class OutputOptions(NamedTuple):
     minimize: bool = False
     out: Path | None = None
     anomaly: str = ""
-    most: int = 3
-    patience: float = 120.0
+    most: int = defaults.MOST_EXPLAINED
+    patience: float = defaults.MINIMIZE_PATIENCE
     dot: Path | None = None
 
 
@@ -128,6 +129,7 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
 
 def _format_explanation(case: Case, results: Results, max_anomalies: int, type_: str) -> str:
     selected = [candidate for candidate in results.anomalies if type_ in ("", candidate.type)]
+    selected.sort(key=lambda anomaly: anomaly.type not in results.broken)  # those that make the verdict come first
     if not selected:
         return escape_lines(format_verdict(results, in_full=True))
     parts, prefix = format_summary(results, get_output_width()), find_run_prefix(results)

@@ -20,6 +20,7 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Say, Ssh
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.recording.state.journal import list_journals
 from splitbrain.harness.store.resolve import load_cluster_class
 
 Heal = Callable[[bool, Say], tuple[int, int]]  # (also live runs, print) -> the counts (removed, failed)
@@ -55,6 +56,11 @@ def heal_command(include_running: bool, ssh: Ssh, pods: Attach = Attach(), confi
     if include_running and in_use and (confirmed or not can_ask() or is_agreed("End the runs in progress that are listed above?")):
         print("--all: ending the runs in progress that are listed above", flush=True)
         in_use = [name for name in in_use if heal(name, everyone=True)]
+    if is_local and any(list_journals()):  # after the containers have been started again
+        from splitbrain.harness.recording.state.healing import heal_data
+
+        counts["data"] = heal_data(confirmed, lambda line: log(escape_line(line)))
+        in_use += ["data"] * (sum(1 for _ in list_journals()) > counts["data"][1])
     for record in list_records() if is_local else ():
         if record.is_alive:
             in_use.append(record.run_id)

@@ -18,7 +18,7 @@ import msgspec
 
 from splitbrain.harness.cli.commands.attached_runs import await_startup
 from splitbrain.harness.cli.commands.url_commands import look_at_urls
-from splitbrain.harness.cli.diagnostics.application import Api, format_application
+from splitbrain.harness.cli.diagnostics.application import Api, format_application, read_openapi_option
 from splitbrain.harness.cli.diagnostics.draft import write_draft, write_new_file
 from splitbrain.harness.cli.diagnostics.look import (
     ALWAYS_DESTRUCTIVE_FAULTS,
@@ -44,18 +44,21 @@ MIXES = frozenset({"default", "all"})  # values of --nemesis that mean a mix of 
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 
 
-def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
+def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "") -> int:
     """Print the detected systems. Return 0 if one of them can be tested or there is only an application, otherwise 254.
 
-    With `draft_to`, write scenarios (FILE.toml) or a target template to that file instead.
+    With `draft_to`, write scenarios (FILE.toml) or a target template to that file instead. `openapi` is the option --openapi.
     """
+    wants_scenarios = draft_to.lower().endswith(".toml")
+    if openapi and not wants_scenarios:
+        raise UsageError("--openapi is only for drafting scenarios", way_out="add --write FILE.toml")
+    document = read_openapi_option(openapi)
     if plan.urls and draft_to:
         raise UsageError("--write needs containers, not a URL", way_out=f"use {PROJECT_HINT}")
     if plan.urls:
         return look_at_urls(plan, as_json)
     if plan.target and draft_to:
         raise UsageError("--write creates a new target or scenarios, so it cannot be combined with TARGET", way_out="remove one of them")
-    wants_scenarios = draft_to.lower().endswith(".toml")
     if wants_scenarios and plan.ssh:
         raise UsageError("scenarios run only on containers, not on --ssh-hosts", way_out=f"use {PROJECT_HINT}")
     _check_selection(plan)
@@ -64,12 +67,16 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
 
     def inspect() -> ProjectReport:
         nonlocal api
-        project, api = probe_project(plan.attach, plan.target_options) if sends_requests else (_detect_systems(plan), None)
+        project, api = probe_project(plan.attach, plan.target_options, document) if sends_requests else (_detect_systems(plan), None)
         return project
 
     detection = await_startup(plan, inspect, needs_system=False)
     if wants_scenarios:
-        _write_scenarios(plan, Path(draft_to), api)
+        if openapi and not (api and api.document):
+            problem = f"{openapi} is no file, and {api.service} serves no OpenAPI document as JSON there without a login" if api else ""
+            hint = "check the path, or download the document and name that file" if api else "start the application, and try again"
+            raise UsageError(problem or "no service answered a plain HTTP request", "nothing was written", hint)
+        _write_scenarios(plan, Path(draft_to), api, openapi if isinstance(document, dict) else "")
         return 0
     if draft_to:
         write_draft(Path(draft_to), detection.unknown)
@@ -96,8 +103,8 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
     return 0 if not detection.systems or any(not system.wrong for system in detection.systems) else 254
 
 
-def _write_scenarios(plan: Plan, path: Path, api: Api | None) -> None:
-    """Write a draft of scenarios, and print what the user must fill in."""
+def _write_scenarios(plan: Plan, path: Path, api: Api | None, file: str) -> None:
+    """Write a draft of scenarios, and print what the user must fill in. `file` is where the document came from, if not from the API."""
     from splitbrain.harness.cli.diagnostics.scenario_draft import draft_scenarios
 
     command = shlex.join(["splitbrain", "run", str(path), *_list_project_options(plan)])
@@ -107,10 +114,11 @@ def _write_scenarios(plan: Plan, path: Path, api: Api | None) -> None:
         summary = "only a commented skeleton, because no service answered a plain HTTP request"
     elif api.document is None:
         summary = f"only a commented skeleton, because {api.service} serves no OpenAPI document as JSON at a usual path without a login"
+        summary += "; --openapi names another path, or a file"
     elif not draft.scenarios:
-        summary = f"only a commented skeleton, because {api.service}{api.path} has no POST with a write and a read below the new object"
+        summary = f"only a commented skeleton, because {file or api.service + api.path} has no POST with a write below the new object"
     else:
-        summary = f"scenarios for {', '.join(draft.scenarios)}, from the OpenAPI document at {api.service}{api.path}"
+        summary = f"scenarios for {', '.join(draft.scenarios)}, from the OpenAPI document at {file or api.service + api.path}"
     lines = [f"wrote {path}: {summary}", "to do:", *(f"  - {each}" for each in draft.todo)]
     print(*map(escape_line, [*lines, "then run it on a test copy, since it creates real data:", "", f"  {command}"]), sep="\n")
 
@@ -320,7 +328,9 @@ def _print_systems(detection: ProjectReport, format_lines: Callable[[SystemRepor
     from rich.console import Console
     from rich.table import Table
 
-    console = Console()
+    console, application = Console(), detection.application
+    if application:
+        print(*map(escape_line, [*format_application(application), *_format_application_advice(detection)]), sep="\n")
     for system in detection.systems:
         versions = sorted({row.version for row in system.nodes if row.version})
         table = Table(title=" ".join([system.system, *versions]), title_justify="left", box=None, pad_edge=False, show_header=False)
@@ -328,7 +338,6 @@ def _print_systems(detection: ProjectReport, format_lines: Callable[[SystemRepor
             table.add_row(row.name, row.role or "node")
         console.print(table)
         print("\n".join(format_lines(system, detection)), end="\n\n")
-    application = detection.application
     shown = {name for each in application.services if each.name in application.members for name in each.containers} if application else ()
     if ignored := [(name, why) for name, why in detection.beside.items() if name not in shown]:
         print(f"ignored: {format_exclusions(ignored)}")
@@ -336,21 +345,18 @@ def _print_systems(detection: ProjectReport, format_lines: Callable[[SystemRepor
         print(escape_line(f"warning: {text}"))
     if detection.not_allowed:
         print(escape_line(f"note: {detection.not_allowed}"))
-    if application:
-        print("\n" * bool(ignored or detection.on_restart), end="")
-        print(*map(escape_line, [*format_application(application), *_format_application_advice(detection)]), sep="\n")
+    if application and application.faults_command:
+        print("random faults spare the application's services unless --service names them. Such a run still checks only the database:")
+        print(escape_line(f"    {application.faults_command}"))
 
 
 def _format_application_advice(detection: ProjectReport) -> Iterator[str]:
     assert detection.application is not None
-    if faults_command := detection.application.faults_command:
-        yield "random faults spare these services unless --service names them. Such a run still checks only the database:"
-        yield f"    {faults_command}"
+    yield from ("", "To test the application, draft scenarios:", "", f"  {detection.application.command}")
     if systems := " or ".join(dict.fromkeys(each.system for each in detection.systems)):
-        yield from ("", f"Testing {systems} does not test this application: none of its code gets a request.")
+        yield from ("", f"Testing {systems} does not test this application: none of its code gets a request.", "")
     else:
         yield from ("", "No supported database was detected. If this is a database of your own, --write FILE.py drafts a target for it.")
-    yield from ("To test the application, draft scenarios:", "", f"  {detection.application.command}")
 
 
 def _format_host_lines(system: SystemReport, detection: ProjectReport) -> Iterator[str]:

@@ -21,9 +21,9 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
             way_out="splitbrain prepare etcd --cluster docker, or splitbrain prepare --kernels",
         )
     if kernels:
-        from splitbrain.harness.history.read import compile_kernels
+        from splitbrain.harness.check.prepare_kernels import prepare_kernels
 
-        compile_kernels()
+        prepare_kernels()
         print("the code for checking large histories is compiled")
     if target:
         from splitbrain.harness.cli.options import parse_key_values

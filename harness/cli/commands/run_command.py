@@ -17,6 +17,7 @@ from typing import Any
 
 from splitbrain.harness.check.case import MAX_NODES, Budget
 from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
+from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan, split_urls
 from splitbrain.harness.cli.options import check_budget, check_seed, normalize_labels, parse_key_values, split_list_option
@@ -37,29 +38,32 @@ _PLAN_FIELD_BY_OPTION = {
     "memory": "check_memory_mb",
 }
 _NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands", "allow_code", "no_html", "trial", "yes"}
-_NOT_IN_PLAN |= {"isolation_table", "repeat"}
+_NOT_IN_PLAN |= {"isolation_table", "repeat", "exhaustive", "command", "record", "accept", "restore", "allow", "yes_outside"}
 
 
 def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     """Build the plan and run it. The arguments are all options by parameter name, and the names of those that the user typed."""
+    run: single_run.Run | None
     try:
         given, options = options, {**options, "target": "URL"}  # a malformed URL must not be reported
         options, explicit = _separate_urls(given, explicit)
-        if "repeat" in explicit:
+        if is_recording(options, explicit):
+            run, plan = build_recorded_run(options, explicit), Plan("", compose=options["compose"])
+        elif "repeat" in explicit:
             from splitbrain.harness.cli.commands.repeat_command import repeat_command
 
             return repeat_command(options, explicit, _build_plan)
-        if options.get("isolation_table"):
+        elif options.get("isolation_table"):
             from splitbrain.harness.cli.commands.isolation_command import check_table_options, isolation_command
 
             check_table_options(str(options["target"]), explicit)
             return isolation_command(plan_from_options(options, explicit), options)
-        if (suite := find_suite(options, explicit)) is not None:
-            complete = partial(single_run.complete_run, build_scenario_run(suite, options, explicit))
+        elif (suite := find_suite(options, explicit)) is not None:
+            run, plan = build_scenario_run(suite, options, explicit), Plan(suite.source)
         else:
-            plan, commands_allowed = _build_plan(options, explicit)
-        if suite is None and "nodes" in explicit and not plan.attach and not plan.urls:
-            warn_about_node_count(plan)
+            run, (plan, commands_allowed) = None, _build_plan(options, explicit)
+            if "nodes" in explicit and not plan.attach and not plan.urls:
+                warn_about_node_count(plan)
     except SplitbrainError as error:
         partial_plan = Plan(
             str(options["target"]), workload=options["workload"], nemesis=split_list_option(options["nemesis"]), compose=options["compose"]
@@ -68,8 +72,8 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
         raise
     quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
     html, confirmed = not options.get("no_html"), bool(options.get("yes"))
-    if suite is not None:
-        return report_run(complete, Plan(suite.source), bool(options["json"]), details, options["junit"], html)
+    if run is not None:
+        return report_run(partial(single_run.complete_run, run), plan, bool(options["json"]), details, options["junit"], html)
     return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed)
 
 

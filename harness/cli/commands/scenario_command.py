@@ -27,6 +27,7 @@ OPTIONS = {
     "agent_image",
     "agent_namespace",
     "trial",
+    "exhaustive",
     "time_limit",
     "store",
     "offline",
@@ -57,6 +58,8 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
             return load_suite(Path(target))
     if options.get("trial"):
         raise UsageError("--trial needs a scenario file", way_out="splitbrain run FILE.toml --compose PROJECT --trial NAME")
+    if options.get("exhaustive"):
+        raise UsageError("--exhaustive needs a scenario file", way_out="splitbrain run FILE.toml --compose PROJECT --exhaustive")
     return None
 
 
@@ -65,15 +68,21 @@ def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[s
     from splitbrain.harness.scenarios.campaign import Settings
     from splitbrain.harness.scenarios.runs import ScenarioRun
 
+    plan, limit_s = plan_application_run(suite.source, options, explicit)
+    return ScenarioRun(suite, plan, Settings(limit_s, options["trial"], options["exhaustive"]), bool(options["quiet"] or options["json"]))
+
+
+def plan_application_run(target: str, options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, float | None]:
+    """Return the plan that selects the application, and the time limit if one was given."""
     limit_s = options["time_limit"] if "time_limit" in explicit else None
     if limit_s is not None and not (math.isfinite(limit_s) and limit_s >= 1):
         raise UsageError(f"--time-limit {limit_s} is not a number from 1 up", way_out="leave it out, and every fault is tried")
-    plan = Plan(suite.source, "docker", compose=options["compose"], store=options["store"], offline=options["offline"])
+    plan = Plan(target, "docker", compose=options["compose"], store=options["store"], offline=options["offline"])
     plan.label, plan.containers = normalize_labels(options["label"]), split_list_option(options["containers"])
     plan.context, plan.namespace, plan.service = options["context"], options["namespace"], split_list_option(options["service"])
     plan.agent_image, plan.agent_namespace, plan.cluster = options["agent_image"], options["agent_namespace"], plan.attached_cluster
     check_attach(plan)
-    return ScenarioRun(suite, plan, Settings(limit_s, options["trial"]), bool(options["quiet"] or options["json"]))
+    return plan, limit_s
 
 
 def build_trial_repeat(folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, Callable[[], Run]]:

@@ -17,6 +17,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.experiments.crash_sweep import SweepRun
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run
+from splitbrain.harness.run.crashes.coverage import HasSweepLoad
 from splitbrain.harness.run.crashes.needs import explain_unpromised
 from splitbrain.harness.run.live import is_terminal
 from splitbrain.harness.store.crashes import FAULTS, SweepSettings
@@ -38,12 +39,13 @@ def sweep_command(options: Mapping[str, Any], explicit: set[str]) -> int:
         raise UsageError(f"--name {options['name']} is a path, not a name", way_out="use --store DIR to choose the directory")
     limit_s = parse_duration_option(options["for_"])
     plan, target = _build_plan(options, explicit)
-    faults, notes = _choose_faults(split_list_option(options["nemesis"]), target)
-    settings = SweepSettings(faults, limit_s, "for_" in explicit, "kill" if explain_unpromised("lost", target) else "lost")
+    faults, named, notes = _choose_faults(split_list_option(options["nemesis"]), target)
+    settings = SweepSettings(faults, limit_s, "for_" in explicit, "kill" if explain_unpromised("lost", target) else "lost", named)
     quiet, test = options["json"] or not is_terminal(), Plan(plan.target, workload=plan.workload, nemesis=["crash points"])
 
     def complete() -> RunEnd:
-        return complete_run(SweepRun(plan, settings, options["name"], notes, quiet, _say))
+        run = SweepRun(plan, settings, options["name"], notes, quiet, _say)
+        return complete_run(run, meanwhile=run.confirm_new)
 
     return report_run(complete, test, options["json"], junit=options["junit"], encode=_encode_sweep)
 
@@ -80,14 +82,20 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, T
         plan.nodes = target.min_nodes  # replicas would hide what one node loses
     if not plan.workload and DEFAULT_WORKLOAD in target.workloads and supports_workload(target.client_class(), DEFAULT_WORKLOAD):
         plan.workload = DEFAULT_WORKLOAD
+    if isinstance(target, HasSweepLoad):
+        target_options, workload_options = target.choose_sweep_load(plan.workload)
+        plan.target_options, plan.workload_options = (
+            {**target_options, **plan.target_options},
+            {**workload_options, **plan.workload_options},
+        )
     validate_plan(plan)
     if "nodes" in explicit:
         warn_about_node_count(plan)
     return plan, target
 
 
-def _choose_faults(names: list[str], target: Target) -> tuple[tuple[str, ...], list[str]]:
-    """Return the keys of FAULTS to try, and a note for each kind of fault that is left out because the target need not survive it."""
+def _choose_faults(names: list[str], target: Target) -> tuple[tuple[str, ...], tuple[str, ...], list[str]]:
+    """Return the keys of FAULTS to try, those of them that the user named, and a note for each kind of fault that is left out."""
     known = list(dict.fromkeys([*(fault.kind for fault in FAULTS.values()), *FAULTS]))
     if unknown := [name for name in names if name not in (*known, "default", "all")]:
         raise UsageError(f"a sweep of crash points has no fault {unknown[0]!r}", way_out=f"available: {', '.join(known)}")
@@ -97,4 +105,8 @@ def _choose_faults(names: list[str], target: Target) -> tuple[tuple[str, ...], l
     if refused := [key for key in left_out if key in named or len(left_out) == len(wanted)]:
         raise UsageError(f"{FAULTS[refused[0]].kind} cannot be tested: {left_out[refused[0]]}", way_out="leave it out of --nemesis")
     notes = dict.fromkeys(f"{FAULTS[key].kind} was not tried: {why}" for key, why in left_out.items())
-    return tuple(key for key in wanted if key not in left_out), list(notes)
+    unasked = [key for key in FAULTS if key not in wanted and not explain_unpromised(key, target)]
+    kinds = {FAULTS[key].kind for key in wanted}
+    if missing := list(dict.fromkeys(key if FAULTS[key].kind in kinds else FAULTS[key].kind for key in unasked)):
+        notes[f"--nemesis left out {', '.join(missing)}, which the system also promises to survive"] = None
+    return tuple(key for key in wanted if key not in left_out), tuple(named), list(notes)

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.diagnostics.application import Api, ApplicationReport, inspect_application
+from splitbrain.harness.cli.diagnostics.application import Api, ApplicationReport, OpenApi, inspect_application
 from splitbrain.harness.clusters.admission import describe_free_connections, describe_reach, note_missing_survey
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.detection import DetectedSystem, adopt_instance_options, describe_undetected, detect_systems, find_system
@@ -151,9 +151,9 @@ def inspect_project(attach: Attach, options: Mapping[str, Any], target: str = ""
     return asyncio.run(_inspect_attached(attach, options, target, send_requests=False))[0]
 
 
-def probe_project(attach: Attach, options: Mapping[str, Any]) -> tuple[ProjectReport, Api | None]:
+def probe_project(attach: Attach, options: Mapping[str, Any], openapi: OpenApi = "") -> tuple[ProjectReport, Api | None]:
     """Inspect a project as `inspect_project` does, and also send GET requests to find its HTTP services and its API."""
-    return asyncio.run(_inspect_attached(attach, options, "", send_requests=True))
+    return asyncio.run(_inspect_attached(attach, options, "", send_requests=True, openapi=openapi))
 
 
 def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> ProjectReport:
@@ -174,13 +174,13 @@ def probe_possible_faults(project: ProjectReport) -> None:
 
 
 async def _inspect_attached(
-    attach: Attach, options: Mapping[str, Any], target: str, send_requests: bool
+    attach: Attach, options: Mapping[str, Any], target: str, send_requests: bool, openapi: OpenApi = ""
 ) -> tuple[ProjectReport, Api | None]:
     opening = open_pods(attach, target=load_target_class(target) if target else None) if attach.namespace else open_project(attach)
     async with opening as environment:
         report, api = await _inspect_systems(environment, options, target), None
         if not target:
-            report.application, api = await inspect_application(environment, send_requests)
+            report.application, api = await inspect_application(environment, send_requests, openapi)
         if isinstance(environment, PodProject):
             for system in report.systems:  # files in pods are never damaged, so those faults are not offered
                 system.losing = {kind: why for kind, why in system.losing.items() if kind not in ALWAYS_DESTRUCTIVE_FAULTS}

@@ -247,17 +247,10 @@ class ManualFault:
 
     async def _await_setup_step(self, limit_s: float, step: Any, message: str) -> None:
         """Await a step. Raise KeyboardInterrupt if the user interrupts it, and SetupError if it times out."""
-        task = asyncio.ensure_future(step)
-        stopped = asyncio.ensure_future(self.stop.wait())
-        deadline = Deadline(limit_s)
-        await deadline.wait(task, stopped)
-        stopped.cancel()
-        if task.done():
+        task, deadline = asyncio.ensure_future(step), Deadline(limit_s)
+        if await deadline.finish(task, self.stop):
             task.result()
             return
-        task.cancel()
-        with contextlib.suppress(asyncio.CancelledError, Exception):
-            await task
         if self.stop.is_set():
             raise KeyboardInterrupt
         raise SetupError(f"{message} within {deadline.limit_s:g} s", "no fault was injected", "splitbrain doctor")

@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 METHODS = ("get", "post", "put", "patch", "delete")
+TEXT_FIELDS = ("title", "name", "description", "body")
 FORM = "application/x-www-form-urlencoded"
 MAX_DEPTH, MAX_PARTS, MAX_VALUES, MAX_OPERATIONS, MAX_TEXT = 6, 50, 60, 2000, 200
 UNIQUE_LENGTH = 13  # of {unique} with a suffix
 FORMATS = {"date": "2030-01-01", "date-time": "2030-01-01T00:00:00Z", "time": "12:00:00", "ipv4": "192.0.2.1", "ipv6": "2001:db8::1"}
 REFERENCE_FIELD = re.compile(r"(.+?)(?:_id|Id|ID)")
+NAME_FIELD = re.compile(r"(?i)(user_?|login_?)?name|login|title|slug|key|sku|email")  # often unique, so an example works only once
+KEY_FIELD = re.compile(r"(?i).*(public_?key|private_?key|certificate|armored).*")  # no sample of these is valid
+FREE_FIELD = re.compile(r"(?i)description|body|content|text|note|comment|message|summary|value|tags?|password|(first|last|full)_?name")
 Schema = dict[str, Any]
 
 
@@ -89,6 +93,22 @@ class Document:
         """Return the properties of an object's schema."""
         return as_dict(self.resolve(schema).get("properties"))
 
+    def has_open_fields(self, operation: Operation) -> bool:
+        """Return True if the body needs text whose meaning neither its name nor the document gives, such as the name of a branch.
+
+        If no field is called required, a POST may need any of them.
+        """
+        required = _as_list(self.resolve(operation.body).get("required"))
+        for name, value in [*self.list_fields(operation.body).items()][:MAX_VALUES]:
+            schema = self.resolve(value)
+            is_needed = name in required or (not required and operation.method == "POST" and not schema.get("readOnly"))
+            is_text = "string" in (schema.get("type"), self.resolve(schema.get("items")).get("type"))
+            is_known = {"const", "example", "examples", "default", "enum", "format"} & schema.keys() or REFERENCE_FIELD.fullmatch(name)
+            is_free = is_known or NAME_FIELD.fullmatch(name) or FREE_FIELD.fullmatch(name)
+            if is_needed and ((is_text and not is_free) or name.endswith(("_ids", "Ids", "_slugs"))):  # no example of these exists
+                return True
+        return False
+
     def get_base_path(self) -> str:
         """Return the prefix of all paths, without a final slash."""
         server = as_dict(next(iter(_as_list(self._root.get("servers"))), None))
@@ -123,7 +143,7 @@ class Document:
             required = [name for name, each in form.items() if each.get("required")]
             content = {FORM: {"schema": {"properties": form, "required": required}}}
         media_type = _choose_media_type(content)
-        if content and not media_type:
+        if (content and not media_type) or any(each.get("type") == "file" for each in form.values()):
             return None
         media = as_dict(content.get(media_type))
         example = media.get("example", self.resolve(next(iter(as_dict(media.get("examples")).values()), None)).get("value"))
@@ -146,9 +166,11 @@ class Sampler:
 
     variant    0 for a `given` step; 1 and 2 for the `do` steps, whose values must differ from it and from each other
     reference  a field's name and schema -> the placeholder of the object that it refers to, or ""
+    fixed      fields to leave out if they are optional, such as the name by which the path finds the object
     """
 
-    def __init__(self, document: Document, variant: int, reference: Callable[[str, Schema], str]) -> None:
+    def __init__(self, document: Document, variant: int, reference: Callable[[str, Schema], str], fixed: Collection[str] = ()) -> None:
+        self._fixed = fixed
         self._document, self._variant, self._reference, self._budget = document, variant, reference, MAX_VALUES
         self.guessed: list[str] = []
 
@@ -161,21 +183,31 @@ class Sampler:
             return None
         if placeholder := self._reference(name, schema):
             return Template(placeholder, quoted=False)
-        if REFERENCE_FIELD.fullmatch(name):
+        if REFERENCE_FIELD.fullmatch(name) or KEY_FIELD.fullmatch(name):
             self.guessed.append(name)
         stated = [schema.get("const"), schema.get("example"), *_as_list(schema.get("examples")), schema.get("default")]
         for each in (*stated, *_as_list(schema.get("enum"))):
             if each is not None and _is_small(each):
-                return each
+                return self._renew_names(each, schema, name)
         types = schema.get("type")
         kind = next((each for each in _as_list(types) if each != "null"), None) if isinstance(types, list) else types
         if kind in ("integer", "number"):
             return self._sample_number(schema, kind == "integer")
         if kind == "array":
             return [self.sample(schema.get("items"), name, depth + 1) for _ in range(int(min(3, max(1, _number(schema, "minItems", 1)))))]
+        if kind == "object" and depth and not schema.get("properties") and self._variant == 0:
+            self.guessed.append(name)
         if kind == "object" or "properties" in schema or not name:
             return self._sample_object(schema, depth)
         return self._variant != 2 if kind == "boolean" else self._sample_string(schema, name)
+
+    def _renew_names(self, example: Any, schema: Schema, name: str) -> Any:
+        """Return an example with unique values for its names, since each trial needs fresh data."""
+        if isinstance(example, dict):
+            fields = self._document.list_fields(schema)
+            return {key: self._renew_names(each, self._document.resolve(fields.get(key)), key) for key, each in example.items()}
+        is_free = not {"const", "enum"} & schema.keys() and _fits_unique(schema) and _number(schema, "maxLength", math.inf) >= UNIQUE_LENGTH
+        return self._sample_string(schema, name) if isinstance(example, str) and NAME_FIELD.fullmatch(name) and is_free else example
 
     def _sample_object(self, schema: Schema, depth: int) -> dict[str, Any]:
         """Return the required fields. If none is, as in a PATCH, return the first few, so that the request changes something."""
@@ -183,11 +215,14 @@ class Sampler:
         fields = {name: each for name, each in listed if len(name) <= MAX_TEXT and not self._document.resolve(each).get("readOnly")}
         names = [name for name in fields if name in _as_list(schema.get("required"))]
         if not names and depth < 2:
-            optional = {name: self._document.resolve(each) for name, each in fields.items() if name != "id"}
+            optional = {name: self._document.resolve(each) for name, each in fields.items() if name != "id" and name not in self._fixed}
             plain = [name for name, each in optional.items() if each.get("type") not in ("object", "array")]
-            names = [name for name in plain if not REFERENCE_FIELD.fullmatch(name)][:3] or [*optional][:1]
+            plain = [name for name in plain if not REFERENCE_FIELD.fullmatch(name)]
+            names = [name for name in plain if name in TEXT_FIELDS][:1] or plain[:3] or [*optional][:1]
             if not fields and schema.get("additionalProperties") not in (None, False):
                 return {"note": self._sample_string({}, "note")}
+        if not depth and not self._variant:  # documents often call these optional, although a new object needs them
+            names += [name for name in ("name", "title", "password") if name in fields and name not in names]
         return {name: self.sample(fields[name], name, depth + 1) for name in names if self._budget >= 0}
 
     def _sample_number(self, schema: Schema, whole: bool) -> float:
@@ -213,11 +248,19 @@ class Sampler:
             return Template(f"{unique}@example.com")
         if form in ("uri", "url"):
             return Template(f"https://example.com/{unique}")
-        if "pattern" in schema or form in ("binary", "byte"):
+        if name.lower() == "password":
+            return Template(f"Pw-1-{unique}")
+        if not _fits_unique(schema) or form in ("binary", "byte"):
             self.guessed.append(name)
         if (longest := _number(schema, "maxLength", math.inf)) < UNIQUE_LENGTH:
             return "xab"[self._variant] * int(max(0, longest))
         return Template(unique + "x" * int(min(MAX_TEXT, _number(schema, "minLength", 0)) - UNIQUE_LENGTH + (not self._variant)))
+
+
+def _fits_unique(schema: Schema) -> bool:
+    """Return True if the schema has no pattern, or one that evidently allows letters and digits. The document's own is never run."""
+    pattern = schema.get("pattern")
+    return pattern is None or bool(re.fullmatch(r"\^?\[(\^[^\w\\\]-]+|(?!\^)(?=.*a-z)(?=.*0-9)[^\]]+)\][+*]\$?", str(pattern)[:MAX_TEXT]))
 
 
 def _number(schema: Schema, key: str, default: float) -> float:

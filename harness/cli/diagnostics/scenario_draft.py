@@ -1,8 +1,8 @@
 """Drafts a scenario file from an OpenAPI document.
 
 A resource is a POST whose answer has an id, with paths below it: POST /wallets, and /wallets/{id}/deposits. Its scenario creates one in
-`given`, sends one of the writes below it twice, and reads it back. Text from the document is escaped, so that it can never become a
-placeholder such as {env.SECRET}, a header, another service, or a line of the file.
+`given`, sends one of the writes below it twice, and suggests reads and rules in comments. Text from the document is escaped,
+so that it can never become a placeholder such as {env.SECRET}, a header, another service, or a line of the file.
 """
 
 from __future__ import annotations
@@ -15,25 +15,38 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from splitbrain.harness.cli.diagnostics.application import Api
-from splitbrain.harness.cli.diagnostics.openapi import FORM, REFERENCE_FIELD, Document, Operation, Sampler, Schema, Template, as_dict
+from splitbrain.harness.cli.diagnostics.openapi import (
+    FORM,
+    KEY_FIELD,
+    REFERENCE_FIELD,
+    Document,
+    Operation,
+    Sampler,
+    Schema,
+    Template,
+    as_dict,
+)
 from splitbrain.harness.scenarios.file import RESERVED, TOP_KEYS
 from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL
 
 PARAMETER = re.compile(r"\{([^{}/]*)\}")
 WORD = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,60}")
 ID_FIELDS, ENVELOPES = ("id", "uuid", "pk", "slug", "key"), ("data", "result", "item")
+NAME_FIELDS = ("name", "username", "login", "slug", "key")
+READING_POST = re.compile(r"get_.*|(.*_)?(filter|count|search|query|history|paginate|preview|validate|test|tests)")
 WRITES = ("POST", "PATCH", "PUT", "DELETE")  # the most promising first
-MAX_SCENARIOS, MAX_GIVEN, MAX_SEE, MAX_ALTERNATIVES, MAX_SCENARIO_BYTES = 20, 6, 3, 4, 20_000
+MAX_SCENARIOS, MAX_GIVEN, MAX_SEE, MAX_ALTERNATIVES, MAX_SCENARIO_BYTES, MAX_CANDIDATES = 20, 6, 3, 4, 20_000, 100
+MIN_SURE_SCENARIOS = 5
 BUILT_IN_RULES = (
-    f'rule."concurrent requests end as in some serial order" = "{SERIAL}"',
-    f'rule."a failed request has its whole effect or none" = "{ALL_OR_NOTHING}"',
+    f'# rule."concurrent requests end as in some serial order" = "{SERIAL}"',
+    f'# rule."a failed request has its whole effect or none" = "{ALL_OR_NOTHING}"',
 )
 BEARER_LOGIN = '# headers.Authorization = "Bearer {env.API_TOKEN}"'
 SKELETON = """# [deposit]
 # given.wallet = 'POST /wallets {"owner": "{unique}"}'                # creates fresh data for each trial
 # do.first = 'POST /wallets/{wallet.id}/deposits {"amount": 1}'       # the requests under test
 # do.second = 'POST /wallets/{wallet.id}/deposits {"amount": 1}'
-# see.now = 'GET /wallets/{wallet.id}'                                # reads the result
+# see.now = 'GET /wallets/{wallet.id}'                                # optional: reads the result, for a rule of your own
 # rule."every deposit counts once" = "ok <= now.balance <= ok + unsure\""""
 
 
@@ -46,7 +59,10 @@ class Draft(NamedTuple):
 
 
 class _Resource(NamedTuple):
-    """`item` is the pattern of one object's path; `id` is the id's place in the answer, and is `assumed` if the document omits it."""
+    """`item` is the pattern of one object's path; `id` is the id's place in the answer, and is `assumed` if the document omits it.
+
+    `id` is "" if the object is found by the unique name that it was created with, and the answer does not repeat that.
+    """
 
     name: str
     create: Operation
@@ -55,18 +71,29 @@ class _Resource(NamedTuple):
     assumed: bool
 
 
+class _Scenario(NamedTuple):
+    """`notes` say what the user must check. It `is_doubtful` if it has some, or sends text that the application may not accept."""
+
+    name: str
+    text: str
+    operations: list[Operation]
+    notes: list[str]
+    is_doubtful: bool
+
+
 def draft_scenarios(api: Api | None, run_command: str) -> Draft:
     """Return a draft for an API; a commented skeleton if it has no document, or no resource that a scenario can be made for."""
     document = Document(api.document if api and api.document else {})
-    drafter, login = _Drafter(document), _format_logins(document)
+    base = api.base if api and api.base is not None else document.get_base_path()
+    drafter, login = _Drafter(document, base), _format_logins(document, base)
     scenarios = drafter.draft_all()
     todo = [] if api else ["set `service` to the service and port that take the requests"]
     todo += [] if api and api.ready else ["set `ready` to a request that succeeds only when the application works"]
     todo += ["uncomment and complete the login, if the requests need one"] if login else ["add a login, if the requests need one"]
     if scenarios:
-        todo += [*drafter.todo, "check the request bodies, and add rules for what your application promises"]
+        todo += [*drafter.todo, "check the request bodies"]
     else:
-        todo.append("uncomment the example scenario, and replace its requests and its rule with your own")
+        todo.append("uncomment the example scenario, and replace its requests with your own")
     ready = api and (api.ready or api.path)
     lines = [
         "# Scenarios drafted by `splitbrain look`. They create real data, so run them on a test copy of the application:",
@@ -81,6 +108,12 @@ def draft_scenarios(api: Api | None, run_command: str) -> Draft:
         *(login or [BEARER_LOGIN]),
         *(f"\n{text}" for text in scenarios.values() or [SKELETON]),
     ]
+    if drafter.doubtful:
+        lines += [
+            "",
+            "# These need values that the document does not give. Correct and uncomment them.",
+            *(f"\n{each}" for each in drafter.doubtful),
+        ]
     if drafter.skipped:
         lines += ["", "# No scenario was drafted for:", *(f"#   {each}" for each in drafter.skipped[:MAX_SCENARIOS])]
         lines += [f"#   and {more} more"] if (more := len(drafter.skipped) - MAX_SCENARIOS) > 0 else []
@@ -90,9 +123,10 @@ def draft_scenarios(api: Api | None, run_command: str) -> Draft:
 class _Drafter:
     """Drafts the scenarios of one document. `skipped` lists the writes that are in none."""
 
-    def __init__(self, document: Document) -> None:
-        self._document, self._base = document, _quote_path(document.get_base_path())
+    def __init__(self, document: Document, base: str) -> None:
+        self._document, self._base = document, _quote_path(base)
         self._operations = list(document.list_operations())
+        self._routes = {(each.path, each.method) for each in self._operations}
         self._below: dict[str, list[Operation]] = {}  # an object's pattern -> the operations whose last parameter is its id
         for operation in self._operations:
             head, found, _ = _pattern(operation.path).rpartition("{}")
@@ -102,10 +136,14 @@ class _Drafter:
         for operation in self._operations:
             if operation.method == "POST" and (resource := self._find_resource(operation)):
                 self._resources[resource.item] = self._by_name[resource.name] = resource
+        for operation in sorted(self._operations, key=lambda each: len(each.path)):
+            if operation.method == "POST" and "{" not in operation.path:
+                self._add_owned_resource(operation)
         self._given: dict[str, str] = {}  # of the current scenario; "" while a step is being made
         self._notes: list[str] = []  # of the current scenario
         self.todo: list[str] = []
         self.skipped: list[str] = []
+        self.doubtful: list[str] = []  # scenarios as comments
 
     def _find_resource(self, create: Operation) -> _Resource | None:
         item = _pattern(create.path) + "/{}"
@@ -114,36 +152,79 @@ class _Drafter:
         noun, parameter = _singular(_last_word(create.path)), PARAMETER.findall(self._below[item][0].path)[-1:]
         fields = self._document.list_fields(create.answer)
         wrapped = {f"{name}.": self._document.list_fields(fields[name]) for name in (*ENVELOPES, noun) if name in fields}
-        names = [each for each in (*parameter, *ID_FIELDS, f"{noun}_id", f"{noun}Id") if WORD.fullmatch(each)]
+        listed = self._document.list_fields(self._document.resolve(create.answer).get("items"))
+        if listed and self._document.resolve(create.body).get("type") == "array":  # it creates several at once
+            wrapped["0."] = listed
+        word = "".join(parameter).lower()
+        by_name = word.endswith("name") or word in (*NAME_FIELDS, noun)
+        likely = NAME_FIELDS if by_name else ("number",) if word == "index" else ()
+        names = [each for each in (*parameter, *likely, *ID_FIELDS, f"{noun}_id", f"{noun}Id") if WORD.fullmatch(each)]
         found = next((prefix + name for prefix, each in {"": fields, **wrapped}.items() for name in names if name in each), "")
-        return _Resource(_choose_name(noun, self._by_name), create, item, found or f"{next(iter(wrapped), '')}id", not found)
+        name = _choose_name(noun, self._by_name)
+        if not found and word in NAME_FIELDS and word in self._document.list_fields(create.body):
+            return _Resource(name, create, item, "", False)
+        return _Resource(name, create, item, found or f"{next(iter(wrapped), '')}id", not found)
+
+    def _add_owned_resource(self, create: Operation) -> None:
+        """Add an object that is created at one path and lives at its owner's: POST /user/repos, and /repos/{owner}/{repo}."""
+        owner_item, fields = f"/{_last_word(create.path)}/{{}}", self._document.list_fields(create.answer)
+        item = owner_item + "/{}"
+        if item not in self._below or owner_item in self._resources or "name" not in fields:
+            return
+        owner = PARAMETER.findall(self._below[item][0].path)[0]
+        owner_name = next((each for each in NAME_FIELDS if each in self._document.list_fields(fields.get(owner))), "")
+        if owner_name and WORD.fullmatch(owner):
+            resource = _Resource(_choose_name(_singular(_last_word(create.path)), self._by_name), create, item, "name", False)
+            self._resources[item] = self._by_name[resource.name] = resource
+            self._resources[owner_item] = resource._replace(id=f"{owner}.{owner_name}")
 
     def draft_all(self) -> dict[str, str]:
-        """Return scenario name -> its text."""
-        scenarios: dict[str, str] = {}
-        used: list[Operation] = []
-        for resource in self._resources.values():
+        """Return scenario name -> its text. If enough are likely to work as they are, the others go to `doubtful`."""
+        drafts: list[_Scenario] = []
+        for resource in self._by_name.values():
             below = sorted(self._below[resource.item], key=lambda each: len(each.path))
-            writes = sorted((each for each in below if each.method in WRITES), key=self._rank_write)[: MAX_ALTERNATIVES + 1]
+            writes = sorted((each for each in below if self._is_write(each)), key=self._rank_write)[: MAX_ALTERNATIVES + 1]
             reads = [each for each in below if each.method == "GET"]
-            if writes and reads and len(scenarios) < MAX_SCENARIOS and self._can_create(resource):
+            if writes and len(drafts) < MAX_CANDIDATES and self._can_create(resource):
                 text = "\n".join(self._draft_scenario(resource, writes, reads))
                 if len(text) <= MAX_SCENARIO_BYTES:
-                    scenarios[resource.name] = text
-                    used += [resource.create, *writes]
-                    self.todo += [note for note in dict.fromkeys(self._notes) if note not in self.todo]
-        covered = {(each.method, each.path) for each in used}
-        unused = [each for each in self._operations if each.method in WRITES and (each.method, each.path) not in covered]
+                    sent = [writes[0], *(self._by_name[name].create for name in self._given)]
+                    is_doubtful = bool(self._notes) or any(map(self._document.has_open_fields, sent))
+                    drafts.append(_Scenario(resource.name, text, [resource.create, *writes], self._notes, is_doubtful))
+        drafts = sorted(drafts, key=lambda each: each.is_doubtful)[:MAX_SCENARIOS]
+        covered = {(operation.method, operation.path) for each in drafts for operation in each.operations}
+        if sum(not each.is_doubtful for each in drafts) >= MIN_SURE_SCENARIOS:
+            self.doubtful = [re.sub(r"(?m)^(?!#)", "# ", each.text) for each in drafts if each.is_doubtful]
+            drafts = [each for each in drafts if not each.is_doubtful]
+        self.todo = list(dict.fromkeys(note for each in drafts for note in each.notes))
+        unused = [each for each in self._operations if self._is_write(each) and (each.method, each.path) not in covered]
         self.skipped = [f"{each.method} {self._base}{_quote_path(each.path, '{}')}" for each in unused]
-        return scenarios
+        return {each.name: each.text for each in drafts}
 
-    def _rank_write(self, operation: Operation) -> tuple[bool, bool, int]:
-        """Sort deletions last, and before them the creation of nested resources, which get scenarios of their own."""
+    def _is_write(self, operation: Operation) -> bool:
+        is_read = READING_POST.fullmatch(_last_word(operation.path)) or "page" in self._document.list_fields(operation.body)
+        return operation.method in WRITES and not (operation.method == "POST" and is_read)
+
+    def _rank_write(self, operation: Operation) -> tuple[bool, bool, bool, int, bool]:
+        """Sort deletions last, before them what may need other values, then the creation of resources that get their own scenarios.
+
+        Of equal ones, an addition to a list that can be read comes first.
+        """
+        is_listed = (operation.path, "GET") in self._routes
         creates = any(each.method in WRITES for each in self._below.get(_pattern(operation.path) + "/{}", ()))
-        return operation.method == "DELETE", creates and operation.method == "POST", WRITES.index(operation.method)
+        return (
+            operation.method == "DELETE",
+            self._document.has_open_fields(operation),
+            creates and operation.method == "POST",
+            WRITES.index(operation.method),
+            not is_listed,
+        )
 
     def _can_create(self, resource: _Resource) -> bool:
         parents = _list_items(resource.create.path)
+        fields = self._document.list_fields(resource.create.body)
+        if any(map(KEY_FIELD.fullmatch, fields)) or ("key" in fields and _last_word(resource.create.path) == "keys"):
+            return False
         return len(parents) < MAX_GIVEN and all(each in self._resources for each in parents)
 
     def _draft_scenario(self, resource: _Resource, writes: list[Operation], reads: list[Operation]) -> Iterator[str]:
@@ -159,12 +240,13 @@ class _Drafter:
         yield from (f"given.{name} = '{request}'" for name, request in self._given.items())
         yield from (f"do.first = '{first}'", f"do.second = '{second}'")
         yield from (f"# do.other{number} = '{request}'" for number, request in enumerate(others, 1))
-        yield from (f"see.{name} = '{request}'" for name, request in reading.items())
-        yield from BUILT_IN_RULES
-        yield from self._suggest_rules(writes[0], see)
+        if see:
+            yield "# Optional: reads and rules. `ok` counts the `do` steps that succeeded, and `unsure` those with 5xx or no answer."
+            yield from (f"# see.{name} = '{request}'" for name, request in reading.items())
+            yield from BUILT_IN_RULES
+            yield from self._suggest_rules(writes[0], see)
 
     def _suggest_rules(self, write: Operation, see: dict[str, Operation]) -> Iterator[str]:
-        yield "# Examples of your own rules. `ok` counts the `do` steps that got 2xx, and `unsure` those with 5xx or no answer."
         name = next((name for name, read in see.items() if _pattern(read.path) == _pattern(write.path)), "")
         if name and write.method == "POST":
             listed = next((f".{each}" for each in ("data", "results", "items") if each in self._document.list_fields(see[name].answer)), "")
@@ -182,15 +264,17 @@ class _Drafter:
             if resource.assumed:
                 path = self._base + _quote_path(resource.create.path, "{}")
                 self._notes.append(f"check that the answer to POST {path} has the field {resource.id}; the document does not say")
-        return f"{{{resource.name}.{resource.id}}}"
+        return f"{{{resource.name}.{resource.id}}}" if resource.id else "{unique}"
 
     def _refer(self, field: str, schema: Schema, may_create: bool) -> str:
         """Return the placeholder for a field such as `product_id`, or "" if no step can create what it refers to."""
         match = REFERENCE_FIELD.fullmatch(field)
         is_id = match or schema.get("type") == "integer" or schema.get("format") == "uuid"
         resource = self._by_name.get((match[1] if match else field).lower()) if is_id else None
-        if resource is None or self._given.get(resource.name) == "":
+        if resource is None or self._given.get(resource.name) == "" or not resource.id:
             return ""
+        if resource.id in NAME_FIELDS and "id" in self._document.list_fields(resource.create.answer):  # only its paths use the name
+            resource = resource._replace(id="id")
         is_free = may_create and len(self._given) < MAX_GIVEN and not _list_items(resource.create.path)
         return self._require(resource) if resource.name in self._given or is_free else ""
 
@@ -199,7 +283,11 @@ class _Drafter:
         ids = [self._require(self._resources[item]) for item in _list_items(operation.path)]
         texts = PARAMETER.split(operation.path)[::2]
         path = self._base + "".join(_quote_path(text) + id_ for text, id_ in zip(texts, [*ids, ""], strict=True))
-        sampler = Sampler(self._document, variant, lambda field, schema: self._refer(field, schema, active))
+        is_named = any(
+            each == "{unique}" or each[:-1].rpartition(".")[2] in NAME_FIELDS for each in ids[-1:]
+        )  # then it must not be renamed
+        fixed = NAME_FIELDS if is_named and operation.method != "POST" else ()
+        sampler = Sampler(self._document, variant, lambda field, schema: self._refer(field, schema, active), fixed)
         query, headers = {}, {}
         for each in operation.parameters:
             if each["in"] == "query":
@@ -218,14 +306,14 @@ class _Drafter:
         return request + "".join(f" | {name}: {value}" for name, value in headers.items() if value)
 
 
-def _format_logins(document: Document) -> list[str]:
+def _format_logins(document: Document, base: str) -> list[str]:
     """Return commented lines for each security scheme."""
     logins = []
     for scheme in document.list_security_schemes():
         kind, name = str(scheme.get("scheme") or scheme.get("type")).lower(), str(scheme.get("name"))
         flow = scheme if scheme.get("flow") == "password" else as_dict(as_dict(scheme.get("flows")).get("password"))
         if isinstance(url := flow.get("tokenUrl"), str) and "//" not in url:
-            path = _quote_path(url[:200] if url.startswith("/") else f"{document.get_base_path()}/{url[:200]}")
+            path = _quote_path(url[:200] if url.startswith("/") else f"{base}/{url[:200]}")
             form = "grant_type=password&username={env.API_USER}&password={env.API_PASSWORD}"
             logins.append(f"# given.session = 'POST {path} {form}'\n# headers.Authorization = \"Bearer {{session.access_token}}\"")
         elif kind == "basic":
@@ -239,7 +327,7 @@ def _format_logins(document: Document) -> list[str]:
         else:
             is_cookie = scheme.get("in") == "cookie"
             logins.append(f'# headers.Cookie = "{name}={{env.API_SESSION}}"' if is_cookie else f'# headers.{name} = "{{env.API_KEY}}"')
-    return list(dict.fromkeys(logins))
+    return sorted(dict.fromkeys(logins), key=lambda line: not re.search("Basic|Bearer", line))
 
 
 def _pattern(path: str) -> str:

@@ -174,7 +174,7 @@ def is_running(folder: Path) -> bool:
 
 def read_live_state(folder: Path) -> dict[str, Any]:
     """Return the live state of a run: phase, elapsed seconds, recent outcomes, responsive nodes and active faults."""
-    recording = list_recordings(folder)[-1]
+    *earlier, recording = list_recordings(folder)  # the runs of a sweep after its first repeat a single crash
     events = read_events(recording / "events.jsonl")
     steps = [event for event in events if event["event"] in ("phase", PROGRESS)] or [{"event": "phase", "phase": "preparing", "time": 0}]
     names = read_node_labels(events)
@@ -200,7 +200,7 @@ def read_live_state(folder: Path) -> dict[str, Any]:
             active[last_invoked.get(op["process"], op["index"])] = label_nodes(f"{op['f']} {describe_value(value)}", names)
     return {
         "running": is_running(folder),
-        "phase": steps[-1].get("phase") or describe_progress(steps[-1]),
+        "phase": ("confirming a finding: " if earlier else "") + (steps[-1].get("phase") or describe_progress(steps[-1])),
         "seconds": round((latest_ns or steps[-1]["time"]) / 1e9, 1),
         "latest": {name: counts[name] for name in ("ok", "fail", "info")},
         "nodes": {names.get(node, node): latest_ns - ok_ns < SILENT_NS for node, ok_ns in sorted(last_ok.items())},

@@ -36,7 +36,7 @@ from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exi
 from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, Mechanism, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, Mechanism, NodeEvidence, Pair, UndoEvidence
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, Hit
 from splitbrain.harness.core.util.deadlines import scale_limit
 
@@ -115,7 +115,7 @@ class AgentBackend(AgentSession):
             with self._stopping.mark(nodes):
                 await self.host.kill(nodes)
             took_ms = (time.monotonic() - start) * 1e3
-            reports, reasons = {}, []
+            reports, reasons = dict[str, NodeEvidence](), []
             for node in nodes:
                 status = await self.host.status(node)
                 reports[node] = {"pids": before[node]["pids"], "in_place": not status.running, "was_up": bool(before[node]["pids"])}
@@ -134,12 +134,13 @@ class AgentBackend(AgentSession):
             with self._stopping.mark(nodes):
                 timed_out = await self.host.stop(nodes, limit_s)
             took_ms = (time.monotonic() - start) * 1e3
-            reports, reasons = {}, [f"{node} did not exit within {limit_s:g} s of SIGTERM, and was killed" for node in timed_out]
+            reports: dict[str, NodeEvidence] = {}
+            reasons = [f"{node} did not exit within {limit_s:g} s of SIGTERM, and was killed" for node in timed_out]
             for node in nodes:
                 running = (await self.host.status(node)).running
                 pids = before[node]["pids"]
-                outcome = {"in_place": not running and node not in timed_out, "graceful": node not in timed_out}
-                reports[node] = {"pids": pids, "was_up": bool(pids), **outcome}
+                graceful = node not in timed_out
+                reports[node] = {"pids": pids, "was_up": bool(pids), "in_place": graceful and not running, "graceful": graceful}
                 reasons += [f"{node} is still running after SIGTERM and SIGKILL"] if running else []
             return kill_evidence("SIGTERM", reports, reasons, took_ms, dependents)
 
@@ -205,7 +206,7 @@ class AgentBackend(AgentSession):
             ((name, settings),) = what.items()
             return {"mechanism": self._mechanisms[effect].name, **await self._disks.inject(token, nodes, name, settings)}
 
-    async def fail_call(self, token: str, hit: Hit, errno: int) -> Evidence:
+    async def fail_call(self, token: str, hit: Hit, errno: int, effect: str = "nothing") -> Evidence:
         """Make the call before which a thread is held fail when it is released. Undoing it restarts the node."""
 
         async def undo() -> UndoEvidence:
@@ -217,9 +218,12 @@ class AgentBackend(AgentSession):
         async with self._injecting(FAILED_CALL_EFFECT):
             name = self._mechanisms[FAILED_CALL_EFFECT].name
             evidence: Evidence = {"mechanism": name, "nodes": {hit.node: {"pids": [hit.pid]}}, "in_place": True}
-            if not await self.points.fail(hit.key, errno):
+            if not await self.points.fail(hit.key, errno, effect):
                 return {**evidence, "in_place": False, "why": f"the thread of {hit.node} is no longer held"}
             self.owe(token, undo, [hit.node])
+            if effect == "dropped":
+                evidence["nodes"][hit.node]["state"] = report = await self._disks.drop(token, hit.node, hit.path)
+                return {**evidence, "in_place": False, "why": report["why"]} if "why" in report else evidence
             return evidence
 
     async def settle_disks(self) -> None:
@@ -380,7 +384,7 @@ class AgentBackend(AgentSession):
             reports |= await self._start_now(failed)
         return {"nodes": reports, "in_place": all(report["in_place"] for report in reports.values())}
 
-    async def _start_now(self, nodes: Sequence[str]) -> dict[str, Any]:
+    async def _start_now(self, nodes: Sequence[str]) -> dict[str, NodeEvidence]:
         """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
         await self._stopping.wait_for(nodes)
         nodes = [node for node in nodes if node not in self.host.finished]

@@ -12,7 +12,8 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import escape_line
 
 DEFAULT_FILE_SYSTEM = "ext4 with its default options"
-STATE_NAMES = {"torn": "torn write", "reordered": "writes out of order", "metadata": "directory operations without their data"}
+WITHOUT_DATA = "directory operations without their data"
+STATE_NAMES = {"torn": "torn write", "reordered": "writes out of order", "metadata": WITHOUT_DATA, "journal": WITHOUT_DATA}
 MAX_NAMED_FILES = 3
 
 
@@ -25,6 +26,8 @@ def describe_state(state: Mapping[str, Any]) -> dict[str, str]:
         files.append(f"and {more} more")
     if state["unsynced"] == "lost":
         what = "unsynced data was lost"
+    elif state["unsynced"] == "data":
+        what = "data that was overwritten in place survived, and unsynced directory operations and appends did not"
     elif not files:
         what = "directory operations survived, and no data was unsynced"
     else:

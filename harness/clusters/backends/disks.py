@@ -22,7 +22,7 @@ from splitbrain.harness.clusters.backends.damaged_files import damaged_by, merge
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes
 from splitbrain.harness.core.errors import LostError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 EFFECTS_NEEDING_VOLUME = frozenset(
@@ -127,10 +127,10 @@ class DiskFaults:
         evidence["killed_ms"] = round(killed_ms, 1)
         return {**evidence, "in_place": False, "why": "; ".join(reasons)} if reasons else evidence
 
-    async def _remount(self, token: str) -> tuple[dict[str, Any], list[str]]:
+    async def _remount(self, token: str) -> tuple[dict[str, NodeEvidence], list[str]]:
         """Remount the fault's dead disks while their nodes are down. Return node -> result, and the reasons for failures."""
         dead = self.dead.get(token, {})
-        results: dict[str, Any] = {}
+        results: dict[str, NodeEvidence] = {}
         errors: list[str] = []
         deadline = time.monotonic() + scale_limit(BUSY_TIMEOUT_S)
         while dead and len(errors) < MAX_REMOUNT_ERRORS:
@@ -161,7 +161,7 @@ class DiskFaults:
         await self._backend.host.kill(list(dead))
         results, reasons = await self._remount(token)
         started = await self._backend.start_again([node for node in dead if node not in self.dead.get(token, {})])
-        nodes = {node: {**results.get(node, {}), **started["nodes"].get(node, {}), "ended_by_itself": node in exited} for node in dead}
+        nodes = {node: results.get(node, {}) | started["nodes"].get(node, {}) | {"ended_by_itself": node in exited} for node in dead}
         exercised = bool(exited) or any(place.get("open_files") for place in dead.values())
         evidence: UndoEvidence = {"exercised": exercised, "in_place": not reasons and started["in_place"], "nodes": nodes}
         return {**evidence, "why": "; ".join(reasons)} if reasons else evidence
@@ -200,7 +200,7 @@ class DiskFaults:
             if reasons:
                 return {
                     "in_place": False,
-                    "nodes": {node: {**each, "pids": reachable[node]["pids"]} for node, each in opened.items()},
+                    "nodes": {node: each | {"pids": reachable[node]["pids"]} for node, each in opened.items()},
                     "why": "; ".join(reasons),
                 }
             await self._check_shared_files(token, opened, settings, all_nodes)
@@ -282,6 +282,11 @@ class DiskFaults:
         """Sync the data written during set-up; call this before the first fault."""
         nodes = [node.name for node in self._backend.host.nodes]
         await self._backend.ask("disk_flush", nodes=await self._backend.places(nodes))
+
+    async def drop(self, token: str, node: str, path: str) -> dict[str, Any]:
+        """Mark a file's unsynced data as written although it is not. Return {"dropped_bytes"}, or {"in_place": False, "why"}."""
+        place = (await self._backend.places([node]))[node]
+        return dict(await self._backend.ask("disk_drop", token=token, nodes={node: place}, path=path))
 
     def _allow_exits(self, token: str, nodes: list[str], effect: str) -> None:
         """Allow these services to exit on their own during this effect, which is correct behaviour."""

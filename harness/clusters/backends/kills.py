@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, cast
+from typing import cast
 
-from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
 
 
 class KilledNodes:
@@ -15,7 +15,7 @@ class KilledNodes:
         self.nodes, self.since = nodes, since
 
 
-def kill_evidence(mechanism: str, nodes: dict[str, Any], reasons: list[str], took_ms: float, along: Mapping[str, str]) -> Evidence:
+def kill_evidence(mechanism: str, nodes: dict[str, NodeEvidence], reasons: list[str], took_ms: float, along: Mapping[str, str]) -> Evidence:
     """Build the evidence for nodes that were taken down. `along` maps those that went down with another one to the reason."""
     nodes = {node: {**shown, "note": f"it also exited: {along[node]}"} if node in along else shown for node, shown in nodes.items()}
     shown: Evidence = {"mechanism": mechanism, "in_place": not reasons, "nodes": nodes, "took_ms": round(took_ms, 2)}

@@ -21,10 +21,12 @@ from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import (
     CALLS,
+    DETAILS,
     FAILED_CALL_EFFECT,
     POINT_EFFECT,
     RECORD_EFFECT,
     TRACER_LOST,
+    UNTRACED,
     Call,
     CallPattern,
     Hit,
@@ -66,7 +68,7 @@ class TracedNodes:
         """Start the tracer with this command, if the run's effects need it. Raise SetupError if it does not start."""
         if POINT_EFFECT not in effects:
             return
-        self._calls = [call for call in CALLS if f"{POINT_EFFECT}:{call}" in effects]
+        self._calls = [call for call in (*CALLS, UNTRACED, DETAILS) if f"{POINT_EFFECT}:{call}" in effects]
         try:
             await self._link.start(argv)
             answer = await self._link.call("open", calls=self._calls, slowdown=measure_slowdown())
@@ -110,8 +112,8 @@ class TracedNodes:
         """Return the calls that were recorded since the last time, in order. Their times are on this machine's monotonic clock."""
         calls: list[Call] = []
         while True:
-            answer = await self._call("take")
-            offset = time.monotonic_ns() - answer["now"]  # Docker may run on another machine
+            asked_ns, answer, answered_ns = time.monotonic_ns(), await self._call("take"), time.monotonic_ns()
+            offset = 0 if asked_ns <= answer["now"] <= answered_ns else answered_ns - answer["now"]  # Docker may run on another machine
             calls += [Call(at + offset, *fields) for at, *fields in answer["records"]]
             if not answer["left"]:
                 return calls
@@ -142,9 +144,13 @@ class TracedNodes:
         with contextlib.suppress(LostError, Unsupported):
             await self._call("finish")
 
-    async def fail(self, key: str, errno: int) -> bool:
-        """Make the call before which a thread is held return this error when it is released. Return False if none is held."""
-        return bool((await self._call("fail", key=key, errno=errno))["held"])
+    async def begin_write(self, key: str) -> str:
+        """Put the data of a held write into the page cache, for a power cut in its middle. Return "", or why that failed."""
+        return str((await self._call("begin", key=key))["why"])
+
+    async def fail(self, key: str, errno: int, effect: str = "nothing") -> bool:
+        """Make the call before which a thread is held fail when it is released (see `io_error`). Return False if none is held."""
+        return bool((await self._call("fail", key=key, errno=errno, effect=effect))["held"])
 
     async def has_failed(self, key: str) -> bool:
         """Return True if the point's call has returned its error. If it has not, it no longer will."""

@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.core.protocols.cluster import LinkController
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
 
 NO_PACKETS = "relays forward TCP streams, so packets cannot be lost, duplicated, reordered or corrupted"
 MESSAGE_NETWORK_LIMITS = "messages between these nodes can only be delayed, rate-limited, dropped or blocked"
@@ -101,9 +101,9 @@ class RelayDegradations:
         }
         return {**evidence, "why": "; ".join(reasons)} if reasons else evidence
 
-    async def _verify(self, pair: Pair, degradation: Mapping[str, float], is_blocked: bool) -> dict[str, Any]:
+    async def _verify(self, pair: Pair, degradation: Mapping[str, float], is_blocked: bool) -> PairEvidence:
         """Time one probe on the pair, and check that it took at least as long as the degradation demands."""
-        report: dict[str, Any] = {"src": pair[0], "dst": pair[1], "in_place": True, "proof": "rule"}
+        report: PairEvidence = {"src": pair[0], "dst": pair[1], "in_place": True, "proof": "rule"}
         if is_blocked:
             return report
         # A rate limit shows only in a probe that is large enough. The least time is the shortest delay plus the time to
@@ -125,7 +125,9 @@ class RelayDegradations:
         degradation = self._degradations.pop(token)
         counts, wanted = await self._links.worsened(), self._combined()
         await self._links.worsen(wanted)
-        report = [{"src": a, "dst": b, "bytes": counts.get((a, b), 0) - degradation.base.get((a, b), 0)} for a, b in degradation.pairs]
+        report: list[PairEvidence] = [
+            {"src": a, "dst": b, "bytes": counts.get((a, b), 0) - degradation.base.get((a, b), 0)} for a, b in degradation.pairs
+        ]
         restored = [pair for pair in degradation.pairs if pair not in wanted and pair not in unsure]
         took = await asyncio.gather(*(self._links.measure(*pair, 0, 1.0) for pair in restored))
         late = [pair for pair, seconds in zip(restored, took, strict=True) if seconds is None or seconds * 1e3 > MAX_HEALTHY_DELAY_MS]
@@ -141,7 +143,7 @@ class RelayDegradations:
     async def reset(self, pairs: Sequence[Pair]) -> Evidence:
         """Close both ends of every connection between these nodes."""
         start = time.monotonic()
-        report: list[dict[str, Any]] = []
+        report: list[PairEvidence] = []
         total_reset = 0
         for a, b in sorted({(min(pair), max(pair)) for pair in pairs}):
             before = await self._links.reset([(a, b)])

@@ -10,11 +10,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.clusters.backends.relay_degradation import RelayDegradations
 from splitbrain.harness.core.protocols.cluster import LinkController, Status
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, PairEvidence, UndoEvidence
 
 WATCH_INTERVAL_S = 0.5
 
@@ -61,7 +61,7 @@ class RelayPartitions:
         await self._links.set_cut(sorted(self._blocked_pairs()))
         took_ms = (time.monotonic() - start) * 1e3
         arrivals = await asyncio.gather(*(self._links.probe(*pair) for pair in pairs))
-        reports: list[dict[str, Any]] = [
+        reports: list[PairEvidence] = [
             {"src": source, "dst": destination, "in_place": not arrived, "proof": "probe"}
             for (source, destination), arrived in zip(pairs, arrivals, strict=True)
         ]
@@ -121,7 +121,7 @@ class RelayPartitions:
         partition = self._partitions.pop(token)
         counts = await self._links.dropped()
         await self._links.set_cut(sorted(self._blocked_pairs()))
-        reports = []
+        reports: list[PairEvidence] = []
         for pair in partition.pairs:
             count, base = counts.get(pair, 0), partition.base.get(pair, 0)
             reports.append({"src": pair[0], "dst": pair[1], "dropped": count - base if count >= base else count})

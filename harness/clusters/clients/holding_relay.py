@@ -20,7 +20,7 @@ from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clien
 from splitbrain.harness.clusters.clients.relay_control import HOLDING_MECHANISM_NAME, RelayedSite
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.core.protocols.cluster import Caps
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, PairEvidence, UndoEvidence
 
 Route = tuple[str, str, int]  # the clients' node, the node, its port
 
@@ -80,7 +80,7 @@ class HoldingRelay:
         self._apply()
         if begun is not None:
             begun.set()
-        reports = [{"src": source, "dst": destination, "in_place": True, "proof": "rule"} for source, destination in pairs]
+        reports: list[PairEvidence] = [{"src": a, "dst": b, "in_place": True, "proof": "rule"} for a, b in pairs]
         return {"mechanism": HOLDING_MECHANISM_NAME, "in_place": True, "pairs": reports}
 
     async def undo(self, token: str) -> UndoEvidence:

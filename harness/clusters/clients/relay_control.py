@@ -26,7 +26,7 @@ from splitbrain.harness.clusters.clients.relay import BACKLOG
 from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported_reason
 from splitbrain.harness.core.errors import LostError
 from splitbrain.harness.core.protocols.cluster import Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.platforms import is_linux
@@ -179,7 +179,7 @@ class ClientRelay:
             except (AgentGone, AgentError) as error:
                 raise LostError(f"{RELAY_LOST_MESSAGE}: {error}", "no client link is blocked", "run again") from error
             took_ms = round((time.monotonic() - start) * 1e3, 2)
-            pair_reports = [
+            pair_reports: list[PairEvidence] = [
                 {"src": a, "dst": b, "in_place": not _covers_any((a, b), probe_result["wrong"]), "proof": _proof_kind((a, b), probe_result)}
                 for a, b in pairs
             ]
@@ -200,7 +200,7 @@ class ClientRelay:
                 wrong = (await self._request("cut", pairs=sorted(self._blocked_pairs()), prove=freed))["wrong"]
             self._partitions.pop(token, None)
             ended_early_reason = self._ended_early.pop(token, "")
-            pair_reports = [
+            pair_reports: list[PairEvidence] = [
                 {"src": a, "dst": b, "dropped": max(0, counts[a, b] - partition.base.get((a, b), 0))} for a, b in partition.pairs
             ]
             evidence: UndoEvidence = {

@@ -40,7 +40,7 @@ FILES, PROGRAMS, PACKAGES, CONF, AGENT, FORWARD = (f"{HOME}/{name}" for name in 
 RELAY, CONDA = f"{HOME}/intercept", f"{HOME}/conda"
 PATH = f"{PROGRAMS}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 HELPER_PACKAGES = ("python3", "nftables", "iproute2", "e2fsprogs")
-RELAY_LIBRARIES = ("h11", "pamqp")  # pure Python, for nemeses/intercept/
+RELAY_LIBRARIES = ("bson", "h11", "hpack", "kafka", "pamqp")  # they work as pure Python, for nemeses/intercept/
 BUILD_LIMIT_S = 600.0
 ERROR_CONTEXT_LINES = 12
 UNFINISHED = "-unfinished"  # tag suffix of the temporary image that is built without the recipe's Python packages
@@ -177,7 +177,8 @@ def _helper_files() -> dict[str, bytes]:
 def list_relay_files() -> dict[str, Path]:
     """Return path beside the agent's folder -> local file for the relay and its libraries, which are located without importing them."""
     libraries = {f"libraries/{name}": _locate_package(name) for name in RELAY_LIBRARIES}
-    return _list_files({"intercept": _locate_package("splitbrain.nemeses") / "intercept", **libraries})
+    files = _list_files({"intercept": _locate_package("splitbrain.nemeses") / "intercept", **libraries})
+    return {name: path for name, path in files.items() if path.suffix != ".so"}  # bson's is optional, and built for this machine
 
 
 def _list_files(folders: Mapping[str, Path]) -> dict[str, Path]:

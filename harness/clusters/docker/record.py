@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
@@ -27,6 +27,7 @@ from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, 
 from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, format_api_error, run_labels
 
 RECORD_ROLE, CONTAINERS_LABEL, PORTS_LABEL = "record", f"{LABEL}.found", f"{LABEL}.ports"
+HALTED_LABEL, KILL_TIMEOUT_S = f"{LABEL}.halted", 30
 
 
 class RecordedContainer(NamedTuple):
@@ -44,8 +45,13 @@ class RestoreResult(NamedTuple):
     notes: list[str]
 
 
-def write_record(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], more: Mapping[str, str] | None = None) -> None:
-    """Record the current state of these containers, with `more` as additional labels. Docker's exceptions propagate."""
+def write_record(
+    engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], more: Mapping[str, str] | None = None, suffix: str = ""
+) -> str:
+    """Record the current state of these containers, with `more` as additional labels. Docker's exceptions propagate.
+
+    Return the name of the record's volume, which ends in `suffix`.
+    """
     recorded_containers, ports = {}, {}
     for name in names:
         inspected = engine.api.inspect_container(name)
@@ -58,7 +64,21 @@ def write_record(engine: Engine, run_id: str, owner_pid: int, names: Sequence[st
         CONTAINERS_LABEL: json.dumps(recorded_containers),
         **(more or {}),
     }
-    engine.api.create_volume(f"sb-{run_id}-{RECORD_ROLE}", labels={**labels, PORTS_LABEL: json.dumps(ports)})
+    engine.api.create_volume(volume := f"sb-{run_id}-{RECORD_ROLE}{suffix}", labels={**labels, PORTS_LABEL: json.dumps(ports)})
+    return volume
+
+
+@contextlib.contextmanager
+def record_halt(engine: Engine, run_id: str, owner_pid: int, name: str) -> Iterator[None]:
+    """Keep a second record during a block that kills or pauses a container and starts it anew. After an error, the record stays.
+
+    `restore_containers` kills such a container if it is paused: its files may have been replaced, so it must not resume.
+    """
+    with engine.translate_errors(f"recording the state of {name}"):
+        volume = write_record(engine, run_id, owner_pid, [name], {HALTED_LABEL: name}, f"-{name}")
+    yield
+    with engine.translate_errors(f"removing the record of {name}"):
+        engine.api.remove_volume(volume)
 
 
 def read_record(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
@@ -90,9 +110,12 @@ def restore_containers(engine: Engine, run_id: str, names: Collection[str], imag
     result = RestoreResult([], [], [])
     recorded_containers: dict[str, RecordedContainer] = {}
     ports: dict[str, dict[str, list[str]]] = {}
-    for volume in engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD_ROLE}"]})["Volumes"] or ():
+    volumes = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD_ROLE}"]})["Volumes"] or ()
+    for volume in sorted(volumes, key=lambda each: HALTED_LABEL not in each["Labels"]):  # the earliest state wins
         recorded_containers |= read_record(volume["Labels"])
         ports |= json.loads(volume["Labels"].get(PORTS_LABEL, "{}"))
+        if (halted := volume["Labels"].get(HALTED_LABEL)) in names:
+            _kill_if_paused(engine, halted)
     down = {name: recorded for name, recorded in recorded_containers.items() if name in names and _is_down(engine, name, result)}
     restorer = AddressRestorer(engine, run_labels(run_id, 0, "holds"), image)
     failed = restorer.start(
@@ -114,6 +137,13 @@ def remove_record(engine: Engine, run_id: str) -> int:
         with contextlib.suppress(NotFound):
             engine.api.remove_volume(volume["Name"])
     return len(volumes)
+
+
+def _kill_if_paused(engine: Engine, name: str) -> None:
+    with contextlib.suppress(NotFound):
+        if engine.api.inspect_container(name)["State"]["Paused"]:
+            engine.api.kill(name)
+            engine.api.wait(name, timeout=KILL_TIMEOUT_S)
 
 
 def _is_down(engine: Engine, name: str, result: RestoreResult) -> bool:

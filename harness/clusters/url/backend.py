@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.clients.redirect import redirect_connections, s
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, Pair, PairEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node
 
 RELAY = "relay for the run's client connections"
@@ -92,7 +92,7 @@ class UrlBackend:
         self._apply()
         counts = self._count(fault.quality) - fault.base
         affected = {pair: sum(counts[link] for link in self._expand([pair])) for pair in fault.pairs}
-        pairs = [{"src": source, "dst": destination, "bytes": count} for (source, destination), count in affected.items()]
+        pairs: list[PairEvidence] = [{"src": a, "dst": b, "bytes": count} for (a, b), count in affected.items()]
         return {"exercised": any(affected.values()), "in_place": True, "pairs": pairs}
 
     async def heal(self, closing: bool = False) -> HealEvidence:

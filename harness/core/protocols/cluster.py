@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
+from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.target import Node, Target
 
 Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
@@ -131,7 +132,7 @@ class Diagnosis(NamedTuple):
     mend: str = ""
 
 
-class ClusterDefaults(Protocol):
+class ClusterDefaults(Defaults, Protocol):
     """The optional members of a `Cluster`. The defaults describe one that starts its own nodes, each with a network of its own."""
 
     holds: ClassVar[bool] = False  # its nodes end with the command, so --keep must keep the command running
@@ -293,7 +294,7 @@ class NodeLocation(NamedTuple):
     published: Sequence[tuple[str, str, int]] = ()
 
 
-class LinkDefaults(Protocol):
+class LinkDefaults(Defaults, Protocol):
     """The optional members of a `LinkController`."""
 
     lossy: ClassVar[bool] = False  # it can drop messages ("loss" in `worsen`)
@@ -337,12 +338,12 @@ class LinkController(LinkDefaults, Protocol):
         ...
 
 
-class HostDefaults(Protocol):
+class HostDefaults(Defaults, Protocol):
     """The optional members of an `AgentHost`. The defaults describe nodes that belong to the run alone, with one agent for all."""
 
     traces_calls: ClassVar[bool] = False  # it supports crash points
     lacks: Mapping[str, str] = MappingProxyType({})  # effect -> why its nodes do not support it
-    volumes: Mapping[str, Any] | None = None  # the result of creating the nodes' file systems, if any were needed: "works", "why", "mend"
+    volumes: Mapping[str, Any] | None = None  # the result of creating the nodes' file systems, if any were needed; see volumes.py
     record: str | None = None  # the folder in which original values are recorded (shared_record.py), if not the machine's
     shared: bool = False  # other runs may use the same nodes
     finished: Set[str] = frozenset()  # completed jobs, which are not started again

@@ -16,7 +16,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.protocols.optional import Defaults, with_defaults
 from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.readiness import await_node
@@ -108,7 +108,7 @@ class View(NamedTuple):
         )
 
 
-class FaultDefaults(Protocol):
+class FaultDefaults(Defaults, Protocol):
     """The optional members of a `Fault`, which describes them."""
 
     provokes: ClassVar[Sequence[FaultCondition]] = ()
@@ -172,10 +172,6 @@ class Fault(FaultDefaults, Protocol):
             }
             for name in former.keys() - vars(cls).keys():
                 setattr(cls, name, former[name])
-        for name in vars(FaultDefaults):  # in `class Mine(Fault, Mixin)`, a default must not hide the mixin's member
-            owners = [base for base in cls.__mro__ if name in vars(base)]
-            if not name.startswith("_") and owners[0] is FaultDefaults and owners[1:]:
-                setattr(cls, name, vars(owners[1])[name])
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Return a random (node selector, params), for schedules generated from `--nemesis`."""

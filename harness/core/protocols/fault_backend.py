@@ -25,14 +25,64 @@ Pair = tuple[str, str]  # (source, destination): the destination no longer recei
 LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # effect names up to any colon; these need no running node
 
 
+class NodeEvidence(TypedDict, total=False):
+    """What a fault did to one node. The fault agent adds what it measured for the effect."""
+
+    in_place: bool
+    why: str
+    note: str
+    pids: Sequence[int]
+    # Kills, stops and starts.
+    was_up: bool
+    graceful: bool
+    started: bool
+    ended_by_itself: bool
+    started_after_ms: float
+    served_after_s: float
+    waits_for: str  # what keeps it down
+    # Deleted pods; the lists have the old and the new one.
+    pod: list[str]
+    address: list[str]
+    down_s: float
+    # Disks.
+    state: dict[str, Any]  # what a power cut or a failed call left
+    damage: list[dict[str, Any]]
+    shared: list[str]  # who else uses the damaged files
+    # Membership.
+    joined: bool
+    out_s: float
+    # Commands.
+    code: int
+    out: str
+    err: str
+
+
+class _Link(TypedDict):
+    src: str
+    dst: str
+
+
+class PairEvidence(_Link, total=False):
+    """What a fault did to the link from `src` to `dst`. The fault agent adds what it measured for the effect."""
+
+    in_place: bool
+    why: str
+    proof: str  # "probe" or "rule"
+    measured: dict[str, float]
+    dropped: int
+    bytes: int
+    before: int  # connections, before and after a reset
+    after: int
+
+
 class _Details(TypedDict, total=False):
     """What evidence may say besides its verdict. It is stored as JSON, and an extension may add keys of its own."""
 
     mechanism: str
     why: str  # the reason if it is not `in_place`
     unverified: str  # after an undo: how the fault lapsed or was bypassed, so that it does not count
-    nodes: dict[str, Any]  # node -> its report, with an "in_place" of its own
-    pairs: list[dict[str, Any]]  # likewise for each link, named by "src" and "dst"
+    nodes: dict[str, NodeEvidence]
+    pairs: list[PairEvidence]
     took_ms: float
     lasted_s: float
     # Those of single effects, for reports and replays.
@@ -50,7 +100,7 @@ class _Details(TypedDict, total=False):
     was_up: bool
     replay: dict[str, Any]
     ran: bool
-    member: dict[str, Any]
+    member: NodeEvidence
     via: str
     before: list[str]
 
@@ -206,8 +256,8 @@ class FaultPlane(Protocol):
         """Break the nodes' disks in one way, given as NAME=setting (effect "disk:NAME"). Evidence as for pause."""
         ...
 
-    async def fail_call(self, token: str, hit: Hit, errno: int) -> Evidence:
-        """Make the call before which a thread is held return this error when it is released. The undo restarts the node."""
+    async def fail_call(self, token: str, hit: Hit, errno: int, effect: str = "nothing") -> Evidence:
+        """Make the call before which a thread is held fail when it is released (see `io_error`). The undo restarts the node."""
         ...
 
     async def settle_disks(self) -> None:

@@ -10,6 +10,18 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 
+class Defaults(Protocol):
+    """The base of the defaults that are inherited. They come last: in `class Mine(Fault, Mixin)`, a default hides no member of `Mixin`."""
+
+    def __init_subclass__(cls, **arguments: Any) -> None:
+        super().__init_subclass__(**arguments)
+        defaults = [base for base in cls.__mro__ if Defaults in base.__bases__]
+        for name in {name for base in defaults for name in vars(base) if not name.startswith("_")}:
+            owners = [base for base in cls.__mro__ if name in vars(base)]
+            if owners[0] in defaults and (mixins := [base for base in owners if base not in defaults]):
+                setattr(cls, name, vars(mixins[0])[name])
+
+
 class SiteDefaults(Protocol):
     """The optional members of a `Site`, which only the servers of URLs need.
 

@@ -14,7 +14,10 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 SYNC_CALLS = ("fsync", "fdatasync", "msync")
-FILE_CALLS = ("write", *SYNC_CALLS, "rename", "unlink", "truncate")
+MAIN_CALLS = ("write", *SYNC_CALLS, "rename", "unlink", "truncate")  # `following` one of these passes over all other calls
+FILE_CALLS = (*MAIN_CALLS, "create", "open", "mkdir", "link", "symlink", "fallocate", "setattr", "ioctl", "syncfs", "writeback")
+UNTRACED, DETAILS = "untraced", "details"  # a run can ask for these like for calls; see `Call`
+CALL_WORDS = {"create": "creation", "open": "truncating open", "setattr": "attribute change", "writeback": "sync_file_range"}
 CALLS = (*FILE_CALLS, "sync", "send", "log")  # what a point may name; "sync" is any of SYNC_CALLS
 POINT_EFFECT, RECORD_EFFECT, FAILED_CALL_EFFECT = "point", "point:record", "disk:call"
 TRACER_LOST = "tracer-lost"  # the event after which the nodes' calls failed through no fault of theirs
@@ -24,7 +27,7 @@ _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 
 
 class CallPattern(NamedTuple):
-    """A kind of call. `path` and `to` (the destination of a rename) are globs, and "" matches any. For `log`, `path` is the text."""
+    """A kind of call. `path` and `to` (a rename's or link's destination) are globs, and "" matches any. For `log`, `path` is the text."""
 
     call: str
     path: str = ""
@@ -47,11 +50,17 @@ class Point(NamedTuple):
     @property
     def calls(self) -> tuple[str, ...]:
         """The calls that must be watched to find it."""
-        return (*self.pattern.calls, *(FILE_CALLS if self.following else ()))
+        if self.following is None:
+            return self.pattern.calls
+        return (*self.pattern.calls, *(MAIN_CALLS if self.following.calls[0] in MAIN_CALLS else FILE_CALLS))
 
 
-class Call(msgspec.Struct):
-    """A recorded call. `start` counts the starts of the node, from 1. Paths are relative to its data folder; a folder's ends with "/"."""
+class Call(msgspec.Struct, omit_defaults=True):
+    """A recorded call. `start` counts the starts of the node, from 1. Paths are relative to its data folder; a folder's ends with "/".
+
+    With DETAILS, a write has the fields that `Hit` explains. With UNTRACED, a call of that name says that the node changes files unseen:
+    `path` names the mechanism, such as "mmap" or "io_uring", and `to` the file, if it is known.
+    """
 
     time: int
     node: str
@@ -61,6 +70,11 @@ class Call(msgspec.Struct):
     call: str
     path: str
     to: str
+    offset: int = -1
+    size: int = -1
+    mode: str = ""
+    grows: bool = False
+    short: int = 0
 
 
 class Hit(msgspec.Struct):
@@ -70,6 +84,8 @@ class Hit(msgspec.Struct):
     offset, size  of a write to a file; otherwise -1
     result        what the call returned, if the thread is held after it
     previous      a description of the process's previous call on a file, or ""
+    mode          of a write: "sync" if it is durable when it returns, else "direct" if it bypasses the page cache, else ""
+    grows, short  whether a write needs a new block, and how many bytes a nearly full disk takes if that can be a part of them
     """
 
     key: str
@@ -85,6 +101,9 @@ class Hit(msgspec.Struct):
     size: int
     result: int | None
     previous: str
+    mode: str = ""
+    grows: bool = False
+    short: int = 0
 
     @property
     def says(self) -> str:
@@ -115,6 +134,10 @@ class PointBackend(Protocol):
         """Disarm the point, or let its thread continue. Return "" if it was hit, and otherwise what was seen instead."""
         ...
 
+    async def begin_write(self, key: str) -> str:
+        """Put the data of a held write into the page cache, for a power cut in its middle. Return "", or why that failed."""
+        ...
+
 
 def list_point_effects(calls: Iterable[str], record: bool = False) -> frozenset[str]:
     """Return the effects that a run needs to watch these calls and, with `record`, to record them from the first start on."""
@@ -126,7 +149,7 @@ def describe_call(call: str, path: str = "", to: str = "") -> str:
     """Describe a call for a message: "rename of a.tmp to a"."""
     if call == "log":
         return f"the log line {path!r}" if path else "a log line"
-    return call + (f" of {path}" if path else "") + (f" to {to}" if to else "")
+    return CALL_WORDS.get(call, call) + (f" of {path}" if path else "") + (f" to {to}" if to else "")
 
 
 def format_point(point: Point) -> str:

@@ -78,6 +78,18 @@ class Deadline:
             raise
         return await asyncio.wait_for(task, 0)
 
+    async def finish(self, task: asyncio.Future[Any], stop: asyncio.Event) -> bool:
+        """Return whether the task ends in time, and before `stop` is set. If not, cancel it and wait, so that no tear-down overlaps it."""
+        stopped = asyncio.ensure_future(stop.wait())
+        await self.wait(task, stopped)
+        stopped.cancel()
+        if task.done():
+            return True
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError, Exception):
+            await task
+        return False
+
 
 async def finish_all(steps: Iterable[Awaitable[Any]]) -> None:
     """Run the steps concurrently, and raise the first error only when all have ended, so that a clean-up finds what each has made."""

@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGon
 from splitbrain.harness.clusters.kubernetes.faults.fleet import PodFleet
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
-from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
 
 TIMING = {"silence_s": 6.0}  # not scaled with the load: faults end within 10 s of losing the harness or the API server
 
@@ -23,7 +23,7 @@ TIMING = {"silence_s": 6.0}  # not scaled with the load: faults end within 10 s 
 class PodControl(AgentHost, Protocol):
     """What this backend needs besides an `AgentHost`."""
 
-    async def delete_pods(self, nodes: Sequence[str], grace_s: float) -> dict[str, dict[str, Any]]: ...
+    async def delete_pods(self, nodes: Sequence[str], grace_s: float) -> dict[str, NodeEvidence]: ...
 
     def get_container_id(self, node: str) -> str: ...
 

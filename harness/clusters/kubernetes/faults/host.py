@@ -31,7 +31,7 @@ from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, HostDefaults, LinkController, NodeLocation, Status
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.fault_backend import Mechanism, NodeEvidence
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 from splitbrain.harness.core.util.deadlines import finish_all
 
@@ -208,7 +208,7 @@ class PodHost(HostDefaults):
     async def start(self, nodes: Sequence[str]) -> None:
         await self._lifecycle.start(nodes)
 
-    async def delete_pods(self, nodes: Sequence[str], grace_s: float) -> dict[str, dict[str, Any]]:
+    async def delete_pods(self, nodes: Sequence[str], grace_s: float) -> dict[str, NodeEvidence]:
         return await self._lifecycle.delete(nodes, grace_s)
 
     def get_container_id(self, node: str) -> str:

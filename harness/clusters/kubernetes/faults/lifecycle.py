@@ -25,6 +25,7 @@ from splitbrain.harness.clusters.kubernetes.faults.restarts import (
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl, KubectlError
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import Emit, Status
+from splitbrain.harness.core.protocols.fault_backend import NodeEvidence
 from splitbrain.harness.core.util.deadlines import Deadline
 
 LONG_BACK_OFF_S = 40
@@ -160,7 +161,7 @@ class PodLifecycle:
         words = ["delete", "pod", "--wait=false", f"--grace-period={max(1, math.ceil(grace_s))}", *(member.pod.name for member in members)]
         await asyncio.to_thread(self._kubectl.run, *words)
 
-    async def delete(self, nodes: Sequence[str], grace_s: float) -> dict[str, dict[str, Any]]:
+    async def delete(self, nodes: Sequence[str], grace_s: float) -> dict[str, NodeEvidence]:
         """Delete the nodes' pods, wait until new ones run, and return the evidence for each. Raise Unsupported if nothing is deleted."""
         members = [self._members()[node] for node in nodes]
         for member in members:
@@ -177,11 +178,11 @@ class PodLifecycle:
                 raise
             raise Unsupported(f"{error.seen}; {error.way_out}") from error
 
-        async def wait_for_successor(member: Member) -> dict[str, Any]:
+        async def wait_for_successor(member: Member) -> NodeEvidence:
             old, pids = before[member.name]
             while not (replaced := member.pod.uid != old.uid and await self._is_up(member)) and deadline.left():
                 await asyncio.sleep(POLL_INTERVAL_S)
-            report = {"pids": pids, "was_up": bool(pids), "in_place": replaced, "down_s": round(time.monotonic() - began, 2)}
+            report: NodeEvidence = {"pids": pids, "was_up": bool(pids), "in_place": replaced, "down_s": round(time.monotonic() - began, 2)}
             if not replaced:
                 return {**report, "why": f"{member.name} was deleted, but no new pod runs after {deadline.limit_s:g} s"}
             return {**report, "pod": [old.name, member.pod.name], "address": [old.addresses[0], member.pod.addresses[0]]}
