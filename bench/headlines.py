@@ -66,8 +66,8 @@ def _describe_speed() -> str:
     cas, append, small = rows["cas-register 1000000"], rows["list-append 1000000 under faults"], rows["cas-register 100000"]
     first = next(row for row in read_newest_rows("first_check") if row["case"] == "cas 1000000")["checks_s"][0]
     return (
-        f"**Speed:** on two cores, the first check of a million operations after an installation takes {first:.0f} s, because it "
-        f"compiles the checker. Later ones take {cas['s']:.1f} s for compare-and-set registers in Splitbrain's JSON lines "
+        f"**Speed:** on two cores, the first check of a million operations after an installation from source takes {first:.0f} s, "
+        f"because it compiles the checker. Later ones take {cas['s']:.1f} s for compare-and-set registers in Splitbrain's JSON lines "
         f"({cas['peer_s'] / cas['s']:.1f} times as fast as Porcupine, in {cas['own_mb'] / cas['peer_own_mb']:.0%} of its memory) and "
         f"{append['s']:.1f} s for list-append ({append['peer_s'] / append['s']:.0f} times as fast as Elle). At 100,000 operations, "
         f"where Python's start-up dominates, Porcupine takes {small['peer_s']:.2f} s and Splitbrain {small['s']:.2f} s "
