@@ -112,6 +112,7 @@ nav:
   - Patterns:
       - guides/patterns.md
       - guides/order-service.md
+      - patterns/index.md
       - patterns/atomic-registers.md
       - patterns/background-compaction.md
       - patterns/causal-delivery.md

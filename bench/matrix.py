@@ -2,9 +2,8 @@
 
     ./dev bench matrix TARGET [options of `splitbrain matrix`]
 
-It makes the missing runs, copies their figures to bench/figures/matrix-TARGET.jsonl, and writes the pages. `./dev bench page` only writes
-the pages. A page marks a generated block with `<!-- matrix: NAME -->` and `<!-- end -->`. NAME is a pattern, or a target for the list of
-its patterns. Each figure appears once: on its pattern's page, or below that list if it is from another cluster than `local`.
+It makes the missing runs, copies their figures to bench/figures/matrix-TARGET.jsonl, and writes the table of results in
+docs/patterns/index.md, between `<!-- matrix: results -->` and `<!-- end -->`. `./dev bench page` only writes the table.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from __future__ import annotations
 import json
 import re
 import signal
+import statistics
 import subprocess
 import sys
 from collections import Counter
@@ -23,17 +23,34 @@ from series_pages import format_table
 from validation import FIGURES, TOP, describe_commit
 
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.experiments.matrix import Row, read_matrix_rows
+from splitbrain.harness.experiments.matrix import SIDES, Row, read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, read_measurements
-from splitbrain.harness.experiments.matrix_table import (
-    find_unfair_pairs,
-    format_matrix_conditions,
-    format_matrix_row,
-    select_pattern_results,
-)
+from splitbrain.harness.experiments.matrix_table import find_unfair_pairs, format_matrix_conditions, select_pattern_results
 
-DOCS = TOP / "docs"
-BLOCK = re.compile(r"(<!-- matrix: (.+?) -->\n).*?(<!-- end -->)", re.DOTALL)
+INDEX = TOP / "docs" / "patterns" / "index.md"
+BLOCK = re.compile(r"(<!-- matrix: results -->\n).*?(<!-- end -->)", re.DOTALL)
+COLUMNS = "pattern | anomaly without it | closest alternative | p50 ms | p99 ms | ok/s | messages/op"
+COSTS = {"p50_ms": ".1f", "p99_ms": ".0f", "ok_per_s": ".0f", "messages_per_op": ".1f"}
+OUTCOMES = {
+    "off": "the anomaly appeared without the pattern",
+    "on": "the verdict with it was valid",
+    "near": "the anomaly remained with the closest alternative",
+    "broken": "it returned with one line of the pattern broken",
+}
+PAGES = {  # the patterns whose page has another name; a name without its part after the colon stands for all such patterns
+    "compaction that keeps hints": "compaction-that-keeps-tombstones",
+    "compare-and-set by consensus": "compare-and-set",
+    "durable databases": "durability",
+    "lease with a margin": "lease-margin",
+    "logical time": "stamps",
+    "replicated data types: counter": "replicated-counters",
+    "replicated data types: observed-remove set": "observed-remove-sets",
+    "session guarantee": "session-guarantees",
+    "snapshots of an event log": "snapshots",
+    "stamps": "stamps",
+    "strict quorums": "sloppy-quorums",
+    "version vectors with siblings": "siblings",
+}
 
 
 def import_figures(target: str) -> None:
@@ -73,74 +90,62 @@ def load_matrices() -> dict[str, tuple[list[Row], list[Measurement]]]:
     return {name: (mine, read_measurements(FIGURES / f"matrix-{name}.jsonl", mine)) for name, mine in rows.items()}
 
 
-def find_pattern_pages() -> dict[str, Path]:
-    """Return the page that documents each pattern."""
-    found = [(name, path) for path in sorted((DOCS / "patterns").glob("*.md")) for _, name, _ in BLOCK.findall(path.read_text())]
-    return dict(found)
+def format_results() -> Iterator[str]:
+    """Yield the lines of the table of all patterns, and then each target's totals."""
+    matrices = sorted(load_matrices().items(), key=lambda item: -len(item[1][0]))
+    lines: list[list[str]] = []
+    for target, (rows, figures) in matrices:
+        lines.append([f"**`{target}`**", *[""] * COLUMNS.count("|")])
+        lines += [_format_row(row, select_pattern_results(row, figures)) for row in rows]
+    yield from format_table(COLUMNS, lines)
+    groups = [
+        (target, rows, cluster, [figure for figure in figures if figure.cluster == cluster])
+        for target, (rows, figures) in matrices
+        for cluster in sorted({figure.cluster for figure in figures}, key=lambda name: (name != "local", name))
+    ]
+    totals = [
+        [OUTCOMES[side], *(_format_share([figure for figure in figures if figure.side == side]) for *_, figures in groups)]
+        for side in SIDES
+    ]
+    yield ""
+    yield from format_table(" | ".join(["runs in which", *(f"`{target}`, {cluster}" for target, _, cluster, _ in groups)]), totals)
+    yield from ("", "The data files have every run, with its faults and the time to the first anomaly:", "")
+    for target, rows, _, figures in groups:
+        unfair = [f"The faults of {row.pattern} differed between off and on." for row in rows if find_unfair_pairs(row, figures)]
+        yield " ".join([f"- [`{target}`](../../bench/figures/matrix-{target}.jsonl):", format_matrix_conditions(figures), *unfair])
 
 
-def format_block(name: str) -> Iterator[str]:
-    """Yield the lines of the generated block `name`. Raise KeyError if no target or pattern has that name."""
-    known = load_matrices()
-    if name in known:
-        yield from _format_overview(*known[name])
-        return
-    matches = [(target, row, figures) for target, (rows, figures) in known.items() for row in rows if row.pattern == name]
-    if not matches:
-        raise KeyError(f"no target and no pattern is called {name!r}")
-    for target, row, figures in matches:
-        if len(matches) > 1:
-            yield f"{'' if target == matches[0][0] else chr(10)}**{target}**\n"
-        mine = select_pattern_results(row, figures)
-        yield from _format_pattern(row, mine) if mine else ["No run yet."]
+def _format_row(row: Row, figures: list[Measurement]) -> list[str]:
+    """Return the cells of one pattern. A side whose runs did not all end as expected says how many did."""
+    page = PAGES.get(row.pattern) or PAGES.get(row.pattern.partition(":")[0]) or row.pattern.replace(" ", "-")
+    sides = {side: [figure for figure in figures if figure.side == side] for side in row.sides}
+    seen = sorted({name for figure in sides["off"] if figure.promised for name in figure.anomalies if name in row.expect})
+    if not seen and row.divergence and any(figure.still_apart for figure in sides["off"]):
+        seen = ["divergence"]
+    exceptions = [
+        f"{side}: as expected in {_format_share(runs)}" if runs else f"{side}: no run yet"
+        for side, runs in sides.items()
+        if not runs or not all(figure.promised for figure in runs)
+    ]
+    costs = ["→".join(_format_median(sides[side], name) for side in ("off", "on")) for name in COSTS]
+    return [f"[{row.pattern}]({page}.md)", "; ".join([", ".join(seen) or "none", *exceptions]), row.near_is, *costs]
 
 
-def _format_overview(rows: list[Row], figures: list[Measurement]) -> Iterator[str]:
-    """Yield a target's patterns with links to their pages, then the figures that those pages do not show."""
-    page_of = find_pattern_pages()
-    lines = ((_format_link(row.pattern, page_of.get(row.pattern)), ", ".join(row.expect) or "divergence") for row in rows)
-    yield from format_table("pattern | anomaly without it", lines)
-    yield from ("", format_matrix_conditions([figure for figure in figures if figure.cluster == "local"]))
-    for cluster in sorted({figure.cluster for figure in figures} - {"local"}):
-        on_cluster = [figure for figure in figures if figure.cluster == cluster]
-        texts = [format_matrix_row(row, on_cluster) for row in rows if any(figure.pattern == row.pattern for figure in on_cluster)]
-        lines = ((text["pattern"], text["off"], text["on"], text["cost"]) for text in texts)
-        yield from ("", *format_table(f"on {cluster} | off | on | cost, off → on", lines), "", format_matrix_conditions(on_cluster))
-        yield from (
-            f"Off and on of {row.pattern} had different faults: {why}." for row in rows for why in find_unfair_pairs(row, on_cluster)
-        )
+def _format_median(figures: list[Measurement], name: str) -> str:
+    return format(statistics.median(getattr(figure, name) or 0.0 for figure in figures), COSTS[name]) if figures else "?"
 
 
-def _format_pattern(row: Row, figures: list[Measurement]) -> Iterator[str]:
-    """Yield the results of one pattern as a list."""
-    text = format_matrix_row(row, figures)
-    faults = ", ".join(sorted({injected.fault for figure in figures if figure.side == "off" for injected in figure.strikes}))
-    yield f"- **Off**{f' (faults: {faults})' if faults else ''}: {text['off']}."
-    yield f"- **On**: {text['on']}."
-    if row.near:
-        yield f"- **Closest alternative**, {text['near']}."
-    if row.broken:
-        yield f"- **One line broken** in {text['broken']}."
-    yield f"- **Cost**: {text['cost']}."
-    yield from (f"- Off and on had different faults: {why}." for why in find_unfair_pairs(row, figures))
-
-
-def _format_link(pattern: str, page: Path | None) -> str:
-    return f"[{pattern}](../{page.relative_to(DOCS)})" if page else pattern
-
-
-def _replace_block(match: re.Match[str]) -> str:
-    return "\n".join([match[1], *format_block(match[2]), "", match[3]])
+def _format_share(figures: list[Measurement]) -> str:
+    return f"{sum(figure.promised for figure in figures)} of {len(figures)}" if figures else ""
 
 
 def write_pages() -> None:
-    """Regenerate every marked block in the documentation."""
-    for path in sorted(DOCS.rglob("*.md")):
-        text = path.read_text()
-        new = BLOCK.sub(_replace_block, text)
-        if new != text:
-            path.write_text(new)
-            print(f"{path.relative_to(TOP)}: written")
+    """Regenerate the table of results."""
+    text = INDEX.read_text()
+    new = BLOCK.sub(lambda match: "\n".join([match[1], *format_results(), "", match[2]]), text)
+    if new != text:
+        INDEX.write_text(new)
+        print(f"{INDEX.relative_to(TOP)}: written")
 
 
 def main() -> int:

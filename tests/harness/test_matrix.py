@@ -55,12 +55,10 @@ def test_pattern_names_are_unique():
 
 
 def test_every_pattern_has_its_page_and_every_page_its_pattern():
-    docs = Path(__file__).parents[2] / "docs"
-    shown = [name for path in (docs / "patterns").glob("*.md") for name in re.findall("<!-- matrix: (.+?) -->", path.read_text())]
-    assert len(set(shown)) == len(shown)
-    assert set(shown) == {row.pattern for _, row in ROWS}
-    places = [name for path in docs.glob("evidence/*.md") for name in re.findall("<!-- matrix: (.+?) -->", path.read_text())]
-    assert sorted(places) == sorted(FOLDERS)  # the list of each target's patterns
+    pages = Path(__file__).parents[2] / "docs" / "patterns"
+    links = re.findall(r"^\| \[(.+?)\]\((.+?)\) ", (pages / "index.md").read_text(), re.MULTILINE)
+    assert sorted(name for name, _ in links) == sorted(row.pattern for _, row in ROWS)
+    assert {page for _, page in links} == {path.name for path in pages.glob("*.md")} - {"index.md"}
 
 
 def is_expected_outcome(side, valid, *names):

@@ -14,12 +14,15 @@ from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.store.resolve import make_target
 
 REPO_ROOT = Path(__file__).parents[2]
-COMMAND = re.compile(r"^(splitbrain run quorum_store .*?)# (valid|invalid)", re.MULTILINE | re.DOTALL)
+PAGES = {page.stem: page.read_text().replace("\\\n", " ") for page in sorted((REPO_ROOT / "docs" / "patterns").glob("*.md"))}
+# A page defines the shell function `run` with what its two commands share, and calls it without and with the pattern.
+FUNCTION = re.compile(r'^run\(\) \{ (splitbrain run quorum_store .*) "\$@"; \}$', re.MULTILINE)
+CALL = re.compile(r"^run( .*)# (valid|invalid)", re.MULTILINE)
+MATRIX_COMMAND = re.compile(r'^splitbrain matrix (\w+) --pattern "(.+)" --sides off,on$', re.MULTILINE)
 COMMANDS = [
-    pytest.param(command.replace("\\\n", " "), end, id=f"{page.stem}-{end}")
-    for page in sorted((REPO_ROOT / "docs" / "patterns").glob("*.md"))
-    for block in re.findall(r"^```\w*\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
-    for command, end in COMMAND.findall(block)
+    pytest.param(FUNCTION.search(text)[1] + options, end, id=f"{name}-{end}")
+    for name, text in PAGES.items()
+    for options, end in CALL.findall(text)
 ]
 
 
@@ -60,3 +63,11 @@ def test_documented_command_matches_a_matrix_side(command, end, sides, monkeypat
 
 def test_pattern_pages_have_enough_commands():
     assert len(COMMANDS) >= 40
+
+
+@pytest.mark.parametrize("name", sorted(PAGES.keys() - {"index"}))
+def test_page_shows_its_pattern_off_and_on(name):
+    comparisons = MATRIX_COMMAND.findall(PAGES[name])
+    assert comparisons or [end for _, end in CALL.findall(PAGES[name])] == ["invalid", "valid"]
+    for target, pattern in comparisons:
+        assert pattern in [row.pattern for row in read_matrix_rows(REPO_ROOT / "targets" / target / "matrix")]
