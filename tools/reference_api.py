@@ -3,32 +3,40 @@
 from __future__ import annotations
 
 import ast
+import copy
 import inspect
+import re
 import sys
-from collections.abc import Iterator
+import textwrap
+from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Any
 
 import splitbrain
-from tools.reference_markdown import escape, format_code, format_docstring, format_table
+from tools.reference_markdown import escape, format_docstring
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
+IMPLEMENTATION_BASES = {"NamedTuple", "msgspec.Struct", "Protocol", "FaultDefaults"}
+DESCRIBED_NAMES = re.compile(r"^ {0,4}(\w+(?:, \w+)*) {2,}\S", re.MULTILINE)  # "call, ret   history positions"
 
 
 def format_python_api() -> Iterator[str]:
     """Yield the blocks of the page on the Python API."""
     yield "# Python API"
     yield format_docstring(splitbrain.__doc__)
-    yield "See [Extending](../extending/index.md) for examples, and [Stability](stability.md) for what may change."
+    yield (
+        "See [Extending](../extending/index.md) for examples, and [Stability](stability.md) for what may change. A class is shown with its "
+        "fields and their defaults, and without what it inherits or overrides. The source has the type of every argument and field."
+    )
     for name in sorted(splitbrain.__all__, key=str.lower):
         value = getattr(splitbrain, name)
         yield f"## {name}"
         if inspect.ismodule(value):
-            yield from _format_module(name, value)
+            yield from _format_module(value)
         elif inspect.isclass(value) or inspect.isfunction(value):
-            yield from _format_definition(_find_definition(value))
+            yield from _format_definition(value)
         else:
-            yield format_code(f"{name} = {value!r}", "python")
+            yield f"`{name} = {value!r}`"
 
 
 @cache
@@ -45,38 +53,93 @@ def _find_definition(value: Any) -> ast.stmt:
     raise LookupError(f"{value.__module__} does not define {value.__name__} at its top level")
 
 
-def _format_module(name: str, module: Any) -> Iterator[str]:
+def _format_module(module: Any) -> Iterator[str]:
+    """Yield a module's docstring, and a list with one item for each class and function."""
     yield format_docstring(module.__doc__)
-    for member_name, member in sorted(vars(module).items(), key=lambda item: item[0].lower()):
-        if member_name.startswith("_") or member_name in splitbrain.__all__ or not (inspect.isclass(member) or inspect.isfunction(member)):
+    items = []
+    for name, member in sorted(vars(module).items(), key=lambda item: (inspect.isfunction(item[1]), item[0].lower())):
+        if name.startswith("_") or name in splitbrain.__all__ or not (inspect.isclass(member) or inspect.isfunction(member)):
             continue
         if member.__module__.startswith(module.__name__):
-            yield f"### {name}.{member_name}"
-            yield from _format_definition(_find_definition(member))
+            items.append(_format_item(_format_definition(member)))
+    yield "\n\n".join(items)
 
 
-def _format_definition(node: ast.stmt) -> Iterator[str]:
+def _format_item(blocks: Iterable[str]) -> str:
+    """Return blocks as one list item: adjacent prose is joined, and lists and code are indented below it."""
+    text, was_prose = "-", True
+    for block in filter(None, "\n\n".join(filter(None, blocks)).split("\n\n")):
+        is_prose = "\n" not in block and not block.startswith("- ")
+        text += f" {block}" if is_prose and was_prose else "\n\n" + textwrap.indent(block, "    ")
+        was_prose = is_prose
+    return text
+
+
+def _format_definition(value: Any) -> Iterator[str]:
+    node = _find_definition(value)
     if isinstance(node, Function):
-        yield format_code(_format_signature(node), "python")
+        yield f"`{_format_signature(node)}`" + ("" if node.name in splitbrain.__all__ else ":")
         yield format_docstring(ast.get_docstring(node))
     elif isinstance(node, ast.ClassDef):
-        bases = f"({', '.join(map(ast.unparse, node.bases))})" if node.bases else ""
-        fields = [ast.unparse(item) for item in node.body if isinstance(item, ast.AnnAssign)]
-        yield format_code("\n    ".join([f"class {node.name}{bases}", *(field for field in fields if not field.startswith("_"))]), "python")
-        yield format_docstring(ast.get_docstring(node))
-        methods = [item for item in node.body if isinstance(item, Function) and (item.name == "__init__" or not item.name.startswith("_"))]
-        rows = ((f"`{_format_signature(method)}`", escape(ast.get_docstring(method) or "")) for method in methods)
-        yield format_table(("member", "description"), rows)
+        yield from _format_class(value, node)
     else:
-        yield format_code(ast.unparse(node), "python")
+        yield f"`{ast.unparse(node)}`"
+
+
+def _format_class(cls: type, node: ast.ClassDef) -> Iterator[str]:
+    """Yield a class's bases, constructor and fields, its docstring, and its methods. Those without a docstring share a line."""
+    public_bases = [base for base in cls.__mro__[1:] if base.__name__ in splitbrain.__all__ or base.__name__ == "Generator"]
+    inherited = {name for base in public_bases for name in [*dir(base), *inspect.get_annotations(base)]}
+    bases = [base for base in map(ast.unparse, node.bases) if base not in IMPLEMENTATION_BASES and not base.startswith("_")]
+    docstring = ast.get_docstring(node) or ""
+    described = {name for names in DESCRIBED_NAMES.findall(docstring) for name in names.split(", ")}
+    fields = [
+        _format_field(item, described)
+        for item in node.body
+        if isinstance(item, ast.AnnAssign) and not (name := ast.unparse(item.target)).startswith("_") and name not in inherited
+    ]
+    methods: dict[str, Function] = {}
+    for item in node.body:
+        if isinstance(item, Function) and (item.name == "__init__" or not (item.name.startswith("_") or item.name in inherited)):
+            methods.setdefault(item.name, item)  # a property's setter comes after its getter
+    constructor = methods.pop("__init__", None)
+    needs_name = constructor or bases or node.name not in splitbrain.__all__  # otherwise the heading says it
+    head = f"`{node.name}({_format_arguments(constructor)})`" if constructor else f"`{node.name}`"
+    head += f" extends `{', '.join(bases)}`" if bases else ""
+    yield " ".join([*([f"{head}."] if needs_name else []), *([f"Fields: `{', '.join(fields)}`."] if fields else [])])
+    yield format_docstring(docstring)
+    yield format_docstring(ast.get_docstring(constructor) if constructor else None)
+    texts = {f"`{_format_signature(method)}`": ast.get_docstring(method) for method in methods.values()}
+    if bare := [signature for signature, text in texts.items() if not text]:
+        yield f"Members: {', '.join(bare)}."
+    if documented := [f"- {signature}: {escape(text)}" for signature, text in texts.items() if text]:
+        yield from (["Members:"] if described and not bare else [])  # keeps them apart from the list of fields
+        yield "\n".join(documented)
+
+
+def _format_field(field: ast.AnnAssign, described: set[str]) -> str:
+    """Return a field with its default, and with its type unless the docstring describes it."""
+    name, annotation = ast.unparse(field.target), re.sub(r"^ClassVar\[(.*)\]$", r"\1", ast.unparse(field.annotation))
+    default = "=" + ast.unparse(field.value).replace("field(default_factory=dict)", "{}") if field.value else ""
+    return f"{name}{default}" if name in described else f"{name}: {annotation}{default}"
+
+
+def _format_arguments(node: Function) -> str:
+    """Return the arguments with their defaults, without `self`, and with types only for callbacks."""
+    arguments = copy.deepcopy(node.args)
+    arguments.args = [argument for argument in arguments.args if argument.arg not in ("self", "cls")]
+    for argument in ast.walk(arguments):
+        if isinstance(argument, ast.arg) and "Callable" not in ast.unparse(argument):
+            argument.annotation = None
+    return ast.unparse(arguments)
 
 
 def _format_signature(node: Function) -> str:
-    """Return a signature without `def` and `self`. A property looks like a field."""
-    returns = ast.unparse(node.returns) if node.returns else ""
+    """Return a signature without `def`, and without a return type that says nothing. A property looks like a field."""
+    returns = re.sub(r"^Answer\[(.*)\]$", r"\1", ast.unparse(node.returns)) if node.returns else "None"
     if any(ast.unparse(decorator).endswith("property") for decorator in node.decorator_list):
-        return f"{node.name}: {returns}"
-    arguments = ast.unparse(node.args)
-    first, _, rest = arguments.partition(", ")
+        return node.name if (ast.get_docstring(node) or "").startswith(("Whether", "True")) else f"{node.name}: {returns}"
+    if (ast.get_docstring(node) or "").startswith("Return whether") or (returns == "Generator" and node.col_offset == 0):
+        returns = "None"  # the description, or the module's, says it
     prefix = "async " if isinstance(node, ast.AsyncFunctionDef) else ""
-    return f"{prefix}{node.name}({rest if first in ('self', 'cls') else arguments})" + (f" -> {returns}" if returns else "")
+    return f"{prefix}{node.name}({_format_arguments(node)})" + (f" -> {returns}" if returns not in ("None", "Any") else "")

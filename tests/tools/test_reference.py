@@ -1,5 +1,6 @@
 """The generated reference is current and complete, and its Markdown shows texts as they are."""
 
+import inspect
 import re
 
 import markdown
@@ -7,14 +8,32 @@ import pytest
 import typer
 
 import splitbrain
+from splitbrain.harness.cli import help_page
 from splitbrain.harness.cli.app import app
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.registry import find, list_registered
 from tools import reference
 from tools.reference_markdown import escape, format_docstring, format_table
 
 
 def list_headings(page):
-    return set(re.findall(r"^## (.+)$", reference.format_page(page), re.MULTILINE))
+    return set(re.findall(r"^## (.+)$", reference.format_page(page), re.MULTILINE)) - {"Shared options"}
+
+
+def read_sections(page):
+    parts = re.split(r"^###? (.+)$", reference.format_page(page), flags=re.MULTILINE)
+    return dict(zip(parts[1::2], parts[2::2], strict=True))
+
+
+def find_line(text, start):
+    """Return the table row or list item that begins with a pattern, or ""."""
+    found = re.search(rf"^[|-] (`|<code>){start}.*", text, re.MULTILINE)
+    return found[0] if found else ""
+
+
+def is_described(line, description):
+    cell = format_table(["a"], [[escape(description)]]).splitlines()[-1][2:-2]
+    return cell in line or escape(description) in line
 
 
 @pytest.mark.parametrize("page", reference.PAGES)
@@ -31,14 +50,61 @@ def test_every_exported_name_has_a_section():
     assert list_headings("python-api.md") == set(splitbrain.__all__)
 
 
+def test_every_public_member_is_listed():
+    sections = read_sections("python-api.md")
+    for name in splitbrain.__all__:
+        value = getattr(splitbrain, name)
+        if inspect.ismodule(value):
+            members = [member for member, each in vars(value).items() if getattr(each, "__module__", "").startswith(value.__name__)]
+            members = [member for member in members if member not in splitbrain.__all__]  # those have their own sections
+            members = [member for member in members if inspect.isclass(vars(value)[member]) or inspect.isfunction(vars(value)[member])]
+        elif inspect.isclass(value):
+            methods = [member for member, each in vars(value).items() if inspect.isfunction(each) or isinstance(each, property)]
+            members = [*inspect.get_annotations(value), *methods]
+        else:
+            continue
+        text = sections[name] + "".join(sections.get(base.__name__, "") for base in getattr(value, "__mro__", ())[1:])
+        assert [member for member in members if not member.startswith("_") and not re.search(rf"\b{member}\b", text)] == [], name
+
+
+@pytest.mark.parametrize("kind", ["checkers", "faults", "targets", "workloads"])
+def test_every_option_has_its_description_choices_and_default(kind):
+    sections = read_sections(f"{kind}.md")
+    for owner in list_registered(kind):
+        cls = find(kind, owner)
+        for name, option in (get_declared_options(cls) if kind == "targets" else getattr(cls, "options", {})).items():
+            start, default = rf"{name}[=`]", option.format_default()
+            line = find_line(sections[owner], start)
+            if not line:
+                named = re.search(rf"^\[Shared\].*`{name}(?:=(.*?))?`( \(no default\))?", sections[owner], re.MULTILINE)
+                assert named, (owner, name)
+                line = find_line(sections["Shared options"], start)
+                assert all(str(choice) in line for choice in option.choices if choice), (owner, name)
+                if named[1] or named[2]:
+                    assert (named[1] or "") == default and is_described(line, option.doc), (owner, name)
+                    continue
+            assert is_described(line, option.doc), (owner, name)
+            assert all(str(choice) in line for choice in option.choices if choice), (owner, name)
+            assert "|" in default or (f"`{name}={default}`" if default else f"`{name}`") in line, (owner, name)
+
+
 def test_every_command_and_option_is_listed():
     commands = typer.main.get_command(app).commands
     assert list_headings("commands.md") == set(commands)
-    page = reference.format_page("commands.md")
-    for name, command in commands.items():
-        section = page.partition(f"\n## {name}\n")[2].partition("\n## ")[0]
-        options = [option for parameter in command.params if parameter.param_type_name == "option" for option in parameter.opts]
-        assert [option for option in options if option not in section] == [], name
+    sections = read_sections("commands.md")
+    subcommands = {f"{name} {sub}": each for name, group in commands.items() for sub, each in getattr(group, "commands", {}).items()}
+    for path, command in (commands | subcommands).items():
+        same = re.search(r"The same as \[`(.+?)`", sections[path])
+        section = sections[same[1] if same else path]
+        for option in (parameter for parameter in command.params if parameter.param_type_name == "option"):
+            longest = max(option.opts, key=len)
+            start = rf"(-[\w-]+, )*{longest}[ ,`]"
+            line = find_line(section, start)
+            if not line:
+                assert re.search(rf"^\[Shared\].*`{longest}`", section, re.MULTILINE), (path, longest)
+                line = find_line(sections["Shared options"], start)
+            assert all(name in line for name in option.opts), (path, longest)
+            assert is_described(line, help_page._describe_parameter(option)), (path, longest)
 
 
 def test_special_characters_stay_text():
