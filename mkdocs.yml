@@ -165,6 +165,7 @@ nav:
       - reference/stability.md
   - Evidence:
       - evidence/track-record.md
+      - evidence/applications.md
       - evidence/new-findings.md
       - evidence/validation.md
       - evidence/isolation.md

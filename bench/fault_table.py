@@ -1,22 +1,31 @@
-"""Writes the table of faults measured from outside into docs/evidence/faults.md, from the rows in bench/figures/faults.jsonl.
+"""Stores the faults that were measured from outside in bench/figures/faults.jsonl, and summarizes them for docs/evidence/faults.md.
 
-Each script that measures faults calls `add_fault_row`; the newest row of each fault and cluster counts. `./dev bench fault_table` writes
-the table between its two markers in docs/evidence/faults.md. A row has the keys in COLUMNS, and "commit".
+Each script that measures faults calls `add_fault_row`; the newest row of each fault and cluster counts. A row has the keys in COLUMNS, and
+"commit".
 """
 
 from __future__ import annotations
 
 import json
-import sys
+from collections.abc import Iterator
 
-from validation import FIGURES, TOP, describe_commit
+from evidence_blocks import format_table, read_rows
+from validation import FIGURES, describe_commit
 
-ROWS_FILE = FIGURES / "faults.jsonl"
-PAGE = TOP / "docs" / "evidence/faults.md"
-BEGIN, END = "<!-- measured faults: python bench/fault_table.py -->", "<!-- end of measured faults -->"
 COLUMNS = ("fault", "cluster", "mechanism", "measured", "after_heal")
-# Stored rows keep the words of the script that measured them; the page uses the manual's terms.
-PAGE_TERMS = {
+SHOWN_ON_DOCKER = (
+    "partition, all links of 3 nodes",
+    "delay 50 ms, both ways",
+    "loss 20 %",
+    "duplicate 20 %",
+    "rate 1000 kbit/s",
+    "clock (java)",
+    "power",
+    "disk_slow",
+    "slow_cpu",
+)
+# The words of the measuring scripts, and the manual's terms in which the rows are stored.
+MANUAL_TERMS = {
     "a link that is carried, not worsened": "forwarding overhead, no fault",
     "a question to the node": "request",
     "the same question": "lookup",
@@ -34,45 +43,26 @@ PAGE_TERMS = {
 
 
 def add_fault_row(fault: str, cluster: str, mechanism: str, measured: str, after_heal: str) -> None:
-    """Store and print one row. Its texts appear in the documentation, with PAGE_TERMS replaced."""
+    """Store and print one row."""
     row = dict(zip(COLUMNS, (fault, cluster, mechanism, measured, after_heal), strict=True))
+    line = json.dumps({**row, "commit": describe_commit()})
+    for written, stored in MANUAL_TERMS.items():
+        line = line.replace(written, stored)
     FIGURES.mkdir(exist_ok=True)
-    with ROWS_FILE.open("a") as file:
-        file.write(json.dumps({**row, "commit": describe_commit()}) + "\n")
+    with (FIGURES / "faults.jsonl").open("a") as file:
+        file.write(line + "\n")
     print(f"  {fault} on {cluster}: {measured}; after: {after_heal}", flush=True)
 
 
-def read_newest_rows() -> list[dict[str, str]]:
-    """Return the newest row of each fault and cluster, sorted by fault."""
-    rows: dict[tuple[str, str], dict[str, str]] = {}
-    for line in ROWS_FILE.read_text().splitlines() if ROWS_FILE.is_file() else ():
-        row = json.loads(line)
-        rows[row["fault"], row["cluster"]] = row
-    return [rows[key] for key in sorted(rows)]
-
-
-def format_table() -> str:
-    """Return the rows as a Markdown table."""
-    lines = ["| fault | cluster | mechanism | measured effect | after the heal |", "|---|---|---|---|---|"]
-    lines += ["| " + " | ".join(row[column].replace("|", "/") for column in COLUMNS) + " |" for row in read_newest_rows()]
-    table = "\n".join(lines)
-    for stored, shown in PAGE_TERMS.items():
-        table = table.replace(stored, shown)
-    return table
-
-
-def main() -> int:
-    """Write the table into the page."""
-    page = PAGE.read_text()
-    if BEGIN not in page or END not in page:
-        print(f"{PAGE} lacks the markers of the table: {BEGIN} ... {END}", file=sys.stderr)
-        return 1
-    before, rest = page.split(BEGIN, 1)
-    after = rest.split(END, 1)[1]
-    PAGE.write_text(f"{before}{BEGIN}\n\n{format_table()}\n\n{END}{after}")
-    print(f"{len(read_newest_rows())} rows")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+def format_faults() -> Iterator[str]:
+    """Yield the number of measurements, a table of typical ones, and the forwarder's throughput."""
+    rows = {(row["fault"], row["cluster"]): row for row in read_rows("faults")}
+    yield f"[The data](../../bench/figures/faults.jsonl) has {len(rows)} pairs of a fault and a kind of cluster. These are from Docker:"
+    yield ""
+    yield from format_table("fault | measured effect", ((fault, rows[fault, "docker"]["measured"]) for fault in SHOWN_ON_DOCKER))
+    forwarder = rows["forwarding overhead, no fault", "local"]
+    yield ""
+    yield (
+        f"On the local cluster, the userspace forwarder that degrades links carries {forwarder['measured']}, against "
+        f"{forwarder['after_heal']} without it."
+    )

@@ -4,7 +4,10 @@
 
 `--runs` is the number of runs per published finding, `--for` the seconds per search, and `--jobs` the number of cases at once. A case
 passes if it gets any verdict. The runs stay in store/, and docs/evidence/track-record.md has the totals.
-Some cases need a server build on PATH or a running Compose project; that page's section on published findings says which.
+
+Some cases need programs on PATH: `nats-server-2.10.20` (built from source), `etcd-3.5.16` (Debian 13, which fixes 18089 but not 19179) and
+`postgres-18.4` (conda-forge). `ferry` is bench/projects/patroni, running, after `patronictl edit-config -s synchronous_mode=true`; it uses
+etcd, whereas the report is about Kubernetes.
 """
 
 from __future__ import annotations

@@ -1,191 +1,258 @@
-"""Writes the tables of docs/evidence/benchmarks.md and validation.md from the stored rows, each between its two markers.
+"""Writes the generated summaries of docs/evidence/, and all other generated figures of the manual, from the rows in bench/figures/.
 
-`./dev bench page` measures nothing; it uses the newest row of each case. It also updates all other generated tables of the manual.
+`./dev bench page` measures nothing; it uses the newest row of each case.
 """
 
 from __future__ import annotations
 
-import json
 import re
+import statistics
 import sys
 from collections.abc import Iterator
-from typing import Any
 
-from fault_table import main as write_fault_table
+import series_pages
+from evidence_blocks import add_up, fill_blocks, format_names, format_range, format_table, read_newest_rows, read_rows, wrap_paragraphs
+from fault_table import format_faults
 from headlines import format_headlines
 from matrix import write_pages
 from peers import GROUPS, PEERS
-from prove_isolation import COLUMNS, OTHER_COLUMNS, format_comparison, format_totals
-from prove_sql import format_controls, format_published
-from series_pages import format_table, write_blocks, write_series
+from prove_crash_bugs import CORRECT, PLANTED
+from prove_sql import CONTROLS as SQL_CONTROLS
+from prove_sql import PUBLISHED as SQL_PUBLISHED
 from sweep_systems import SYSTEMS
 from validation import FIGURES
 
-CHECKER_VALIDATIONS = {
-    "agreement": "pairs of checkers that decide the same question",
-    "list_append": "list-append transactions",
-    "monitors": "queues, stacks, priority queues and sets with unique values",
-    "objects": "other objects: locks, semaphores, counters",
-    "purpose": "special-purpose checkers: bank, counter, log, watch",
-    "register": "linearizable registers",
-    "rw_register": "register transactions",
-    "serial": "serializability and snapshot isolation",
-    "set_full": "sets",
-    "weak_isolation": "read committed, read atomic, causal",
-    "weak_registers": "sequential, causal and session guarantees, staleness",
-}
+CHECKER_VALIDATIONS = (
+    "agreement", "list_append", "monitors", "objects", "purpose", "register", "rw_register", "serial", "set_full", "weak_isolation",
+    "weak_registers",
+)  # fmt: skip
 # `./dev prove findings` is not listed: its runs are counted in the track record.
 RUN_VALIDATIONS = {
-    "safe": "`quorum_store` and `order_service` with every pattern on are valid under random faults",
+    "safe": "the example systems with every pattern on are valid under random faults",
     "random": "random schedules cause no false alarm, leftover fault or hang",
-    "crashes": "`quorum_store` survives kills and power failures of all nodes; without `fsync` the loss is detected",
-    "etcd": "etcd's stale reads are detected; its linearizable reads are valid under four fault types",
-    "busy": "attached runs at a load average above 20: no wrong verdict, crash or leftover",
-    "specs": "TLA+ counterexamples occur on real nodes, and the pattern prevents them",
-    "urls": "each kind of URL works for an ordinary user, leaves the data as it was, and refuses bad input",
-    "first_proof": "`--stop-on-anomaly` stops at a lost element, stale read, duplicate id, second lock holder or cycle",
-    "machines": "`track`, `matrix` and `search` lose no run if one of two Dask workers is killed, also with TLS",
+    "busy": "attached runs at a load average above 20 have no wrong verdict, crash or leftover",
     "kill9": "no fault remains if the harness or its agent is killed at any moment",
-    "replay": "a replay injects the same faults at the same times",
+    "urls": "each kind of URL works for an ordinary user, leaves the data as it was, and refuses bad input",
+    "projects": "an [unprepared compose project](../../bench/projects) gets the right verdict from one command, and is restored",
     "determinism": "the same history gives byte-identical results",
     "garbage": "malformed files get a verdict or a clear error",
-    "compose": "a compose project is restored after its faults",
-    "overlap": "a compose project is restored after ten minutes of faults by three harnesses, one killed each minute",
-    "tutorial": "the tutorial works in a container with only Debian's Python and the wheel",
-    "look": "a Redis project is tested without code and restored; it loses writes, except with `-o wait=1`",
-    "projects": "an unprepared compose project gets the right verdict from one command, and is restored",
-    "long_runs": "after ten minutes at full rate, the verdict takes at most 30 s",
-    "by_hand": "`splitbrain fault` has its documented effect, measured independently, and heals it",
-    "pages": "`report.html` works in Chromium with 100,000 operations, and never executes recorded data",
-    "bare": "the README's first commands work on a bare machine",
 }
-SPEED_COLUMNS = "history | file | time | CPU | memory | other tool | its time | its CPU | its memory | its verdict | speedup"
+OTHER_RUN_VALIDATIONS = (
+    "bare", "by_hand", "compose", "crashes", "etcd", "first_proof", "long_runs", "look", "machines", "overlap", "pages", "replay", "specs",
+    "tutorial",
+)  # fmt: skip
+# Each peer appears at a small and a large size if it was measured at both, so that the table shows losses as well as wins.
+SHOWN_HISTORIES = (
+    "cas-register 10000, 20 % timeouts",
+    "cas-register 100000",
+    "cas-register 1000000",
+    "cas-register 1000000, 20 clients a key",
+    "102 logs of etcd",
+    "list-append 100000 under faults",
+    "list-append 1000000 under faults",
+    "read-committed 80000",
+    "read-committed 1000000",
+    "set-object 1000000",
+)
 RETIRED_CASE = "event loop blocked"  # these cases of `kill9` are covered by tests/nemeses/test_agent.py
 BATCH_NUMBERS = re.compile(r"\b(\d+ (random )?histories|seed \d+|histories \d+ to \d+|from \d+( on)?)\b|\b\d{4,}\b")
 
 
-def read_rows(name: str) -> list[dict[str, Any]]:
-    """Return the rows of bench/figures/NAME.jsonl, oldest first, or none if the file does not exist."""
-    path = FIGURES / f"{name}.jsonl"
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.is_file() else []
-
-
-def _list_speed_rows(group: str) -> list[dict[str, Any]]:
-    newest = {row["case"]: row for row in read_rows("peers")}
-    return [newest[row.name] for row in GROUPS[group]() if row.name in newest]
-
-
-def format_speed(group: str) -> Iterator[str]:
-    """Yield a table line with the latest check times of each history of a group."""
-    for row in _list_speed_rows(group):
-        ours = f"{row['case']} | {row['mb']:.0f} MB | {row['s']:.2f} s | {row['cpu_s']:.2f} s | {row['own_mb']} MB"
-        if "peer" not in row:
-            yield f"{ours} | | | | | |"
-            continue
-        # Rows without a verdict were measured by peak resident memory, and are marked.
-        memory, verdict = (
-            f"{row['peer_own_mb']} MB" if "peer_own_mb" in row else f"{row['peer_mb_peak']} MB\\*",
-            row.get("peer_verdict", ""),
-        )
-        speedup = f"{'over ' if 'none' in verdict else ''}{row['peer_s'] / row['s']:.1f}"
-        yield f"{ours} | {PEERS[row['peer']].title} | {row['peer_s']:.2f} s | {row['peer_cpu_s']:.2f} s | {memory} | {verdict} | {speedup}"
+def format_speed() -> Iterator[str]:
+    """Yield a table of typical histories beside other tools, and count the losses among all histories."""
+    newest = {row["case"]: row for row in read_newest_rows("peers")}
+    lines = []
+    for row in (newest[name] for name in SHOWN_HISTORIES):
+        over = "over " if "none" in row["peer_verdict"] else ""
+        theirs = f"{PEERS[row['peer']].title}: {over}{row['peer_s']:.2f} s, {row['peer_own_mb']:,} MB"
+        lines.append((row["case"], f"{row['s']:.2f} s, {row['own_mb']:,} MB", theirs, f"{over}{row['peer_s'] / row['s']:.1f}"))
+    yield from format_table("history | Splitbrain | other tool | speedup", lines)
+    names = [row.name for group in ("realistic", "synthetic") for row in GROUPS[group]()]
+    compared = [newest[name] for name in names if "peer_verdict" in newest.get(name, {})]
+    behind = [row["s"] - row["peer_s"] for row in compared if row["s"] > row["peer_s"]]
+    yield ""
+    yield (
+        f"Of all {len(compared)} comparisons, Splitbrain is slower in {len(behind)}, by at most {max(behind, default=0):.1f} s, and "
+        f"needs more memory in {sum(row['own_mb'] > row['peer_own_mb'] for row in compared)}. "
+        f"There were {sum(not row['passed'] for row in compared) or 'no'} wrong or differing verdicts."
+    )
 
 
 def format_workload_speed() -> Iterator[str]:
-    """Yield a table line for each workload's valid and invalid run, with the ratio to the row `kv 1000000`."""
-    rows = {row["case"]: row for row in [*_list_speed_rows("workloads"), *_list_speed_rows("synthetic")]}
-    for name in [name for name in rows if f"{name}, invalid" in rows]:
-        runs = rows[name], rows[f"{name}, invalid"]
-        cells = (f"{run['s']:.1f} s | {run['s'] / rows['kv 1000000']['s']:.1f} | {run['own_mb']} MB" for run in runs)
-        yield f"{name.removeprefix('run of ')} | {runs[0]['mb']:.0f} MB | {' | '.join(cells)}"
+    """Yield the median and the longest check time of the workloads' valid and invalid runs."""
+    newest = {row["case"]: row for row in read_newest_rows("peers")}
+    names = [row.name for row in GROUPS["workloads"]() if f"{row.name}, invalid" in newest]
+    lines = []
+    for title, suffix in (("valid", ""), ("invalid", ", invalid")):
+        rows = [newest[name + suffix] for name in names]
+        slowest = max(rows, key=lambda row: row["s"])
+        longest = f"{slowest['s']:.1f} s (`{slowest['case'].removeprefix('run of ').removesuffix(suffix)}`)"
+        median = f"{statistics.median(row['s'] for row in rows):.1f} s"
+        lines.append((f"{len(rows)} {title}", median, longest, format_range((row["own_mb"] for row in rows), " MB")))
+    return format_table("runs | median | longest | memory", lines)
 
 
 def format_first_checks() -> Iterator[str]:
-    """Yield a table line with the latest times of the first checks of each history."""
-    for row in {row["case"]: row for row in read_rows("first_check")}.values():
-        plain, compiling = (f"{row[way]:.2f} s" if row[way] else "slower" for way in ("plain_s", "compile_s"))
-        first, *later = row["checks_s"]
-        yield f"{row['case']} | {plain} | {compiling} | {first:.2f} s | {row['ratio']:.2f} | {', '.join(f'{s:.1f}' for s in later)} s"
+    """Return the table of the first checks of each history."""
+    lines = (
+        (row["case"], *(f"{seconds:.1f} s" for seconds in (row["checks_s"][0], max(row["checks_s"]), row["checks_s"][-1])))
+        for row in read_newest_rows("first_check")
+    )
+    return format_table("history | first check | slowest check | last check", lines)
 
 
 def format_shapes() -> Iterator[str]:
-    """Yield a table line with the latest times of each shape of file."""
-    for _, row in sorted({row["case"]: row for row in read_rows("shapes")}.items()):
-        times = f"{row['plain_s']:.2f} s | {row['s']:.2f} s | {row['clock']}"
-        yield f"{row['case']} | {row['mb']} MB | {times} | {row['ratio']:.1f} | {row['per_byte']:.1f}"
+    """Yield how much longer other shapes of files take than plain JSON lines."""
+    rows = read_newest_rows("shapes")
+    slow = sorted({row["case"].split(", ")[-1] for row in rows if row["per_byte"] > 2})
+    clocks = " or ".join(sorted({row["clock"] for row in rows}))
+    yield (
+        f"In {len(rows)} cases, a check took {format_range((row['ratio'] for row in rows), digits=1)} times the {clocks} time of plain "
+        f"JSON lines, with a median of {statistics.median(row['ratio'] for row in rows):.1f}; {add_up(rows, 'is_right')} verdicts were "
+        f"right. Per uncompressed byte, it took up to {max(row['per_byte'] for row in rows):.1f} times as long"
+        + (f", and more than twice as long for {', '.join(slow)}." if slow else ".")
+    )
 
 
-def format_checker_validations() -> Iterator[str]:
-    """Yield a table line for each checker validation: the number of histories since the last difference, summed over its cases."""
-    for name, subject in CHECKER_VALIDATIONS.items():
+def format_oracles() -> Iterator[str]:
+    """Yield the number of histories on which checkers and oracles agreed, counted since each case's last difference."""
+    totals = {}
+    for name in CHECKER_VALIDATIONS:
         cases: dict[str, int] = {}
         for row in read_rows(name):
             case = BATCH_NUMBERS.sub("", row["case"]).strip(" ,:")
             differ = int(row.get("mismatches", row.get("differ", 0)))
             cases[case] = 0 if differ else cases.get(case, 0) + row.get("histories", 0)
-        yield f"{subject} | {sum(cases.values()):,} | `./dev prove {name}`"
+        totals[name] = sum(cases.values())
+    yield (
+        f"Counted since each case's last disagreement, they agreed on {sum(totals.values()):,} histories, at least "
+        f"{min(totals.values()):,} for each `./dev prove NAME`: {format_names(totals)}."
+    )
 
 
 def format_mutants() -> Iterator[str]:
-    """Yield a table line for each list of mutants."""
+    """Yield the totals of the mutation tests, and name the lists with mutants that were not killed."""
+    total, alive = 0, {}
     for path in sorted(FIGURES.glob("mutate_*.jsonl")):
-        newest = {row["part"]: row for row in read_rows(path.stem) if "mutants" in row}.values()
-        total, killed = (sum(row[key] for row in newest) for key in ("mutants", "killed"))
-        yield f"{path.stem.removeprefix('mutate_').replace('_', '-')} | {total} | {killed} | `./dev bench {path.stem}`"
+        parts = {row["part"]: row for row in read_rows(path.stem) if "mutants" in row}.values()
+        total += add_up(parts, "mutants")
+        alive[path.stem] = add_up(parts, "mutants") - add_up(parts, "killed")
+    survivors = ", ".join(f"{count} of `{name}`" for name, count in alive.items() if count)
+    yield f"The tests killed {total - sum(alive.values()):,} of {total:,} mutants{f'; {survivors} survived' if survivors else ''}."
 
 
-def format_run_validations() -> Iterator[str]:
-    """Yield a table line for each validation that makes whole runs: how many of its cases passed when they last ran."""
-    for name, requirement in RUN_VALIDATIONS.items():
-        newest = {row["case"]: row["passed"] for row in read_rows(name) if RETIRED_CASE not in row["case"]}
-        if newest:
-            yield f"{requirement} | {len(newest)} | {sum(newest.values())} | `./dev prove {name}`"
+def format_runs() -> Iterator[str]:
+    """Yield how many cases of each validation that makes whole runs passed when they last ran."""
+    passed = {
+        name: [row["passed"] for row in read_newest_rows(name) if RETIRED_CASE not in row["case"]]
+        for name in (*RUN_VALIDATIONS, *OTHER_RUN_VALIDATIONS)
+    }
+    lines = ((f"`{name}`", about, f"{sum(passed[name])} of {len(passed[name])}") for name, about in RUN_VALIDATIONS.items())
+    yield from format_table("NAME | requirement | passed", lines)
+    others = [each for name in OTHER_RUN_VALIDATIONS for each in passed[name]]
+    names = format_names(OTHER_RUN_VALIDATIONS)
+    yield from ("", f"Of {len(others)} more cases, {sum(others)} passed: {names}. Each `bench/prove_NAME.py` states its requirement.")
 
 
 def format_sweep() -> Iterator[str]:
-    """Yield a table line for each system of the clean sweep, with the latest figures of its cases."""
-    latest = {row["case"]: row for row in read_rows("sweep")}
-    for name in SYSTEMS:
-        counts = sorted(found[1] for case in latest if (found := re.fullmatch(rf"{name} on (\d+)", case)))
-        if cases := [latest[f"{name} on {count}"] for count in counts]:
-            versions = sorted({version for row in cases for version in row.get("versions", ())})
-            sums = [f"{sum(row.get(figure, 0) for row in cases):,}" for figure in ("runs", "valid", "repeated", "operations")]
-            yield " | ".join([name, ", ".join(versions), ", ".join(counts), *sums])
-        else:
-            yield f"{name} | | not measured | | | |"
+    """Yield the totals of the runs without faults, and name the systems with other verdicts or without runs."""
+    newest = read_newest_rows("sweep")
+    systems = {name: [row for row in newest if re.fullmatch(rf"{name} on \d+", row["case"])] for name in SYSTEMS}
+    rows = [row for each in systems.values() for row in each]
+    others = [f"{n} of `{name}`" for name, each in systems.items() if (n := add_up(each, "runs") - add_up(each, "valid"))]
+    missing = [name for name, each in systems.items() if not each]
+    yield (
+        f"Of {add_up(rows, 'runs'):,} runs on {len(systems) - len(missing)} set-ups, {add_up(rows, 'valid'):,} were valid"
+        f", and {add_up(rows, 'repeated')} had to be repeated."
+        + (f" The others are {', '.join(others)}." if others else "")
+        + (f" There is no run of {format_names(missing)}." if missing else "")
+    )
 
 
 def format_long_runs() -> Iterator[str]:
-    """Yield a table line for each system's ten-minute run."""
-    for row in {row["case"]: row for row in read_rows("long_runs") if row["case"].endswith(", 10 minutes")}.values():
-        system, memory = row["case"].partition(",")[0], ", ".join(map(str, row["memory_mb"]))
-        yield f"{system}, {row['workload']} | {row['ops']:,} | {memory} MB | {row['peak_mb']:,} MB | {row['verdict_s']:.0f} s"
+    """Yield the size, memory and check time of the ten-minute runs."""
+    rows = [row for row in read_newest_rows("long_runs") if row["case"].endswith(", 10 minutes")]
+    yield (
+        f"In {len(rows)} runs of {format_range(row['ops'] for row in rows)} operations, the harness used "
+        f"{format_range((mb for row in rows for mb in row['memory_mb']), ' MB')} under load and up to "
+        f"{max(row['peak_mb'] for row in rows):,} MB while checking. The verdict took {format_range(row['verdict_s'] for row in rows)} s."
+    )
+
+
+def format_isolation() -> Iterator[str]:
+    """Return the table of the comparison with Hermitage."""
+    lines = ((row["system"], f"{len(row['differs'])} of {row['compared']}") for row in read_newest_rows("isolation") if "ours" in row)
+    return format_table("system | cells that differ", lines)
+
+
+def format_sql_published() -> Iterator[str]:
+    """Return the table of the published anomalies that varied SQL was to find."""
+    rows = (row for row in read_newest_rows("sql") if row["case"] in SQL_PUBLISHED)
+    lines = (
+        (f"`{row['case']}`", ", ".join(row["versions"]), "; ".join(f"{kind}: {n} of {row['runs']}" for kind, n in row["shown"].items()))
+        for row in rows
+    )
+    return format_table("case | version | runs that showed the anomaly", lines)
+
+
+def format_sql_controls() -> Iterator[str]:
+    """Yield the totals of the controls with varied SQL, and name those without runs."""
+    rows = {row["case"]: row for row in read_newest_rows("sql") if row["case"] in SQL_CONTROLS}
+    runs, valid, invalid, committed = (add_up(rows.values(), key) for key in ("runs", "valid", "invalid", "committed"))
+    missing = [name for name in SQL_CONTROLS if name not in rows]
+    yield (
+        f"Of {runs} runs with {committed:,} transactions on {format_names(rows)}, {valid} were valid, {runs - valid - invalid} unknown "
+        f"and {invalid} invalid." + (f" There is no run of {format_names(missing)}." if missing else "")
+    )
+
+
+def format_etcd_bugs() -> Iterator[str]:
+    """Return the table of etcd's bugs under crash points."""
+    rows = sorted((row for row in read_newest_rows("crash_points") if "found" in row), key=lambda row: row["case"])
+    lines = ((f"`{row['case']}`", row["found"], row["valid"], f"{statistics.median(row['command_s']):.0f} s") for row in rows)
+    return format_table("case | runs that lost writes | VALID runs | median time", lines)
+
+
+def format_recording_cost() -> Iterator[str]:
+    """Return the table of the slowdown while calls are recorded."""
+    slowdown = {row["case"]: f"{row['slowdown']:.0%}" for row in read_newest_rows("crash_points") if "slowdown" in row}
+    lines = ((system, slowdown[f"learning-{system}"], slowdown[f"slowdown-{system}"]) for system in ("etcd", "postgres"))
+    return format_table("slowdown of | one client, as in a sweep | twelve clients", lines)
+
+
+def format_crash_bugs() -> Iterator[str]:
+    """Yield the totals of the sweeps of stores with planted bugs and of correct stores, and name those that failed or lack a row."""
+    newest = {row["case"]: row for row in read_newest_rows("crash_bugs")}
+    planted, correct = ([newest[name] for name in names if name in newest] for names in (PLANTED, CORRECT))
+    missing = [name for name in PLANTED if name not in newest]
+    failed = [row["case"] for row in (*planted, *correct) if not row["passed"]]
+    yield (
+        f"Of {len(PLANTED)} planted bugs, {len(planted)} have stored results: {add_up(planted, 'right')} of {add_up(planted, 'runs')} "
+        f"sweeps found their bug, in a median of {statistics.median(row['median_s'] for row in planted):.0f} s. Of {len(CORRECT)} correct "
+        f"stores, {len(correct)} were swept, and {add_up(correct, 'passed')} were VALID."
+        + (f" These failed: {format_names(failed)}." if failed else "")
+        + (f" The bugs without results are {format_names(missing)}." if missing else "")
+    )
+
+
+def format_evidence() -> dict[str, list[str]]:
+    """Return the lines of each block in docs/evidence/. The function `format_NAME` generates the block NAME."""
+    makers = (
+        format_speed, format_workload_speed, format_first_checks, format_shapes, format_oracles, format_mutants, format_runs, format_sweep,
+        format_long_runs, format_isolation, format_sql_published, format_sql_controls, format_etcd_bugs, format_recording_cost,
+        format_crash_bugs, format_faults, series_pages.format_track, series_pages.format_published, series_pages.format_applications,
+        series_pages.format_effects, series_pages.format_scenarios, series_pages.format_programs, series_pages.format_program_findings,
+        series_pages.format_searches, series_pages.format_comparison, series_pages.format_shrunk,
+    )  # fmt: skip
+    return {make.__name__.removeprefix("format_"): list(wrap_paragraphs(make())) for make in makers}
 
 
 def main() -> int:
-    """Write all tables. One without stored rows stays as it is."""
-    sql_rows = {row["case"]: row for row in read_rows("sql")}
-    tables = {
-        "speed": (SPEED_COLUMNS, format_speed("realistic")),
-        "synthetic_speed": (SPEED_COLUMNS, format_speed("synthetic")),
-        "workload_speed": ("workload | file | valid | times kv | memory | invalid | times kv | memory", format_workload_speed()),
-        "shapes": ("history, shape | uncompressed | plain | this shape | clock | ratio | per byte", format_shapes()),
-        "first_check": ("history | plain | compile first | first check | ratio | later checks", format_first_checks()),
-        "oracles": ("checker | histories | command", format_checker_validations()),
-        "mutants": ("code | mutants | killed | command", format_mutants()),
-        "runs": ("requirement | cases | passed | command", format_run_validations()),
-        "sweep": ("system | version | nodes | runs | valid | repeated | operations", format_sweep()),
-        "isolation": (" | ".join(["system", "level", *COLUMNS, *OTHER_COLUMNS.values()]), format_comparison(read_rows("isolation"))),
-        "isolation_totals": ("system | cells compared | differ | time", format_totals(read_rows("isolation"))),
-        "sql_published": ("case | published | version here | runs that showed it | transactions", format_published(sql_rows)),
-        "sql_controls": ("system | version | nodes | runs | valid | unknown | invalid | transactions", format_controls(sql_rows)),
-        "long_runs": ("system, workload | operations | memory after 1, 5, 10 minutes | while checking | verdict after", format_long_runs()),
-    }
-    write_blocks({name: format_table(columns, rows) for name, (columns, lines) in tables.items() if (rows := [[line] for line in lines])})
-    write_blocks({"headlines": format_headlines()})
-    write_series()
+    """Write all generated blocks."""
+    for path, text in fill_blocks({**format_evidence(), "headlines": format_headlines()}).items():
+        path.write_text(text)
     write_pages()
-    return write_fault_table()
+    return 0
 
 
 if __name__ == "__main__":

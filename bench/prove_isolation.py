@@ -13,7 +13,7 @@ import asyncio
 import json
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -164,22 +164,6 @@ def run_case(case: Case) -> dict[str, Any]:
     with tempfile.TemporaryDirectory(prefix="splitbrain-isolation-", ignore_cleanup_errors=True) as folder:
         Path(folder).chmod(0o755)  # the servers may run as another user
         return asyncio.run(measure(case, Path(folder)))
-
-
-def format_comparison(rows: list[dict[str, Any]]) -> Iterator[str]:
-    """Yield a table line for each system and level. A result that differs from Hermitage's is followed by that one."""
-    for name, row in {row["case"]: row for row in rows if "ours" in row}.items():
-        for level, ours in row["ours"].items():
-            published = PUBLISHED[CASES[name].scheme].get(level, ours).split()
-            cells = [mine if mine == theirs else f"**{mine}** ({theirs})" for mine, theirs in zip(ours.split(), published, strict=True)]
-            others = [{"occurred": "no", "prevented": "yes"}.get(each, each.replace("-", " ")) for each in row["others"][level].values()]
-            yield " | ".join([row["system"], level.replace("-", " "), *cells, *others])
-
-
-def format_totals(rows: list[dict[str, Any]]) -> Iterator[str]:
-    """Yield a table line for each system."""
-    for row in {row["case"]: row for row in rows if "ours" in row}.values():
-        yield f"{row['system']} | {row['compared']} | {len(row['differs'])} | {row['command_s']:.0f} s"
 
 
 def main() -> int:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import itertools
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -188,22 +188,6 @@ def run_published(case: Published) -> dict[str, Any]:
             results["counts"] = find("checkers", case.checker)().check(history, CheckContext()).counts
     shown = {type_: sum(type_ in results.get("counts", ()) for results in found) for type_ in case.finds}
     return {"passed": any(results["valid"] in (True, False) for results in found), **figures, "shown": shown}
-
-
-def format_controls(rows: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:
-    """Yield a table line for each control. `rows` has the newest figures of each case."""
-    for name, control in CONTROLS.items():
-        if row := rows.get(name):
-            counts = (row["runs"], row["valid"], row["runs"] - row["valid"] - row["invalid"], row["invalid"], row["committed"])
-            yield " | ".join([name, ", ".join(row["versions"]), str(control.nodes), *(f"{count:,}" for count in counts)])
-
-
-def format_published(rows: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:
-    """Yield a table line for each published case."""
-    for name, case in PUBLISHED.items():
-        if row := rows.get(name):
-            shown = "; ".join(f"{type_}: {count} of {row['runs']}" for type_, count in row["shown"].items())
-            yield f"`{name}` | {case.about} | {', '.join(row['versions'])} | {shown} | {row['committed']:,}"
 
 
 def main() -> int:

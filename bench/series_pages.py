@@ -1,19 +1,15 @@
-"""Writes the tables of the track record and of the search in docs/evidence/ from the stored figures, each between its two markers.
-
-`./dev bench series_pages` measures nothing. `./dev bench page` also writes these tables.
-"""
+"""Summarizes the stored series of runs for docs/evidence/: the track record, applications, other programs and searches."""
 
 from __future__ import annotations
 
 import csv
-import json
 import math
 import re
 import statistics
-import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from collections import Counter
+from collections.abc import Iterator
 
+from evidence_blocks import Row, add_up, format_names, format_range, format_table, read_newest_rows, read_rows
 from hunt import PUBLISHED, SEARCHES
 from program_list import CONTROLS
 from program_list import PROGRAMS as SWEPT
@@ -21,123 +17,131 @@ from prove_applications import KNOWN, PROGRAMS
 from prove_effects import CASES as WITHOUT_RULES
 from prove_search import FINDINGS as SEARCHED
 from prove_search import SIDES
-from validation import FIGURES, TOP
+from validation import FIGURES
 
-from splitbrain.harness.check.findings import read_findings
+from splitbrain.harness.check.findings import RISKY, read_findings
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.track import read_track_results
-from splitbrain.harness.experiments.track_table import format_track_row, summarize_track_runs
+from splitbrain.harness.experiments.track_table import summarize_track_runs
 from splitbrain.targets import FINDINGS
 
-BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
 OWN_SYSTEMS = ("quorum_store", "order_service")  # their anomalies are planted, so they say nothing about real systems
-Row = dict[str, Any]
 
 
-def read_newest_rows(name: str) -> list[Row]:
-    """Return the newest row of each case in bench/figures/NAME.jsonl."""
-    path = FIGURES / f"{name}.jsonl"
-    return list({row["case"]: row for row in map(json.loads, path.read_text().splitlines() if path.is_file() else ())}.values())
-
-
-def format_table(columns: str, lines: Iterable[Sequence[object]]) -> Iterator[str]:
-    """Yield the lines of a Markdown table."""
-    yield f"| {columns} |"
-    yield "|---" * (columns.count("|") + 1) + "|"
-    yield from ("| " + " | ".join(map(str, line)) + " |" for line in lines)
-
-
-def track() -> Iterator[str]:
-    """Yield the totals of the known findings, and a table for each system."""
+def format_track() -> Iterator[str]:
+    """Yield the totals of the known findings, a table line for each other project's system, and the findings that some runs missed."""
     findings = read_findings(FINDINGS)
     results = read_track_results(FIGURES / "track.jsonl", findings)
     for title, own in (("Other projects' systems", False), ("Splitbrain's own examples", True)):
-        yield f"- **{title}:** {summarize_track_runs([each for each in findings if (each.system in OWN_SYSTEMS) is own], results)}"
-    for system in dict.fromkeys(finding.system for finding in findings):
-        lines = []
-        for finding in (finding for finding in findings if finding.system == system):
-            row = format_track_row(finding, results)
-            about = f"`{finding.name}`: {row['finding']} ({_format_source(row['source'])})"
-            lines.append(
-                (about, row["system"].removeprefix(system).strip(), row["anomaly"], row["found"], row["first after"], row["control"])
-            )
-        yield from ("", f"## {system}", "")
-        yield from format_table("finding | versions | anomaly | found | first after | control", lines)
-
-
-def _format_source(source: str) -> str:
-    """Return a source that ends with a URL as a link, and any other as it is."""
-    if match := re.fullmatch(r"(?:(.+), )?(https://\S+)", source):
-        return f"[{match[1] or 'source'}]({match[2]})"
-    return source
-
-
-def published() -> Iterator[str]:
-    """Return the table of published findings that are not in the track record."""
+        yield f"**{title}:** {summarize_track_runs([each for each in findings if (each.system in OWN_SYSTEMS) is own], results)}"
+        yield ""
+    risky = {each.name: [row.right for row in results if (row.finding, row.side) == (each.name, RISKY)] for each in findings}
     lines = []
-    for name, (about, source, line) in PUBLISHED.items():
-        tried, outcomes = "not yet", "-"
-        if matching := [row for row in read_newest_rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
-            verdicts = [", ".join(row["broken"]) or ("valid" if row["valid"] is True else "unknown") for row in matching]
-            outcomes = "; ".join(f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts)))
-            tried = f"{format_count(len(matching), 'run')}, {sum(row['seconds'] for row in matching) / 60:.0f} min"
-        lines.append((f"{about} ({_format_source(source)})", tried, outcomes))
-    return format_table("finding | tested | verdicts", lines)
+    for system in dict.fromkeys(each.system for each in findings if each.system not in OWN_SYSTEMS):
+        names = [each.name for each in findings if each.system == system]
+        runs = [right for name in names for right in risky[name]]
+        versions = sorted({version for row in results if row.finding in names for version in row.versions})
+        link = f'<a id="{system}"></a>[{system}](../../targets/track/{system}.toml)'
+        lines.append((link, ", ".join(versions), format_names(name.partition("/")[2] for name in names), f"{sum(runs)} of {len(runs)}"))
+    yield from format_table("system | versions | findings | runs that showed them", lines)
+    if missed := [f"`{name}` (in {runs.count(False)} of {len(runs)})" for name, runs in risky.items() if not all(runs)]:
+        yield from ("", f"These were missed in some runs: {', '.join(missed)}.")
 
 
-def applications() -> Iterator[str]:
+def format_published() -> Iterator[str]:
+    """Yield the verdicts on published findings that are not in the track record."""
+    groups: dict[str, list[str]] = {}
+    for name, (_, source, line) in PUBLISHED.items():
+        rows = [row for row in read_newest_rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]
+        verdicts = Counter(", ".join(row["broken"]) or ("valid" if row["valid"] is True else "unknown") for row in rows)
+        outcome = "; ".join(f"{verdict} in {count} of {len(rows)} runs" for verdict, count in sorted(verdicts.items())) or "not run"
+        groups.setdefault(outcome, []).append(f"[{name}]({source})")
+    return format_table("finding | verdicts", ((", ".join(links), outcome) for outcome, links in groups.items()))
+
+
+def format_applications() -> Iterator[str]:
     """Return the table of real programs that were tested with scenarios."""
     newest, lines = {row["case"]: row for row in read_newest_rows("applications") if "verdict" in row}, []
     for name in PROGRAMS:
         if row := newest.get(f"{name}, test"):
-            tested, coverage, control = f"`{name}` {row['version']} on {row['setup']}", row["coverage"], newest.get(f"{name}, control")
-            points, faults = (f"{coverage[f'{key}_tried']} of {coverage[key]}" for key in ("points", "cases"))
             rules = ", ".join(dict.fromkeys(f'"{finding["rule"]}"' for finding in row["findings"]))
-            verdict = f"{rules} is broken" if rules else row["verdict"]
-            checked = "{setup}: {verdict} ({coverage[cases_tried]} of {coverage[cases]} faults)".format_map(control) if control else "-"
-            known = _format_source(KNOWN.get(name, "-"))
-            lines.append((tested, row["lines"], points, faults, f"{row['run_s']} s", verdict, checked, known))
-    return format_table("program | scenario lines | points | faults | time | result | control | known", lines)
+            known = re.sub(r"yes, (https://\S+)", r"[reported earlier](\1)", KNOWN.get(name, ""))
+            verdict = (f"{rules} is broken" if rules else row["verdict"]) + (f" ({known})" if known else "")
+            control = "{setup}: {verdict}".format_map(newest[f"{name}, control"]) if f"{name}, control" in newest else "-"
+            faults = "{cases_tried} of {cases}".format_map(row["coverage"])
+            lines.append((f"`{name}` {row['version']} on {row['setup']}", faults, verdict, control))
+    return format_table("program | faults injected | result | control", lines)
 
 
-def effects() -> Iterator[str]:
-    """Yield the table of scenarios without rules, and name the cases that have not run."""
+def _describe_findings(runs: list[Row]) -> str:
+    """Return what the runs of a case without rules found, only warned about or missed, or else their verdicts."""
+    done = [row for row in runs if "verdict" in row]
+    found = [each["bug"] or f"unexpected: {each['rule']}" for row in done for each in row["findings"]]
+    found += [f"{key.replace('_', ' ')}: {bug}" for key in ("only_warned", "missed") for row in done for bug in row[key]]
+    return "; ".join(dict.fromkeys(found or (row["verdict"] for row in done))) or "error"
 
-    def format_range(values: Iterable[float | None], unit: str = "") -> str:
-        known = sorted({round(each) for each in values if each is not None})
-        return " to ".join(map(str, dict.fromkeys([known[0], known[-1]]))) + unit if known else "-"
 
+def format_effects() -> Iterator[str]:
+    """Yield a table line for each case without rules that has a bug or went wrong, and totals for the others."""
     # A run is replaced only by one of another commit, so that repeating a failed run does not hide it.
     commits = {row["case"]: row["commit"] for row in read_newest_rows("effects")}
-    rows = [row for row in map(json.loads, (FIGURES / "effects.jsonl").read_text().splitlines()) if row["commit"] == commits[row["case"]]]
-    lines, not_run = [], []
-    for name in WITHOUT_RULES:
-        for mode, suffix in {"": "", "first ": ", to its first finding", "exhaustive ": ", exhaustive"}.items():
-            title, prefix = f"`{name}`{suffix}", f"{name}, {mode}run "
-            if own := [row for row in rows if row["case"].startswith(prefix)]:
-                done, right = [row for row in own if "verdict" in row], f"{sum(row['passed'] for row in own)} of {len(own)}"
-                found = [each["bug"] or f"unexpected: {each['rule']}" for row in done for each in row["findings"]]
-                found += [f"{key.replace('_', ' ')}: {bug}" for key in ("only_warned", "missed") for row in done for bug in row[key]]
-                result = "; ".join(dict.fromkeys(found or (row["verdict"] for row in done))) or "error"
-                counts = format_range(row["coverage"]["cases_tried"] for row in done), format_range(row["trials"] for row in done)
-                times = (format_range((row[key] for row in done), " s") for key in ("first_finding_s", "run_s"))
-                lines.append((title, result, right, *counts, *times, ", ".join(dict.fromkeys(row["commit"] for row in own))))
-            elif not mode:
-                not_run.append(title)
-    yield from format_table("case | result | right | faults | trials | first finding | time | commit", lines)
-    yield from ["", f"Not measured: {', '.join(not_run)}."] if not_run else []
+    rows = [row for row in read_rows("effects") if row["commit"] == commits[row["case"]]]
+    whole, first, exhaustive = (
+        {name: runs for name in WITHOUT_RULES if (runs := [row for row in rows if row["case"].startswith(f"{name}, {mode}run ")])}
+        for mode in ("", "first ", "exhaustive ")
+    )
+    clean = {name: runs for name, runs in whole.items() if all(row["passed"] and row["verdict"] == "valid" for row in runs)}
+    lines = (
+        (
+            f"`{name}`",
+            _describe_findings(runs),
+            f"{add_up(runs, 'passed')} of {len(runs)}",
+            format_range((row.get("run_s") for row in runs), " s"),
+        )
+        for name, runs in whole.items()
+        if name not in clean
+    )
+    yield from format_table("case | found | right | time", lines)
+    sentences = [f"In {len(clean)} cases of correct code, all {sum(map(len, clean.values()))} runs were valid."]
+    if runs := [row for each in first.values() for row in each]:
+        times = format_range((row.get("first_finding_s") for row in runs), " s")
+        sentences.append(
+            f"Stopped at their first finding (`--first`), {add_up(runs, 'passed')} of {len(runs)} runs of {format_names(first)} "
+            f"had the race, after {times}."
+        )
+    if runs := [row for each in exhaustive.values() for row in each]:
+        sentences.append(f"With `--exhaustive`, {add_up(runs, 'passed')} of {len(runs)} runs of {format_names(exhaustive)} found no more.")
+    else:
+        sentences.append("No case was run with `--exhaustive`, so faults that were skipped as equivalent may hide bugs.")
+    if not_run := [name for name in WITHOUT_RULES if name not in whole]:
+        sentences.append(f"There is no complete run of {format_names(not_run)}.")
+    yield from ("", " ".join(sentences))
 
 
-def programs() -> Iterator[str]:
-    """Return the table of programs whose crash points were swept."""
-    newest, lines = {row["case"]: row for row in read_newest_rows("programs") if "verdict" in row}, []
+def format_scenarios() -> Iterator[str]:
+    """Yield the table of the example projects with planted bugs, and the latency that the relay adds."""
+    rows = {row["case"]: row for row in read_newest_rows("scenarios")}
+    added = rows.pop("latency")["added_ms"]
+    lines = (
+        (f"`{name}`", f"{row['right']} of {row['of']}", format_range((run["seconds"] for run in row["runs"]), " s"))
+        for name, row in sorted(rows.items())
+    )
+    yield from format_table("case | right | time of a run", lines)
+    yield from ("", f"The relay adds to a round trip: {', '.join(f'{ms} ms for {name}' for name, ms in added.items())}.")
+
+
+def format_programs() -> Iterator[str]:
+    """Yield the programs whose crash points were swept, grouped by verdict. Each name links to the program's promise."""
+    newest = {row["case"]: row for row in read_newest_rows("programs") if "verdict" in row}
+    groups: dict[tuple[str, str], list[str]] = {}
     for name, program in (SWEPT | CONTROLS).items():
-        figures, version = ["", "", "", "not run"], ""
-        if row := newest.get(name):
-            tried = [f"{row['coverage'][f'{key}_tried']} of {row['coverage'][key]}" for key in ("points", "cases")]
-            figures, version = [*tried, f"{row['run_s']:,} s", row["verdict"]], row["version"]
-        lines.append((f"{name} {version}".strip(), program.kind, f'["{program.promise}"]({program.source})', program.faults, *figures))
-    return format_table("program | kind | promise | faults | points | crashes | time | verdict", lines)
+        row = newest.get(name, {"verdict": "not run", "version": ""})
+        link = f"[{name}]({program.source}) {row['version']}".strip() + (" (control)" if name in CONTROLS else "")
+        groups.setdefault((program.faults, row["verdict"]), []).append(link)
+    yield from format_table("faults | verdict | programs", ((*key, ", ".join(links)) for key, links in sorted(groups.items())))
+    tried, cases = (add_up((row["coverage"] for row in newest.values()), key) for key in ("cases_tried", "cases"))
+    times = format_range((row["run_s"] for row in newest.values()), " s")
+    yield from ("", f"The sweeps injected {tried:,} of {cases:,} planned faults, and took {times} each.")
 
 
 def read_program_findings() -> list[Row]:
@@ -145,29 +149,26 @@ def read_program_findings() -> list[Row]:
     return list(csv.DictReader((FIGURES / "program_findings.tsv").read_text().splitlines(), delimiter="\t", quoting=csv.QUOTE_NONE))
 
 
-def program_findings() -> Iterator[str]:
+def format_program_findings() -> Iterator[str]:
     """Return the table of the crash findings in other programs."""
     lines = []
     for row in read_program_findings():
-        known = "; ".join(part for part in ("no report found" if row["reported"] == "no" else "-", row["source"]) if part != "-")
-        lines.append((row["program"], f"[{row['finding']}](../../bench/new/{row['script']})", row["found by"], row["control"], known))
-    return format_table("program | finding | found by | control | known", lines)
+        notes = {"reported earlier": row["reported"] == "yes", "not counted": row["counted"] == "no", "missed": row["found by"] != "sweep"}
+        remark = ", ".join(note for note, applies in notes.items() if applies)
+        link = f"[{row['finding']}](../../bench/new/{row['script']})"
+        lines.append((row["program"], f"{link} ({remark})" if remark else link))
+    return format_table("program | finding", lines)
 
 
-def searches() -> Iterator[str]:
-    """Return the table of searches under safe settings."""
+def format_searches() -> Iterator[str]:
+    """Yield the totals of the searches under safe settings."""
     newest = {row["search"]: row for row in read_newest_rows("hunt") if row.get("line") == SEARCHES.get(row.get("search", ""), "")}
-    lines = (
-        (
-            f"`splitbrain search {row['line']}`",
-            f"{row['searched_s'] / 60:.0f} min",
-            f"{row['runs']}" + (f" ({row['unknown']} unknown)" if row["unknown"] else ""),
-            f"{row['behaviours']:,}",
-            ", ".join(f"{kind} in {count}" for kind, count in row["anomalies"].items()) or "none",
-        )
-        for row in newest.values()
+    found = [f"{kind} in {format_count(n, 'run')} of `{name}`" for name, row in newest.items() for kind, n in row["anomalies"].items()]
+    minutes = format_range(row["searched_s"] / 60 for row in newest.values())
+    yield (
+        f"In {minutes} minutes each, {len(newest)} searches made {add_up(newest.values(), 'runs')} runs, of which "
+        f"{add_up(newest.values(), 'unknown')} were unknown. They found {' and '.join(found) or 'nothing'}."
     )
-    return format_table("search | time | runs | behaviours | anomalies", lines) if newest else iter(["None has run yet."])
 
 
 def _median(side: Row) -> tuple[float, bool]:
@@ -183,7 +184,7 @@ def _format_speedup(ours: tuple[float, bool], baseline: tuple[float, bool]) -> s
     return "-" if bound is None else f"{bound}{baseline[0] / ours[0]:.1f}"
 
 
-def comparison() -> Iterator[str]:
+def format_comparison() -> Iterator[str]:
     """Yield the table that compares the search with random faults, and a summary."""
     sides = {row["case"]: row for row in read_newest_rows("search") if row["passed"]}
     lines, speeds, behaviour_ratios = [], [], []
@@ -192,58 +193,29 @@ def comparison() -> Iterator[str]:
             continue
         ours, baseline = medians = [_median(side) for side in both]
         speeds += [baseline[0] / ours[0]] if ours[1] else []
-        minutes = min(len(side["behaviours"]) for side in both)
-        counts = [side["behaviours"][minutes - 1] for side in both] if minutes else []
-        behaviour_ratios += [counts[0] / counts[1]] if counts else []
+        if minutes := min(len(side["behaviours"]) for side in both):
+            behaviour_ratios.append(both[0]["behaviours"][minutes - 1] / both[1]["behaviours"][minutes - 1])
         firsts = [f"{'' if exact else 'over '}{seconds:.0f} s" for seconds, exact in medians]
-        shown = [f"{side['invalid']} of {side['runs']}" for side in both]
-        lines.append(
-            (name, *firsts, _format_speedup(ours, baseline), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-")
-        )
+        lines.append((name, *firsts, _format_speedup(ours, baseline)))
     if not speeds or not behaviour_ratios:
         yield "Too few trials yet."
         return
-    yield from format_table("finding | first anomaly: search | random | speedup | invalid runs: search | random | behaviours", lines)
+    yield from format_table("finding | search | random | speedup", lines)
     yield ""
     yield (
         f"The search has a median for {len(speeds)} of {len(lines)} findings. On these it was at least "
-        f"{statistics.geometric_mean(speeds):.1f} times as fast. It saw {statistics.geometric_mean(behaviour_ratios):.2f} times as "
-        "many behaviours (geometric means)."
+        f"{statistics.geometric_mean(speeds):.1f} times as fast (geometric mean). It saw "
+        f"{statistics.median(behaviour_ratios):.1f} times as many behaviours (median)."
     )
 
 
-def shrunk() -> Iterator[str]:
-    """Return the table of runs before and after shrinking."""
-    lines = (
-        (
-            f"{row['case']} ({row['anomaly']})",
-            row["before"],
-            f"{row['after']}: {'; '.join(row['faults']) or 'no fault'}",
-            row["shows"].partition(",")[0].partition(";")[0],
-            f"{row['replayed']} of {row['replays']}",
-            row["took"].replace("the time was up before everything was tried", "time limit reached"),
-        )
-        for row in read_newest_rows("shrink")
-        if "after" in row
+def format_shrunk() -> Iterator[str]:
+    """Yield the totals of the runs that were shrunk."""
+    rows = read_newest_rows("shrink")
+    shrunk = [row for row in rows if "after" in row]
+    before, after = (format_range(int(row[key].split()[0]) for row in shrunk) for key in ("before", "after"))
+    yield (
+        f"Of {len(rows)} runs, {len(shrunk)} were shrunk. They had {before} faults before and {after} after. The anomaly recurred in "
+        f"{add_up(shrunk, 'replayed')} of {add_up(shrunk, 'replays')} replays. "
+        f"The time limit ended {sum('the time was up' in row['took'] for row in shrunk)} of the searches for a smaller run."
     )
-    return format_table("case | before | after | reproduced in | replays | effort", lines)
-
-
-def write_blocks(blocks: Mapping[str, Iterable[str]]) -> None:
-    """Replace the lines of the named blocks in docs/evidence/ and the README. Raise LookupError if no page has the markers of one."""
-    texts = {name: "\n".join(lines) for name, lines in blocks.items()}
-    pages = {path: path.read_text() for path in [TOP / "README.md", *(TOP / "docs" / "evidence").glob("*.md")]}
-    if missing := texts.keys() - {name for page in pages.values() for _, name, _ in BLOCK.findall(page)}:
-        raise LookupError(f"no page in docs/evidence/ has the markers for: {', '.join(sorted(missing))}")
-    for path, page in pages.items():
-        path.write_text(BLOCK.sub(lambda match: f"{match[1]}\n{texts[match[2]]}\n\n{match[3]}" if match[2] in texts else match[0], page))
-
-
-def write_series() -> None:
-    """Regenerate this module's blocks. A block's marker holds the name of the function that generates it."""
-    makers = (track, published, applications, effects, programs, program_findings, searches, comparison, shrunk)
-    write_blocks({make.__name__: make() for make in makers})
-
-
-if __name__ == "__main__":
-    sys.exit(write_series())

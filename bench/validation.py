@@ -20,7 +20,7 @@ from typing import Any
 TOP = Path(__file__).resolve().parent.parent
 FIGURES = TOP / "bench" / "figures"
 # A git pathspec that excludes the results.
-CODE_PATHS = ("--", ".", ":!bench/figures", ":!docs/evidence/benchmarks.md", ":!docs/evidence/validation.md")
+CODE_PATHS = ("--", ".", ":!bench/figures", ":!docs/evidence")
 
 
 def _git(*arguments: str) -> subprocess.CompletedProcess[str]:

@@ -11,8 +11,9 @@ CODE = re.compile(r"^```.*?^```", re.DOTALL | re.MULTILINE)
 
 
 def list_anchors(page):
-    """Return the anchors of a page, as GitHub generates them."""
-    titles = re.findall(r"^#+ (.*)$", CODE.sub("", page.read_text()), re.MULTILINE)
+    """Return the anchors of a page: those that it declares, and those that GitHub generates for its headings."""
+    text = CODE.sub("", page.read_text())
+    titles = re.findall(r"^#+ (.*)$", text, re.MULTILINE) + re.findall(r'<a id="(\w+)">', text)
     return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
 
 
