@@ -79,8 +79,6 @@ nav:
       - guides/check-a-history.md
       - guides/inject-by-hand.md
       - guides/write-a-target.md
-      - guides/target-nodes.md
-      - guides/target-detection.md
       - guides/any-language.md
       - guides/embedded.md
       - guides/ssh.md

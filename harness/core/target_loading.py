@@ -45,7 +45,7 @@ def create_target_for_urls(cls: type[Target], given: Mapping[str, Any], urls: Se
     for url in map(parse_url, urls):
         if url.scheme not in cls.url_schemes:
             schemes = ", ".join(f"{each}://" for each in cls.url_schemes)
-            hint = f"give only URLs of one system: {schemes}" if schemes else "declare its `url_schemes`: docs/guides/connection-urls.md"
+            hint = f"give only URLs of one system: {schemes}" if schemes else "declare its `url_schemes`: docs/guides/write-a-target.md"
             raise UsageError(f"target {cls.name} does not take {url.scheme}:// URLs", way_out=hint)
         servers += cls.read_url(url, options)
     if repeated := [server for at, server in enumerate(servers) if server.label in (each.label for each in servers[:at])]:

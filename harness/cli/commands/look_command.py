@@ -95,7 +95,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
     else:
         _print_systems(detection, _format_host_lines if plan.ssh else partial(_format_project_lines, plan))
     if plan.target and not detection.systems:
-        way_out = "fix its `recognise` or `ports` (docs/guides/target-detection.md), or omit the target to detect all known systems"
+        way_out = "fix its `recognise` or `ports` (docs/guides/write-a-target.md), or omit the target to detect all known systems"
         where = f" in these containers: {format_exclusions(detection.beside.items())}" if detection.beside else ""
         raise SetupError(f"{plan.target} was not detected{where}", "nothing was touched", way_out)
     if not detection.systems and not detection.application:

@@ -230,7 +230,7 @@ async def _inspect_system(environment: Environment, system: DetectedSystem, opti
         if not isinstance(survey, Survey):
             raise UsageError(
                 f"the `survey` method of {cls.name} returned {type(survey).__name__}",
-                way_out="return a Survey: docs/guides/target-detection.md",
+                way_out="return a Survey: docs/guides/write-a-target.md",
             )
         if not survey.faults and not survey.schedule and system.target not in list_registered("targets"):
             survey = survey._replace(faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in survey.losing))
