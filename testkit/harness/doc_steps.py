@@ -3,6 +3,8 @@
 A code block without a language holds commands, one per line. A comment after a command gives its expected result if it begins with `VALID`,
 `INVALID`, `UNKNOWN` or `exit code N`; any other command must succeed. A block with a language is a file if the line before it ends with its
 name: save this as `NAME`:
+
+Commands in inline code and in workflow files are not run, so tests/harness/test_doc_commands.py demands a reason for each.
 """
 
 import re
@@ -15,6 +17,8 @@ BLOCK = re.compile(r"(?:([^\n]*)\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MUL
 FILE = re.compile(r"(?:[Ss]ave this as|this is) `([^`]+)`[^`]*:$")
 EXPECTED = re.compile(r"(valid|invalid|unknown)\b|exit code (\d+)", re.IGNORECASE)
 VERDICT_CODES = {"VALID": 0, "INVALID": 1, "UNKNOWN": 2}
+PROGRAMS = "splitbrain|pytest|pip|python3?|dask|docker|docker-compose|kubectl|kind|minikube|redis-server|git|curl|sudo|systemctl|export|eval"
+COMMAND = rf"(?:{PROGRAMS}|\./dev) "
 EXIT_CODE_MARK = "==> exit code"
 
 
@@ -44,6 +48,13 @@ def iter_steps(page):
             yield Step(file[1], text)
         elif not language:
             yield from (parse_command(line) for line in re.sub(r"\\\n\s*", "", text).splitlines() if line.strip())
+
+
+def find_unrun_commands(text: str) -> list[str]:
+    """Return the commands that a page has in inline code or in the `run:` lines of a workflow."""
+    inline = [" ".join(code.split()) for code in re.findall(r"`([^`]+)`", BLOCK.sub(r"\1", text))]
+    in_workflows = [line for _, language, body in BLOCK.findall(text) if language == "yaml" for line in re.findall(r"\brun: (.+)", body)]
+    return [code for code in inline if re.match(COMMAND, code)] + in_workflows
 
 
 def build_script(wanted):
