@@ -17,7 +17,7 @@ BLOCK = re.compile(r"(?:([^\n]*)\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MUL
 FILE = re.compile(r"(?:[Ss]ave this as|this is) `([^`]+)`[^`]*:$")
 EXPECTED = re.compile(r"(valid|invalid|unknown)\b|exit code (\d+)", re.IGNORECASE)
 VERDICT_CODES = {"VALID": 0, "INVALID": 1, "UNKNOWN": 2}
-PROGRAMS = "splitbrain|pytest|pip|python3?|dask|docker|docker-compose|kubectl|kind|minikube|redis-server|git|curl|sudo|systemctl|export|eval"
+PROGRAMS = "splitbrain|pytest|pip|python3?|dask|docker|docker-compose|kubectl|kind|minikube|redis-server|git|sudo|systemctl|export|eval"
 COMMAND = rf"(?:{PROGRAMS}|\./dev) "
 EXIT_CODE_MARK = "==> exit code"
 
