@@ -47,7 +47,9 @@ def _format_signatures(capability: type, already_listed: Any) -> Iterator[str]:
                 for parameter in signature.parameters.values()
                 if parameter.name != "self"
             )
-            return_type = str(signature.return_annotation).removeprefix("Answer[").removesuffix("]")
+            return_type = str(signature.return_annotation)
+            if return_type.startswith("Answer["):
+                return_type = return_type.removeprefix("Answer[").removesuffix("]")
             yield f"  {name}({parameters})" + (f" -> {return_type}" if return_type not in ("None", "Any") else "")
 
 

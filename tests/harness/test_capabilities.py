@@ -61,6 +61,11 @@ def test_show_lists_the_methods_that_a_client_needs(capsys):
     assert "with -w removes=… it needs RemovableSet" in shown and "  remove(name, element, ext=None)" in shown
 
 
+def test_show_prints_a_return_type_other_than_answer_in_full(capsys):
+    assert show_command("watch", "store", False) == 0
+    assert "  watch(prefix, from_revision, ext=None) -> AsyncIterator[Any] | Iterator[Any]\n" in capsys.readouterr().out
+
+
 def test_show_lists_what_a_target_can_be_tested_for(capsys):
     assert show_command("etcd", "store", False) == 0
     assert "its client also supports: causal, causal-chain, causal-reverse, fenced-mutex, lock," in capsys.readouterr().out
