@@ -88,7 +88,7 @@ class QuorumStore(Target):
         Promise(
             OBJECTS,
             "linearizable",
-            "docs/evidence/patterns.md",
+            "docs/patterns/index.md",
             "Last-write-wins guarantees only what R, W and the enabled patterns give. A run reports each departure from the strongest "
             "model, to show what a pattern is for; each pattern's page names its own model.",
         ),
