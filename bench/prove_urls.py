@@ -113,7 +113,7 @@ def check_heal(user: User, system: System) -> Figures:
     with user.start("run", system.url, "--time-limit", "300", env=system.env) as process:
         try:
             assert process.stdout is not None
-            assert any(line.split()[-1:] == ["fault"] for line in process.stdout), "the run ended before its fault phase"
+            assert any(line.endswith("load with faults\n") for line in process.stdout), "the run ended before its fault phase"
             spared = "is in progress" in user.run("heal", system.url, env=system.env)[1]
         finally:
             process.kill()

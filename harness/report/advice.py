@@ -67,7 +67,7 @@ def advise_on_valid_run(results: Results) -> str:
     if not any(facts["exercised"] for facts in _get_faults(results)):
         example = "clients" if results.tested.get("urls") else "partition"
         return f"this says nothing about behavior under faults: run again with faults, such as --nemesis {example}"
-    return "one run is evidence, not proof: for more confidence, try a longer --time-limit, another --seed and other faults (--nemesis)"
+    return "one run is evidence, not proof: try a longer --time-limit, another --seed or other faults (--nemesis)"
 
 
 def advise_on_unknown(results: Results) -> str:

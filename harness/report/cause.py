@@ -26,7 +26,6 @@ DOMINANT_SHARE = 0.6  # a moment (or node) is singled out if it accounts for thi
 MAX_KEY_CHARS = 40  # characters of a key
 MAX_LISTED = 2  # changes of primary, periods or drops that are listed
 LOCK_ANOMALY_PREFIX = "held-twice"  # prefix of the lock anomaly types
-NO_CAUSE = "not determined: causes are analyzed only for runs, not for history files"
 WITHOUT_FAULTS = "so they also occur without faults"
 NO_FAULT = "no fault"  # the staleness checker's label for reads outside any fault
 
@@ -41,7 +40,7 @@ def describe_cause(results: Results, shown: Anomaly | None = None) -> Iterator[t
             loss = at_end.lost[0]
             if loss.count >= DOMINANT_SHARE * at_end.on_no_node:
                 yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss)]
-                yield CAUSE_LABEL, [*known, *_describe_loss_events(loss)] if results.coverage else [NO_CAUSE]
+                yield CAUSE_LABEL, [*known, *_describe_loss_events(loss)] if results.coverage else []
                 yield LOG_LABEL, _quote_logs(loss.happened, results)
                 return
             yield "timeline", [f"writes were lost on at least {len(at_end.lost)} separate occasions"]
@@ -75,9 +74,7 @@ def _describe_untimed_cause(results: Results, shown: Anomaly | None) -> list[str
     """Describe the cause if it is not known when a violation arose: in a history file, or a run that an early release stored."""
     if shown is None or shown.rests_on or shown.failed or shown.type in results.meanings:  # these have their own explanation
         return []
-    if shown.faults:
-        return [f"active during the example: {'; '.join(shown.faults[:MAX_LISTED])}"]
-    return [] if results.coverage else [NO_CAUSE]
+    return [f"active during the example: {'; '.join(shown.faults[:MAX_LISTED])}"] if shown.faults else []
 
 
 def _describe_loss_events(loss: Loss) -> list[str]:

@@ -16,6 +16,7 @@ from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.report import outline
 from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.headline import shorten_sentence
 from splitbrain.harness.report.outline import Cell, Entry, Outline, Part, Table, limit_lines, list_missed
 from splitbrain.harness.report.summary import choose_headline_anomaly, describe_system
 from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, FAULTS, INCONCLUSIVE, Covered, Finding, Scene, SweepResult
@@ -29,6 +30,7 @@ LEGEND = (
     "point or the state did not occur again, or the fault failed. An empty cell: that fault was not planned there, or optional. lost to "
     "reordered are power cuts; eio to dropped are calls that fail. [without:-1] and the like name a crash state; -1 is the last write."
 )
+ADVICE = {"INVALID": "fix how the system writes or recovers its files there, run this crash again, and then the whole sweep"}
 OUTCOME_STYLES = {"survived": "valid", "lost": "invalid", "torn": "invalid", "failed": "invalid"}
 
 
@@ -36,13 +38,15 @@ def outline_sweep(results: Results) -> Outline:
     """Return what the report says. A finding that is not confirmed or not promised is a warning."""
     sweep, folder = msgspec.convert(results.checkers[CRASH_SWEEP.checker]["facts"], SweepResult), Path(results.path)
     bugs, others = [each for each in sweep.findings if each.is_bug], [each for each in sweep.findings if not each.is_bug]
+    bugs.sort(key=lambda finding: finding.anomaly != "lost-write")  # lost data is the worst
     found = bugs[0].summary if len(bugs) == 1 else format_count(len(bugs), "finding")
-    found += f"; {len(others)} more not confirmed or not promised" if others else ""
+    found = f"{format_count(len(bugs), 'finding')}; {len(others)} more not confirmed or not promised" if others else found
     return Outline(
         "no crash broke a promise" if results.valid is True else found if results.valid is False else results.reason,
         [_describe_finding(each, folder) for each in bugs],
         [_describe_finding(each, folder) for each in others],
         coverage=[(outline.COVERAGE_LABEL, [describe_system(results)]), *_describe_coverage(sweep)],
+        next_steps=[("next step", [ADVICE.get(results.label, "")])],
         missed=[*sweep.coverage.not_reached, *sweep.coverage.not_tried],
         explained="the run of each finding in full",
         build_tables=partial(_build_table, sweep, bugs, others),
@@ -100,8 +104,12 @@ def _list_briefly(cases: Sequence[Missed]) -> list[str]:
 def _describe_finding(finding: Finding, folder: Path) -> Entry:
     run = folder / Path(finding.run).name  # the sweep may have been moved since
     others = list(dict.fromkeys(failure.description for failure in finding.failures if failure.description != finding.crash))
-    parts: list[Part] = [("not promised", [finding.unpromised]), ("disk", [finding.state]), ("also", limit_lines(others))]
-    details: list[Part] = [("anomaly", [finding.anomaly]), ("also", others)]
+    parts: list[Part] = [("not promised", [finding.unpromised]), ("disk", [finding.state]), ("also when", limit_lines(others))]
+    details: list[Part] = [("anomaly", [finding.anomaly]), ("also when", others)]
+    effect = finding.summary.removeprefix(f"{finding.crash}: ")
+    line = f"{shorten_sentence(effect, MAX_REASON_CHARS)}, from {finding.crash}" if finding.is_bug else ""
+    effect = f"after a fault, {effect}" if all(each.crash.fault for each in finding.failures) else effect
+    make_entry = partial(Entry, finding.summary, parts, details, effect=effect, cause=finding.crash, line=line)
     quoted = shlex.quote(str(run))
     if not finding.confirmed:
         history = folder.joinpath(*Path(finding.failures[0].history).parts[-3:])  # RUN/histories/N.jsonl
@@ -112,7 +120,7 @@ def _describe_finding(finding: Finding, folder: Path) -> Entry:
             )
         )
         parts.append(("try again", [finding.run and f"splitbrain run {quoted}"]))
-        return Entry(finding.summary, parts, details)
+        return make_entry()
     parts.append(("intermittent", ["a second run with this crash did not have the anomaly"] if finding.intermittent else []))
     scene = finding.scene or Scene()
     kept = f"{run / CRASHED_ARCHIVE}" + ("" if scene.archive == "complete" else f", {scene.archive}")
@@ -120,7 +128,7 @@ def _describe_finding(finding: Finding, folder: Path) -> Entry:
     details.append(("crashed files", [f"{path} ({format_count(size, 'byte')})" for path, size in scene.files.items()]))
     parts.append(("run again", [f"splitbrain run {quoted}{' --repeat 10' if finding.intermittent else ''}"]))
     parts.append(("full evidence", [f"splitbrain explain {quoted}"]))
-    return Entry(finding.summary, parts, details, partial(_draw_calls_as_text, scene), lambda: _draw_calls(scene) + _draw_run(run), run)
+    return make_entry(partial(_draw_calls_as_text, scene), lambda: _draw_calls(scene) + _draw_run(run), run)
 
 
 def _draw_calls_as_text(scene: Scene) -> list[str]:

@@ -1,4 +1,4 @@
-"""Says what was expected of the system, who chose that, and that an invalid verdict is about the system rather than the test."""
+"""Says what was expected of the system, who chose that, and what qualifies an invalid verdict."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ def describe_expected(results: Results) -> str:
 
 
 def describe_failure(results: Results) -> str:
-    """Say what an invalid verdict means. It is conditional if every violation depends on something that the user must confirm."""
-    text = "the system failed the test: it violated a guarantee that was expected of it"
+    """Say what qualifies an invalid verdict: the model was more than the target promises, or the user must confirm something. Else ""."""
+    text = condition = ""
     if results.tested.get("consistency") and (promised := results.tested.get("promised")) and _still_holds(promised, results):
-        text = f"the system failed the test: it lacks the guarantee that --consistency asked for, but kept the one it promises ({promised})"
+        text = f": it lacks the guarantee that --consistency asked for, but kept the one it promises ({promised})"
     violations = [anomaly for anomaly in results.anomalies if not anomaly.allowed]
     if violations and all(anomaly.rests_on or anomaly.failed for anomaly in violations):
         has_assumption = all(anomaly.rests_on for anomaly in violations)
-        return f"{text}, if {'the assumption below holds' if has_assumption else 'the writes recorded as failed really failed'}"
-    return text
+        condition = f", if {'the assumption below holds' if has_assumption else 'the writes recorded as failed really failed'}"
+    return f"the system failed the test{text}{condition}" if text or condition else ""
 
 
 def _still_holds(model: str, results: Results) -> bool:

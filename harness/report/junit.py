@@ -59,10 +59,11 @@ def _describe_whole(results: Results, name: str) -> ReportedCase:
     if results.error:
         return ReportedCase(name, "error", results.error, results.error.splitlines()[0], "error")
     report = make_report(results)
+    text = "\n".join(report.format_summary())
     if results.valid is True:
-        return ReportedCase(name, "system-out", report.format())
+        return ReportedCase(name, "system-out", text)
     outcome, message = "failure" if results.valid is False else "error", report.describe_headline().partition(": ")[2]
-    return ReportedCase(name, outcome, report.format(), message, ", ".join(results.broken) or str(results.valid))
+    return ReportedCase(name, outcome, text, message, ", ".join(results.broken) or str(results.valid))
 
 
 def _add_child(case: ElementTree.Element, kind: str, text: str, message: str = "", type_: str = "") -> None:

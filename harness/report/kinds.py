@@ -5,15 +5,13 @@ The modules of the details and the pages are imported on use: they take longer t
 
 from __future__ import annotations
 
-import shlex
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from splitbrain.harness.check.case import Case, read_recorded_case
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.report import outline, summary
+from splitbrain.harness.report import brief, outline, summary
 from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.markdown import format_markdown_page
 from splitbrain.harness.store.kinds import CRASH_SWEEP, SCENARIO_RUN
@@ -32,7 +30,7 @@ class RunReport(ABC):
 
     @abstractmethod
     def format_summary(self, width: int = summary.WIDTH) -> list[str]:
-        """Return the summary lines."""
+        """Return the lines of the whole summary."""
 
     @abstractmethod
     def format_details(self, most: int | None = None) -> list[str]:
@@ -54,9 +52,16 @@ class RunReport(ABC):
         """Return the headline, after `PATH: `."""
         return self.list_parts()[0][1]
 
+    def list_brief_parts(self) -> list[tuple[str, str]]:
+        """Return the parts from which the brief verdict is made."""
+        return self.list_parts()
+
     def format(self, in_full: bool = False) -> str:
-        """Return the summary for the terminal and, with `in_full`, the details."""
-        return "\n".join([*self.format_summary(summary.get_output_width()), *(self.format_details() if in_full else ())])
+        """Return the brief verdict for the terminal, less a line for the caller, or with `in_full` the summary and the details."""
+        width = summary.get_output_width()
+        if in_full:
+            return "\n".join([*self.format_summary(width), *self.format_details()])
+        return "\n".join(brief.format_brief(self.list_brief_parts(), width, reserved=1))
 
     def list_finding_runs(self) -> list[Path]:
         """Return the other runs that show its findings, one each."""
@@ -132,10 +137,16 @@ class OutlineReport(RunReport):
 
     def __init__(self, results: Results, content: outline.Outline) -> None:
         self.results, self._outline, self.explained = results, content, content.explained
+        self._headline, self._rest = outline.choose_headline(content)
 
     def list_parts(self) -> list[tuple[str, str]]:
-        verdict = self.results.label, [f"{self.results.path}: {self._outline.headline}"]
-        return outline.escape_parts([verdict, *outline.iter_parts(self._outline)])
+        return self._put_verdict_before(outline.iter_parts(self._outline))
+
+    def list_brief_parts(self) -> list[tuple[str, str]]:
+        return self._put_verdict_before(outline.iter_brief_parts(self._outline))
+
+    def _put_verdict_before(self, parts: Iterable[outline.Part]) -> list[tuple[str, str]]:
+        return outline.escape_parts([(self.results.label, [f"{self.results.path}: {self._headline}"]), *self._rest, *parts])
 
     def format_summary(self, width: int = summary.WIDTH) -> list[str]:
         return outline.format_parts(self.list_parts(), width)
@@ -146,8 +157,10 @@ class OutlineReport(RunReport):
         return [f"  {line}" for line in failed]
 
     def format_run(self, in_full: bool = False) -> str:
-        more = summary.format_labelled("details", f"splitbrain show {shlex.quote(escape_line(self.results.path))} --details")
-        return self.format(in_full) if in_full else f"{self.format()}\n{more}"  # each finding has its own commands
+        if in_full:
+            return self.format(in_full)  # each finding has its own commands
+        parts = [*self.list_brief_parts(), brief.point_to_details(self.results.path)]
+        return "\n".join(brief.format_brief(parts, summary.get_output_width()))
 
     def write(self) -> None:
         def format_markdown() -> str:
@@ -160,7 +173,9 @@ class OutlineReport(RunReport):
         from splitbrain.harness.report.page.outline import render_outline
         from splitbrain.harness.report.page.write import render_or_fall_back
 
-        return render_or_fall_back(self.results.path, lambda: render_outline(self._outline, self.results), lambda: self.format(True))
+        place = "coverage" if self.results.valid in (True, False) else "alerts"
+        content = self._outline._replace(headline=self._headline, **{place: [*self._rest, *getattr(self._outline, place)]})  # type: ignore[arg-type]
+        return render_or_fall_back(self.results.path, lambda: render_outline(content, self.results), lambda: self.format(True))
 
     def list_finding_runs(self) -> list[Path]:
         return [finding.run for finding in self._outline.findings if finding.run is not None]

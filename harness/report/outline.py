@@ -13,13 +13,16 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.brief import OTHERS_LABEL, WARNINGS_LABEL
+from splitbrain.harness.report.headline import FULL_LABEL, split_headline
 from splitbrain.harness.report.markdown import format_markdown_cell
-from splitbrain.harness.report.summary import LABEL_COLUMNS, WIDTH, format_labelled, wrap_paragraph
+from splitbrain.harness.report.summary import COMMAND_LABELS as COMMAND_LABELS
+from splitbrain.harness.report.summary import WIDTH, wrap_paragraph
 
 Part = tuple[str, list[str]]  # a label and its lines; a part without lines is not shown
 COVERAGE_LABEL = "tested"
 NUMBERED_LABELS = ("finding ", "warning ")  # each begins a paragraph
-COMMAND_LABELS = ("replay", "run again", "try again", "full evidence", "crashed data")
+QUALIFIERS = ("accepted", "not promised", "not confirmed")  # parts that say why a warning is no finding
 MAX_LISTED = 8
 
 
@@ -48,6 +51,8 @@ class Entry(NamedTuple):
     parts, details   what the summary says about it, and what only the details add; these replace a part with the same label
     draw_text, draw  return its picture as lines, and as escaped HTML
     run              the run with a history that shows it, if there is one
+    effect, cause    what went wrong, if the title says more than a headline should, and the cause that the title names
+    line             what tells it from the others in a list, if the title does not
     """
 
     title: str
@@ -56,6 +61,9 @@ class Entry(NamedTuple):
     draw_text: Callable[[], list[str]] = list
     draw: Callable[[], str] = str
     run: Path | None = None
+    effect: str = ""
+    cause: str = ""
+    line: str = ""
 
 
 class ReportedCase(NamedTuple):
@@ -71,6 +79,7 @@ class ReportedCase(NamedTuple):
 class Outline(NamedTuple):
     """All that is said about such a run.
 
+    headline      the outcome; if there are findings, it counts them, and the first one gives the headline that is shown
     hint          what to do about the warnings
     alerts        what needs attention whatever the verdict is
     missed        the cases that were not injected
@@ -94,10 +103,34 @@ class Outline(NamedTuple):
     cases: Sequence[ReportedCase] = ()
 
 
+def choose_headline(outline: Outline) -> tuple[str, list[Part]]:
+    """Return the headline, which is about the first finding if there is one, and the parts with the rest of the outcome."""
+    if not outline.findings:
+        return split_headline(escape_line(outline.headline))
+    first = outline.findings[0]
+    return split_headline(escape_line(first.effect or first.title))[0], [("in all", [outline.headline] * (outline.headline != first.title))]
+
+
+def iter_brief_parts(outline: Outline) -> Iterator[Part]:
+    """Yield what the brief verdict is made from: the first finding, and one line for each other finding and each warning."""
+    for first in outline.findings[:1]:
+        is_cut = not first.effect and escape_line(first.title) != choose_headline(outline)[0]
+        yield from [("cause", [first.cause]), (FULL_LABEL, [first.title] * is_cut), *first.parts]
+    yield OTHERS_LABEL, [_describe_in_a_line(each) for each in outline.findings[1:]]
+    yield WARNINGS_LABEL, [_describe_in_a_line(each) for each in outline.warnings]
+    yield from [("hint", [outline.hint] * (not outline.findings)), *outline.coverage, *outline.alerts, *outline.next_steps]
+
+
+def _describe_in_a_line(entry: Entry) -> str:
+    qualifiers = (f"{label}: " for label, lines in entry.parts if label in QUALIFIERS and any(lines))
+    return "".join(qualifiers) + (entry.line or entry.title)
+
+
 def iter_parts(outline: Outline) -> Iterator[Part]:
     """Yield the summary below the headline: each finding and warning, and then what was tried and what to do next."""
     for number, finding in enumerate(outline.findings, 1):
-        yield from [(f"finding {number}", [finding.title])] if len(outline.findings) > 1 else []  # else it is the headline
+        is_headline = len(outline.findings) == 1 and finding.title == choose_headline(outline)[0]
+        yield from [] if is_headline else [(f"finding {number}", [finding.title])]
         yield from finding.parts
     for number, warning in enumerate(outline.warnings, 1):
         yield from [(f"warning {number}", [warning.title]), *warning.parts]
@@ -114,7 +147,7 @@ def format_parts(parts: Iterable[tuple[str, str]], width: int) -> list[str]:
     lines: list[str] = []
     for label, text in parts:
         lines += [""] if label.startswith(NUMBERED_LABELS) or (label == COVERAGE_LABEL and "" in lines) else []
-        lines += wrap_paragraph(label, text, width, unwrapped=(*COMMAND_LABELS, "pattern", "to accept"))
+        lines += wrap_paragraph(label, text, width)
     return lines
 
 
@@ -125,9 +158,7 @@ def format_entries(outline: Outline, most: int | None = None) -> list[str]:
     lines = []
     for label, entry in entries[:most]:
         lines += ["", f"── {label} ".ljust(WIDTH, "─"), *textwrap.wrap(escape_line(entry.title), WIDTH), ""]
-        for name, texts in entry.details:
-            wrapped = (line for text in texts for line in textwrap.wrap(escape_line(text), WIDTH - LABEL_COLUMNS, subsequent_indent="  "))
-            lines += [format_labelled("" if position else name, line) for position, line in enumerate(wrapped)]
+        lines += [line for name, text in escape_parts(entry.details) for line in wrap_paragraph(name, text, WIDTH)]
         lines += ["", *picture] if (picture := entry.draw_text()) else []
     if most is not None and len(entries) > most:
         lines += ["", f"{len(entries) - most} more: --most {len(entries)} shows them all"]

@@ -10,7 +10,7 @@ import shutil
 import sys
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from splitbrain.harness.check.final_state import ON_NO_NODE, describe_complete_data, describe_losses
@@ -33,6 +33,7 @@ from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, LOG_LABEL, desc
 from splitbrain.harness.report.example import describe_example
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
 from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.headline import split_headline, split_statements
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, describe_model, format_anomaly_count, name_guarantee
 from splitbrain.harness.report.panels.commands import summarize_commands
@@ -41,15 +42,14 @@ from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
 
 MAX_OPTION_CHARS = 80  # characters of an option's value
 WIDTH, MAX_VERDICT_LINE_CHARS = 118, 150
-MIN_WIDTH = 60
-MAX_LINES = 30  # beyond this, the parts in SHORTEN_ORDER are shortened
-MIN_SHORTENED_LINES = 2
+MIN_WIDTH, TERMINAL_COLUMNS = 60, 120
 LABEL_COLUMNS = 16  # columns before the text
 MAX_SENTENCES = 3  # about lost data
 MAX_DESCRIBED_TYPES = 4  # further types are only named and counted
 SEVERITY_ORDER = ("lost-write", "lost-update", "dirty-update", "G1a", "G0", "duplicate-elements")  # types that a reader should see first
-SHORTEN_ORDER = ("also found", LOG_LABEL, "still holds", "tested", "not tested", "note", "commands")  # never the example or the cause
-ALWAYS_SHOWN = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind")  # unwrapped: they may have a command
+ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind")
+COMMAND_LABELS = ("replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
+UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept")  # they are, or may have, something to copy
 NEXT_STEP_LABEL = "next step"
 Part = tuple[str, str | list[str]]  # a label, and a text or its lines
 SEARCH_TYPES = frozenset({"nonlinearizable", "nonsequential", "nonserializable", "not-snapshot-isolated"})  # reported once per object
@@ -57,21 +57,14 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 
 
 def get_output_width() -> int:
-    """Return the width to wrap a verdict at: that of the terminal if it is narrow, else WIDTH."""
+    """Return the width to wrap a verdict at: that of the terminal up to TERMINAL_COLUMNS, or WIDTH without one."""
     is_terminal = sys.stdout is not None and sys.stdout.isatty()
-    return max(MIN_WIDTH, min(WIDTH, shutil.get_terminal_size((WIDTH, 24)).columns)) if is_terminal else WIDTH
+    return max(MIN_WIDTH, min(TERMINAL_COLUMNS, shutil.get_terminal_size((WIDTH, 24)).columns)) if is_terminal else WIDTH
 
 
 def format_summary(results: Results, width: int = WIDTH) -> list[str]:
-    """Return the summary lines. If there are too many, shorten the background information, which `--details` shows in full."""
-    paragraphs = {label: wrap_paragraph(label, text, width) for label, text in build_summary_parts(results)}
-    max_lines = MAX_LINES + len(paragraphs.get(SQL_LABEL, ()))  # it has a limit of its own
-    for label in SHORTEN_ORDER:
-        lines = paragraphs.get(label, [])
-        if (too_many := sum(map(len, paragraphs.values())) - max_lines) > 0 and len(lines) > MIN_SHORTENED_LINES + 1:
-            kept = lines[: max(MIN_SHORTENED_LINES, len(lines) - too_many - 1)]
-            paragraphs[label] = [*kept, format_labelled("", "… (more with --details)")]
-    return [line for lines in paragraphs.values() for line in lines]
+    """Return the lines of the whole summary. `brief.py` makes the shorter one that the terminal shows by default."""
+    return [line for label, text in build_summary_parts(results) for line in wrap_paragraph(label, text, width)]
 
 
 def build_summary_parts(results: Results) -> list[tuple[str, str]]:
@@ -91,7 +84,15 @@ def build_summary_parts(results: Results) -> list[tuple[str, str]]:
     parts.append(("warning", "; ".join([*results.warnings, *notes, *failures])))
     parts.sort(key=lambda part: part[0] == NEXT_STEP_LABEL)  # it comes last, next to the commands
     prefix = find_run_prefix(results)
-    return [(label, shown) for label, text in parts if (shown := _prepare_text(label, text, prefix, results))]
+    verdict, *others = [(label, shown) for label, text in parts if (shown := _prepare_text(label, text, prefix, results))]
+    return [*_split_verdict(verdict, results), *others]
+
+
+def _split_verdict(verdict: tuple[str, str], results: Results) -> list[tuple[str, str]]:
+    """Return the verdict with only its headline, followed by the parts with what that leaves out."""
+    path = escape_line(f"{results.path}: ")
+    headline, rest = split_headline(verdict[1].removeprefix(path))
+    return [(verdict[0], path + headline), *((label, "\n".join(lines)) for label, lines in rest if lines)]
 
 
 def describe_headline(results: Results) -> tuple[str, str]:
@@ -99,7 +100,7 @@ def describe_headline(results: Results) -> tuple[str, str]:
     label, text = _build_fallback_verdict(results)
     with isolate_failure("a line of the summary", results.path):
         label, text = next(_describe_verdict(results))
-    return label, _prepare_text(label, text, find_run_prefix(results), results)
+    return _split_verdict((label, _prepare_text(label, text, find_run_prefix(results), results)), results)[0]
 
 
 def _describe_verdict(results: Results) -> Iterator[Part]:
@@ -145,16 +146,20 @@ def _describe_url_scope(results: Results) -> str:
     return "by URL: no server-side fault was injected, so crashes, failovers and partitions of the servers were not tested"
 
 
-def wrap_paragraph(label: str, text: str, width: int, unwrapped: Sequence[str] = ALWAYS_SHOWN) -> list[str]:
-    """Wrap a text after its label. The verdict starts at the margin; if it is very long, its headline goes below the path."""
+def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
+    """Wrap a text after its label. The verdict starts at the margin; if it is very long, its headline goes below the path.
+
+    A command is never broken, so that it can be copied: the terminal wraps it.
+    """
     prefix = f"{label:<9}" if label.isupper() else format_labelled(label)
-    if label in unwrapped or (label.isupper() and len(text) < (MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix))):
-        return [prefix + text]
+    margin = " " * len(prefix)
+    if label in UNWRAPPED_LABELS or (label.isupper() and len(text) < (MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix))):
+        return [(margin if number else prefix) + line for number, line in enumerate(text.split("\n"))]
+    text, commands = re.subn(r"`splitbrain [^`\n]*`", lambda match: match[0].replace(" ", "\0"), text)
     text = re.sub(r"(?<=\d) (?=m?s\b|%)| (?=×)", "\0", text)  # keeps a number with its unit; escaped text has no NUL of its own
     paragraphs = text.replace(": ", ":\n", 1).split("\n") if label.isupper() else text.split("\n")
-    margin = " " * len(prefix)
     hanging = margin + ("  " if len(paragraphs) > 1 and not label.isupper() else "")  # shows where each of several lines begins
-    wrapper = textwrap.TextWrapper(width, margin, hanging, break_on_hyphens=False, break_long_words=not label.isupper())
+    wrapper = textwrap.TextWrapper(width, margin, hanging, break_on_hyphens=False, break_long_words=not (label.isupper() or commands))
     lines = [line for paragraph in paragraphs for line in wrapper.wrap(paragraph)] or [margin]
     return [escape_line(line.replace("\0", " ")) for line in (prefix + lines[0][len(prefix) :], *lines[1:])]
 
@@ -171,15 +176,17 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
     others = [type_ for type_ in types if type_ not in covered_types]
     if lost:
         names = ", ".join(type_ if type_ == "lost-write" else _format_name(results, type_) for type_ in covered_types)
-        headline = "; ".join(lost[:MAX_SENTENCES]) + (f" ({names})" if names else "")
+        headline, *more = split_statements("; ".join(lost[:MAX_SENTENCES]) + (f" ({names})" if names else ""))
     else:
         headline = _describe_type(results, others.pop(0), among=True) if others else results.reason or "a checker rejected the history"
+        more = []
     defect = results.tested.get("defect", {}).get("says")  # the target saw the cause itself, so the anomalies are only its effects
     yield "INVALID", f"{results.path}: {defect or headline}"
     yield "result", describe_failure(results) if types else ""
     others.sort(key=lambda type_: -results.counts.get(type_, 0))
     named = ", ".join(_format_name(results, type_) for type_ in others[MAX_DESCRIBED_TYPES:])
-    yield "also found", [headline if defect else "", *(_describe_type(results, type_) for type_ in others[:MAX_DESCRIBED_TYPES]), named]
+    described = (_describe_type(results, type_) for type_ in others[:MAX_DESCRIBED_TYPES])
+    yield "also found", [headline if defect else "", *more, *described, named]
     if not any(counts.on_no_node or counts.on_some_nodes for counts in results.at_end):
         yield "final state", _describe_final_state(results)
     yield "tested", describe_system(results)
@@ -361,8 +368,9 @@ def _describe_leftovers(results: Results) -> str:
 
 
 def _describe_valid(results: Results) -> Iterator[Part]:
-    phrases = [_describe_clean_check(results), *([results.reason] if results.reason else [])]
-    yield "VALID", f"{results.path}: {'; '.join([*phrases, *describe_complete_data(results.at_end), *describe_lost_data(results)])}"
+    phrases = [_describe_clean_check(results), results.reason, *describe_lost_data(results)]
+    yield "VALID", f"{results.path}: {'; '.join(filter(None, phrases))}"
+    yield "final state", "; ".join(describe_complete_data(results.at_end))
     yield "tested", describe_system(results)
     yield "expected", describe_expected(results) if results.coverage and describe_model(results.expected) else ""
     allowed = ", ".join(f"{type_} ×{count:,}" for type_, count in results.counts.items() if type_ not in results.reason)
@@ -387,8 +395,6 @@ def _describe_unknown(results: Results) -> Iterator[Part]:
     checked = results.checkers.keys() - RUN_CHECKERS and RUN_CHECKERS.issuperset(list_undecided_checkers(results))
     if checked:
         yield "meaning", f"neither a pass nor a failure: {_describe_clean_check(results)}, but too little was tested to rely on that"
-    else:
-        yield "meaning", "neither a pass nor a failure: the check could not establish whether the history is correct"
     yield "tested", describe_system(results)
     yield from _describe_coverage(results)
     yield NEXT_STEP_LABEL, advise_on_unknown(results)

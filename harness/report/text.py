@@ -24,6 +24,7 @@ from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
+from splitbrain.harness.report.brief import format_brief, point_to_details
 from splitbrain.harness.report.explain import format_log_quotes
 from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.key_names import find_run_prefix, read_header_field, strip_prefix, strip_run_prefix
@@ -32,7 +33,14 @@ from splitbrain.harness.report.message_diagram import draw_first_diagram
 from splitbrain.harness.report.panel import RunData, collect_panels
 from splitbrain.harness.report.panels.clocks import draw_clock_chart
 from splitbrain.harness.report.statements import format_sql
-from splitbrain.harness.report.summary import WIDTH, describe_lost_data, format_labelled, format_summary, get_output_width
+from splitbrain.harness.report.summary import (
+    WIDTH,
+    build_summary_parts,
+    describe_lost_data,
+    format_summary,
+    get_output_width,
+    wrap_paragraph,
+)
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
@@ -42,8 +50,10 @@ MAX_FAULTS = 4  # the likeliest causes among active faults; `explain` names all
 
 
 def format_verdict(results: Results, in_full: bool = False, events: Sequence[dict[str, Any]] = ()) -> str:
-    """Return the summary and, with `in_full`, the details. `events` are those of a run."""
-    return "\n".join([*format_summary(results, get_output_width()), *(format_details(RunData(results, events)) if in_full else ())])
+    """Return the brief verdict or, with `in_full`, the whole summary and the details. `events` are those of a run."""
+    if not in_full:
+        return "\n".join(format_brief(build_summary_parts(results), get_output_width()))
+    return "\n".join([*format_summary(results, get_output_width()), *format_details(RunData(results, events))])
 
 
 def format_details(run: RunData) -> list[str]:
@@ -125,17 +135,18 @@ def format_run_verdict(folder: Path, results: Results, in_full: bool = False) ->
     with isolate_failure("reading the run's events", results.path):
         events = read_events(folder / "events.jsonl")
     results = upgrade_results(results, events, folder)
+    commands = dict(list_next_steps(folder, results))
+    if in_full and "try the fix" in commands and results.known is not None and not results.known.replay:
+        commands["try the fix"] += "\n(the reference test, with its own faults and durations; not a repeat of this run)"
+    if results.coverage.get("commands") and commands:
+        replay = "run again" if "run again" in commands else next(iter(commands))
+        commands[replay] += "\na replay lists the schedule's commands, and runs them only with --allow-commands"
+    if not in_full:
+        steps = [step for step in commands.items() if step[0] != "run again" or "try the fix" not in commands]
+        return "\n".join(format_brief([*build_summary_parts(results), *steps, point_to_details(str(folder))], get_output_width()))
     lines = [format_verdict(results, in_full, events)]
-    if in_full:
-        lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if has_schedule else ''}logs/, report.md")
-    for label, command in list_next_steps(folder, results):
-        lines.append(format_labelled(label, command))
-        if label == "try the fix" and results.known is not None and not results.known.replay:
-            lines.append(format_labelled("", "(the reference test, with its own faults and durations; not a repeat of this run)"))
-    if results.coverage.get("commands"):
-        lines.append(format_labelled("", "a replay lists the schedule's commands, and runs them only with --allow-commands"))
-    if not in_full and results.known is None:
-        lines.append(format_labelled("statistics", f"splitbrain show {shlex.quote(escape_line(str(folder)))} --details"))
+    lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if has_schedule else ''}logs/, report.md")
+    lines += [line for label, text in commands.items() for line in wrap_paragraph(label, text, WIDTH)]
     with isolate_failure("the message diagram", results.path):
         if results.valid is False and (messages := draw_first_diagram(folder, results.anomalies)):
             caption = escape_line(strip_run_prefix(messages[0], results))

@@ -26,6 +26,19 @@ REFRESH_S = 0.25
 REALTIME_MODELS = ("linearizable", "strict-serializable")  # under these, a read must see every write that was acknowledged before it
 WINDOW_NS = 5_000_000_000  # window for rates and latencies
 SILENT_NS = 2_000_000_000  # after this time without an ok operation a node is called silent
+PHASE_WORDS = {  # the names in events.jsonl -> what the user is told
+    "cluster-up": "preparing the nodes",
+    "target-up": "waiting for the system to be ready",
+    "healthy": "load without faults",
+    "fault": "load with faults",
+    "heal": "healing the faults",
+    "settle": "waiting for recovery",
+    "final": "final reads",
+    "steps": "replaying the steps",
+    "kept": "keeping the nodes running",
+    "down": "cleaning up",
+    "end": "checking the history",
+}
 ANNOUNCED_EVENTS = ("address-changed", "exit-by-others", "exit-apart", "job-finished", "data-discarded", "fault-interrupted")
 
 
@@ -116,12 +129,16 @@ class LiveView:
         elif kind == "phase":
             self.phase, self.phase_since = event["phase"], event["time"]
             if self.text_only and not self.silent:
-                print(f"{event['time'] / 1e9:7.1f} s  {self.phase}: {event.get('says', '')}".rstrip(": "), flush=True)
+                print(f"{event['time'] / 1e9:7.1f} s  {self._describe_phase()}: {event.get('says', '')}".rstrip(": "), flush=True)
         elif kind in ("unexpected-exit", "not-recovered", "agent-lost"):
             node, says = event.get("node", ""), event.get("says", "")
             self.notes.append(f"{event['time'] / 1e9:.1f} s {kind}: {says if says.startswith(node) else f'{node} {says}'}")
         elif kind in ANNOUNCED_EVENTS or (kind == "kubernetes" and event["reason"] in ("BackOff", "Deleted", "Replaced")):
             self.say(event["says"])
+
+    def _describe_phase(self) -> str:
+        has_no_faults = self.phase == "fault" and not (self.plan.nemesis or self.plan.schedule or self.plan.crash)
+        return "load" if has_no_faults else PHASE_WORDS.get(self.phase, self.phase)
 
     def say(self, line: str) -> None:
         """Show a line to the user."""
@@ -139,9 +156,11 @@ class LiveView:
         if self.text_only:
             yield
             return
+        from rich.console import Console
         from rich.live import Live
 
-        with Live(self.render(), auto_refresh=False, transient=True) as live:
+        # Lines that are printed meanwhile go through this console. It must not break them, since they may have a command to copy.
+        with Live(self._render_wrapped(), console=Console(soft_wrap=True), auto_refresh=False, transient=True) as live:
             self._live = live
             task = asyncio.create_task(self._refresh(live))
             try:
@@ -160,7 +179,15 @@ class LiveView:
     async def _refresh(self, live: Any) -> None:
         while True:
             await asyncio.sleep(REFRESH_S)
-            live.update(self.render(), refresh=True)
+            live.update(self._render_wrapped(), refresh=True)
+
+    def _render_wrapped(self) -> Any:
+        """Return the view in a cell, which wraps its text although the console does not."""
+        from rich.table import Column, Table
+
+        grid = Table.grid(Column(overflow="fold"), expand=True)
+        grid.add_row(self.render())
+        return grid
 
     def render(self) -> Any:
         """Return the view as a rich renderable."""
@@ -182,7 +209,7 @@ class LiveView:
         faults = [Text(text, style="red") for text in active] or [Text("no fault is active", style="dim")]
         fault_counts = ", ".join(f"{kind} ×{count}" for kind, count in sorted(self.injected.items()))
         lines: list[Any] = [
-            Text(f"{self.phase}  {(self.now - self.phase_since) / 1e9:5.1f} s   (run {self.now / 1e9:.1f} s)", style="bold"),
+            Text(f"{self._describe_phase()}  {(self.now - self.phase_since) / 1e9:5.1f} s   (run {self.now / 1e9:.1f} s)", style="bold"),
             *self._render_progress(),
             Text(self._format_rates()),
             *self._render_nodes(),

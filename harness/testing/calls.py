@@ -51,7 +51,7 @@ class Judged:
 
     def __str__(self) -> str:
         report = make_report(self.results)
-        return report.format_run() if is_stored_run(self.folder) else report.format()
+        return report.format_run() if is_stored_run(self.folder) else "\n".join(report.format_summary())
 
     def __repr__(self) -> str:
         return f"<{self.results.label}: {make_report(self.results).describe_headline().removeprefix(f'{self.results.path}: ')}>"

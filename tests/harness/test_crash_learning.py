@@ -386,7 +386,7 @@ def test_a_store_that_does_not_open_is_excused_only_before_its_first_acknowledge
 
 
 def format_sweep(result):
-    return re.sub(r"\n {9,}", " ", make_report(convert_sweep(result, Path(result.path))).format())
+    return re.sub(r"\n {9,}", " ", make_report(convert_sweep(result, Path(result.path))).format(in_full=True))
 
 
 def test_the_report_names_the_point_the_coverage_and_the_command():

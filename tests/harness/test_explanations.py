@@ -238,7 +238,7 @@ def test_custom_rule_without_a_model_is_not_reported_as_linearizable(tmp_path, c
 def test_nodes_without_clients_are_counted(tmp_path, capsys):
     script = build_lossy_set(nodes=7, compose="shop", cluster="docker")
     script.cluster = {"serving": ["n1"]}
-    assert get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "tested").endswith(
+    assert get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"), "--details")[1], "tested").endswith(
         "7 nodes, 1 of them with clients (`splitbrain show quorum_store` lists the options)"
     )
 

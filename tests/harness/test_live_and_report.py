@@ -88,7 +88,7 @@ def test_without_terminal_each_phase_prints_one_line(capsys):
     view.on_event({"time": 3 * S, "event": "phase", "phase": "heal"})
     view.say("something")
     LiveView(Plan(target="etcd"), text_only=True, silent=True).on_event({"time": 3 * S, "event": "phase", "phase": "heal"})
-    assert capsys.readouterr().out == "    3.0 s  heal\nsomething\n"
+    assert capsys.readouterr().out == "    3.0 s  healing the faults\nsomething\n"
 
 
 def make_results(**fields):

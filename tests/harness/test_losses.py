@@ -14,8 +14,9 @@ from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
 from splitbrain.harness.history.history import History
+from splitbrain.harness.report.brief import MAX_LINES
 from splitbrain.harness.report.cause import _describe_events, _describe_other_cases, describe_cause
-from splitbrain.harness.report.summary import MAX_LINES, build_summary_parts, format_summary
+from splitbrain.harness.report.summary import build_summary_parts, format_summary
 from splitbrain.harness.store.logs import LogLine
 from splitbrain.harness.store.results import Results, combine_verdicts
 from tests.harness.lossy_runs import NODES, S, check_lossy_history, make_lossy_history
@@ -62,7 +63,7 @@ def test_summary_shows_what_was_lost_and_what_happened_then():
     )
     moved = {"time": 23 * S, "event": "primary-changed", "before": ["n1"], "primaries": ["n2"], "unseen_s": 0.5}
     parts = dict(build_summary_parts(check_lossy_history(history, moved)))
-    assert list(parts) == ["INVALID", "result", "expected", "example", "timeline", "likely cause", "next step"]
+    assert list(parts) == ["INVALID", "expected", "example", "timeline", "likely cause", "next step"]
     assert parts["INVALID"] == "store/x: 150 of 200 acknowledged adds (75 %) are lost: missing from every node (lost-write)"
     assert parts["expected"] == "linearizable: each operation takes effect at one instant between its request and its response"
     assert parts["timeline"] == (
@@ -131,8 +132,9 @@ def test_stale_read_summary_has_counts_nodes_and_faults():
     results.nodes = {"n1": "shop_db_1"}
     results.example = Example("nonlinearizable", (13.6, 14.1), "stale-read", "r1", Happened(wrote=wrote), {"": 5}, 8)
     assert format_summary(results)[:-2] == [
-        "INVALID  x: 253 of 3,168 reads (8 %) were stale, the worst by at least 1.8 s (stale-read; nonlinearizable on 24 of 72 keys)",
-        "  result        the system failed the test: it violated a guarantee that was expected of it",
+        "INVALID  x: 253 of 3,168 reads (8 %) were stale, the worst by at least 1.8 s (stale-read)",
+        "  in full       253 of 3,168 reads (8 %) were stale, the worst by at least 1.8 s (stale-read; nonlinearizable on 24 of",
+        "                72 keys)",
         "  final state   every node shows the latest acknowledged write of all 61 keys",
         "  example       process 1 read null",
         "  likely cause  when the example went wrong (between 13.6 s and 14.1 s): no fault was active",

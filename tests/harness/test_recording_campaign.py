@@ -15,6 +15,7 @@ from splitbrain.harness.report.junit import write_junit
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.scenarios.facts import sanitize_command
 from tests.harness.simulated_recording import RecordedApplication
+from tests.harness.verdict_cases import assert_brief
 
 LOST_UPDATE = "race: accounts (balance changed less) in POST /pay"
 
@@ -284,7 +285,7 @@ def expire_after(count):
 def test_a_replay_that_differs_is_not_tested_and_junit_has_a_case_for_each_route(monkeypatch, tmp_path):
     app = RecordedApplication(once=expire_after(1), register=register(False), password=change_password)
     results = app.test(monkeypatch, "once", "register ann", "password new")
-    assert "1 bug in 2 requests; 1 more not tested" in make_report(results).describe_headline()
+    assert "1 bug in 2 requests; 1 more not tested" in make_report(results).format()
     assert "it got 401 and not 302 /thanks/; its login or token has probably expired" in app.log.recorded.groups[0].problem
     write_junit(tmp_path / "junit.xml", [(results, 3.0)], "shop")
     suite = ElementTree.parse(tmp_path / "junit.xml").find("testsuite")
@@ -339,3 +340,11 @@ def test_a_stored_run_cannot_suggest_a_command_of_its_own():
     assert sanitize_command(command) == command and sanitize_command("splitbrain run --compose shop --record")
     for other in ("--compose shop -- rm x", "--compose shop -- rm -- COMMAND", "--compose shop --yes --yes -- COMMAND"):
         assert not sanitize_command(f"splitbrain run {other}")
+
+
+def test_verdicts_are_brief(monkeypatch):
+    buggy = RecordedApplication(pay=pay_carelessly, register=register(False), once=expire_after(1))
+    brief, _ = assert_brief(buggy.test(monkeypatch, "once", "register ann", "pay"))
+    assert "2 bugs in 2 requests; 1 more not tested" in brief and "also found    two concurrent POST /pay lost an update" in brief
+    assert assert_brief(RecordedApplication(pay=pay).test(monkeypatch, "pay"))[0].startswith("VALID")
+    assert assert_brief(RecordedApplication(pay=expire_after(4)).test(monkeypatch, "pay"))[0].startswith("UNKNOWN")

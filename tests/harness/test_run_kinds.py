@@ -45,7 +45,7 @@ class Stored(NamedTuple):
 
 HISTORY = Stored(STORE / "20261227T111859-embedded-49a584", "lost-write", "acknowledged adds", "── 1 of 1")
 SCENARIOS = Stored(STORE / "20261227T114950-wallet-8a3bda", "broken-rule", "is broken in wallet", "HELD for")
-SWEEP = Stored(STORE / "sweep-20261228T045145-embedded-dde3", "damaged-value", "power cut with a torn write", "── 1 of ")
+SWEEP = Stored(STORE / "sweep-20261228T045145-embedded-dde3", "damaged-value", "found only the first 204", "── 1 of ")
 CONFIRMING_RUN = SWEEP.folder / "20261228T045155-embedded-a1a197"
 
 
@@ -86,6 +86,10 @@ def test_verdict_as_text_and_as_json(run, command, capsys):
     code, out, _ = run_cli(capsys, command, run.folder, "--json")
     results = json.loads(out)
     assert (code, results["valid"], results["path"], results["broken"][0]) == (1, False, str(run.folder), run.anomaly)
+
+
+def test_sweep_names_the_crash_as_the_cause(capsys):
+    assert "\n  cause         power cut with a torn write after write of `log`" in run_cli(capsys, "show", SWEEP.folder)[1]
 
 
 def test_explain(run, capsys):

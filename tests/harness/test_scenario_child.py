@@ -69,6 +69,10 @@ def script(tmp_path, monkeypatch):
     return set_campaign
 
 
+def join_reasons(out):
+    return out.replace("\n  also          ", "; ")
+
+
 def run_file(capsys):
     return run_cli(capsys, "run", "market.toml", "--compose", "market", "--junit", "junit.xml")
 
@@ -90,11 +94,11 @@ def test_verdict_survives(script, capsys, ending, make_log, label, verdict_code)
     end, reason = ENDINGS[ending]
     healed = script(make_log(), end)
     code, out, _ = run_file(capsys)
-    assert code == (130 if "interrupted" in reason else verdict_code) and out.startswith(label) and reason in out
+    assert code == (130 if "interrupted" in reason else verdict_code) and out.startswith(label) and reason in join_reasons(out)
     assert len(healed) == (ending in ("SIGKILL", "exit")) and label in Path("junit.xml").read_text()
     for command in ("show", "check"):
         code, out, _ = run_cli(capsys, command, "latest")
-        assert code == verdict_code and reason in out
+        assert code == verdict_code and reason in join_reasons(out)
 
 
 def test_error_before_the_first_fault_gives_no_verdict(script, capsys):

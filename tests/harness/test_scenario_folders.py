@@ -34,7 +34,9 @@ def test_verdict_is_computed_from_the_trials(command, folder, capsys):
 
 
 def test_check_points_to_the_diagrams(folder, capsys):
-    assert run_cli(capsys, "check", str(folder))[1].endswith("`splitbrain explain PATH` shows each finding as a sequence diagram\n")
+    assert run_cli(capsys, "check", str(folder))[1].endswith(
+        "`splitbrain explain PATH` shows each finding as a sequence diagram; --details shows the whole verdict\n"
+    )
 
 
 def test_explain_draws_as_many_findings_as_asked(folder, capsys):
@@ -82,4 +84,4 @@ def test_runs_are_listed_served_and_compared(folder, capsys):
     assert row.says == "all 3 rules held under 3 faults at 2 of 3 points"
     assert b"ANSWER LOST" in get(Path("store"), f"/run/{folder.name}")
     compared = get(Path("store"), f"/compare?run={folder.name}&run={valid.name}")
-    assert b"5 findings; 3 rules are broken" in compared and row.says.encode() in compared
+    assert b"5 findings" in compared and b"is broken in checkout" in compared and row.says.encode() in compared

@@ -67,8 +67,8 @@ def test_rule_that_fails_without_a_fault_says_so_first_and_has_no_pattern():
 
 
 def test_each_of_several_findings_has_a_paragraph_and_an_unbroken_command():
-    head, *findings, coverage = report_on(make_buggy_log()).format().split("\n\n")
-    assert f'5 findings; 3 rules are broken: "{TWICE}", ' in head and coverage.startswith("  tested ")
+    head, *findings, coverage = "\n".join(report_on(make_buggy_log()).format_summary()).split("\n\n")
+    assert head == f"INVALID  run: {HEADLINE}\n  in all        5 findings" and coverage.startswith("  tested ")
     assert [each.split()[:2] for each in findings] == [["finding", str(number)] for number in range(1, 6)]
     assert all(re.search(r"\n  replay +splitbrain run market.toml --compose market --trial \S+$", each) for each in findings)
 
@@ -86,7 +86,9 @@ def test_replay_of_one_trial_does_not_read_as_a_whole_run(source):
     log = make_log(make_trial("lost-answer"), only="checkout.lost-answer-4")
     log.source = source
     parts = summarize(log)
-    assert parts["VALID"] == "run: all 3 rules held in the trial checkout.lost-answer-4; the other faults were not tried"
+    assert (
+        parts["VALID"] == "run: all 3 rules held in the trial checkout.lost-answer-4" and parts["also"] == "the other faults were not tried"
+    )
     assert parts["faults"].endswith("no other fault was tried") and parts["next step"].endswith("to try every fault")
 
 
@@ -94,7 +96,7 @@ def test_unknown_verdict_has_its_reason_the_faults_not_tried_and_a_command():
     log = make_valid_log()
     log.coverage.not_tried = [Missed(f"checkout: point {number}", "race", "the run ended first") for number in range(20)]
     parts = summarize(log)
-    assert "raise --time-limit" in parts["UNKNOWN"] and parts["meaning"].startswith("neither a pass nor a failure")
+    assert "the time limit ended the run" in parts["UNKNOWN"] and "raise --time-limit" in parts["also"]
     assert parts["not tried"].endswith("\nand 12 more, listed in report.md")
     assert parts["run again"] == "splitbrain run market.toml --compose market"
     assert "point 19 (race): the run ended first" in report_on(log).format(in_full=True)
@@ -116,7 +118,7 @@ def test_builtin_check_is_a_warning_with_a_replay_and_a_hint(tmp_path):
     for trial in log.trials:
         trial.deadline.broken = {}
     parts = summarize(log)
-    assert parts["VALID"].endswith("; 1 warning from the built-in checks") and parts["replay"] == REPLAY
+    assert parts["also"] == "1 warning from the built-in checks" and parts["replay"] == REPLAY
     assert parts["warning 1"].startswith(
         '"a request that is hit by a fault ends as if it ran once or not at all" does not hold in the scenario checkout'
     )

@@ -134,7 +134,8 @@ def test_search_with_the_seeds_of_an_earlier_release_resumes(tmp_path, monkeypat
 def test_behaviours_are_printed_in_words():
     assert describe_feature("op add info refused: 64+ on 3") == 'add ending as info with "refused", 64 or more times on 3 nodes'
     assert describe_feature("log lost #: on one node") == 'the log line "lost #" on one node'
-    assert "+ serving" in describe_feature("service +++ ++- -++")
+    assert describe_feature("service +++ ++- -++") == "2 of 3 nodes serving, then 1 came back, then 1 stopped"
+    assert describe_feature("primaries 1 > 1+2 > 2") == "this order of primaries: 1, then 1 and 2, then 2"
 
 
 @pytest.fixture

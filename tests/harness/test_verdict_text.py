@@ -39,14 +39,14 @@ def test_lost_write_shows_its_acknowledgement_and_the_reads_that_miss_it(tmp_pat
 def test_cycle_shows_each_transaction_and_each_dependency(tmp_path, capsys):
     skew = [["r", "x", []], ["append", "y", 1]], [["r", "y", []], ["append", "x", 2]], [["r", "x", [2]], ["r", "y", [1]]]
     parts = get_parts(capsys, write_transactions(tmp_path / "h.jsonl", *skew), "--consistency", "serializable")
-    assert ": 1 dependency cycle among 3 transactions: " in parts["INVALID"]
+    assert ": 1 dependency cycle: " in parts["INVALID"] and parts["in full"].startswith("1 dependency cycle among 3 transactions: ")
     first, second, forward, backward, why = parts["example"].splitlines()
     assert first == "T1 (process 0, request #0, committed): read x = []; append 1 to y"
     assert second == "T2 (process 1, request #1, committed): read y = []; append 2 to x"
     assert forward == "T1 must precede T2 (read-write): T1 observed x empty, before T2 appended 2"
     assert backward == "T2 must precede T1 (read-write): T2 observed y empty, before T1 appended 1"
     assert why == "why this is wrong: these dependencies form a cycle: T1 would have to come before itself"
-    assert parts["likely cause"].startswith("not determined") and "--consistency" in parts["next step"]
+    assert "likely cause" not in parts and "--consistency" in parts["next step"]
 
 
 def test_long_transactions_and_lists_keep_what_the_cycle_is_about():
@@ -73,7 +73,8 @@ def test_headline_counts_the_worst_type_and_the_example_is_of_that_type():
         1, "x", False, anomalies=anomalies, counts=counts, checkers={"list-append": {"counts": counts, "facts": {"txns": 176}}}
     )
     parts = build_summary_parts(results)
-    assert parts[0] == describe_headline(results) and parts[0][1].startswith("x: 1 lost update among 176 transactions: ")
+    assert parts[0] == describe_headline(results) and parts[0][1].startswith("x: 1 lost update: ")
+    assert dict(parts)["in full"].startswith("1 lost update among 176 transactions: ")
     assert dict(parts)["also found"].startswith("14 dependency cycles: ") and choose_headline_anomaly(results) is anomalies[1]
 
 
@@ -119,7 +120,7 @@ def test_unknown_says_what_was_checked_and_what_to_do(fault, advice):
     parts = dict(build_summary_parts(results))
     assert "no violation of linearizability was found in 9 operations" in parts["meaning"] and parts["next step"].startswith(advice)
     checkers["linearizable"]["valid"] = "unknown"
-    assert "no violation" not in dict(build_summary_parts(results))["meaning"]
+    assert "no violation" not in str(build_summary_parts(results))
 
 
 def test_valid_without_faults_says_so():
@@ -146,7 +147,7 @@ def test_a_target_from_a_file_is_shown_by_its_own_name(tmp_path, capsys):
     stored = json.loads((folder / "results.json").read_text())
     stored["tested"]["target"] = "target.py"  # as earlier releases stored it
     (folder / "results.json").write_text(json.dumps(stored))
-    assert get_verdict_line(run_cli(capsys, "show", folder)[1], "tested").startswith("quorum_store with default options")
+    assert get_verdict_line(run_cli(capsys, "show", folder, "--details")[1], "tested").startswith("quorum_store with default options")
 
 
 def test_a_failed_search_is_not_counted_as_one_violation():

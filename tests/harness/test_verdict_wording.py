@@ -13,7 +13,6 @@ from splitbrain.harness.store.results import Results
 from tests.harness.scripted_runs import RunBuilder, get_verdict_line, run_cli
 from tests.harness.verdict_cases import RUN, get_parts, write_stale_read, write_transactions
 
-FAILED = "the system failed the test: it violated a guarantee that was expected of it"
 TESTED = {"target": "redis", "workload": "register", "nodes": 1, "options": {}}
 
 
@@ -22,9 +21,11 @@ def summarize(*anomalies, **fields):
     return dict(build_summary_parts(Results(1, "x", False, anomalies=list(anomalies), counts=counts, broken=list(counts), **fields)))
 
 
-def test_invalid_is_about_the_system_unless_it_rests_on_an_assumption():
-    assert summarize(Anomaly("G1c", "m"))["result"] == FAILED
-    assert summarize(Anomaly("G1c", "m", rests_on=["assumes that x"]))["result"] == f"{FAILED}, if the assumption below holds"
+def test_invalid_is_qualified_only_if_it_rests_on_an_assumption():
+    assert "result" not in summarize(Anomaly("G1c", "m"))
+    assert (
+        summarize(Anomaly("G1c", "m", rests_on=["assumes that x"]))["result"] == "the system failed the test, if the assumption below holds"
+    )
 
 
 def test_a_queues_loss_is_a_lower_bound_that_the_example_explains_once(tmp_path, capsys):
@@ -95,7 +96,9 @@ def test_a_sample_of_violations_is_called_one(count, cases):
 def test_a_count_of_nonlinearizable_keys_is_not_given_to_a_kind():
     stale = Anomaly("nonlinearizable", "m", kind="stale-read")
     fields = {"counts": {"nonlinearizable": 17}, "at_end": [AtEnd("keys", 32, late_reads=2)]}
-    assert summarize(stale, **fields)["INVALID"] == "x: 2 reads were stale (stale-read; nonlinearizable ×17)"
+    parts = summarize(stale, **fields)
+    assert parts["INVALID"] == "x: 2 reads were stale (stale-read)"
+    assert parts["in full"] == "2 reads were stale (stale-read; nonlinearizable ×17)"
 
 
 def test_counts_of_stale_reads_that_differ_from_the_headline_are_explained():
@@ -111,9 +114,9 @@ def test_counts_of_stale_reads_that_differ_from_the_headline_are_explained():
 def test_a_lock_headline_has_no_private_name():
     checkers = {"objects": {"counts": {"nonlinearizable": 3}, "facts": {"keys": 8}}}
     parts = summarize(Anomaly("nonlinearizable", "m", kind="held-twice-lost"), counts={"nonlinearizable": 3}, checkers=checkers)
-    assert parts["INVALID"] == (
-        "x: violations on 3 of 8 locks, for example: two clients held a lock at once, and one overwrote the other's update "
-        "(nonlinearizable)"
+    assert parts["INVALID"] == "x: violations on 3 of 8 locks, for example: two clients held a lock at once (nonlinearizable)"
+    assert parts["in full"] == (
+        "violations on 3 of 8 locks, for example: two clients held a lock at once, and one overwrote the other's update (nonlinearizable)"
     )
 
 
@@ -123,8 +126,9 @@ def test_known_behavior_says_what_matched_and_what_its_command_runs(tmp_path):
     parts = summarize(Anomaly("lost-update", "m"), known=known)
     assert parts["likely cause"].startswith("known behavior with these settings (identified by the G2-item that was also found): ")
     assert parts["next step"] == "test again with isolation=serializable: that was VALID in Splitbrain's reference test of this behavior"
-    lines = format_run_verdict(tmp_path, Results(1, "x", False, seed=1)).splitlines()
-    assert [line[2:16].strip() for line in lines[-3:]] == ["run again", "full evidence", "statistics"]
+    for in_full, labels in ((False, ["run again", "details"]), (True, ["run again", "full evidence"])):
+        lines = format_run_verdict(tmp_path, Results(1, "x", False, seed=1), in_full).splitlines()
+        assert [line[2:16].strip() for line in lines[-2:]] == labels
 
 
 @pytest.mark.parametrize(
@@ -163,7 +167,7 @@ def test_a_system_that_kept_its_promise_is_not_said_to_have_broken_it():
     results.tested = {"consistency": "serializable", "promised": "snapshot-isolation"}
     assert describe_failure(results).endswith("--consistency asked for, but kept the one it promises (snapshot-isolation)")
     results.holds = ["read-committed"]
-    assert describe_failure(results) == FAILED
+    assert describe_failure(results) == ""
 
 
 def test_a_queue_checked_in_any_order_is_not_called_linearizable():

@@ -4,11 +4,15 @@ import json
 
 import msgspec
 
+from splitbrain.harness.report.brief import count_rows
+from splitbrain.harness.report.headline import split_statements
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
 from tests.harness.scripted_runs import RunBuilder, run_cli
 
 RUN = "20260101T000000-quorum_store-58bd2a"
+CAVEATS = ("also", "in full", "allowed", "expected", "faults", "not tested", "not exercised", "not reached", "not tried", "scope", "note")
 
 
 def keyed(value):
@@ -33,3 +37,26 @@ def write_transactions(path, *txns):
 
 def get_parts(capsys, *arguments):
     return dict(build_summary_parts(msgspec.json.decode(run_cli(capsys, "check", "--json", *arguments)[1], type=Results)))
+
+
+def squeeze(text):
+    return "".join(text.split())
+
+
+def assert_brief(results, is_stored=True):
+    """Assert the limits, that the details have every part of the summary, and that a valid verdict keeps its caveats."""
+    report = make_report(results)
+    brief, details = (report.format_run(each) if is_stored else report.format(each) for each in (False, True))
+    headline = report.describe_headline().removeprefix(f"{results.path}: ")
+    assert brief.startswith(f"{results.label:<9}{results.path}:") and squeeze(headline) in squeeze(brief)
+    assert len(headline) <= 120 and split_statements(headline) == [headline] and not headline.endswith("…"), headline
+    assert count_rows(brief.splitlines()) + (not is_stored) <= 16, brief  # `check` adds a line
+    assert "failed the test: it violated" not in details
+    for label, text in report.list_parts():
+        assert squeeze(text) in squeeze(details), label
+        if (results.valid is True and label in CAVEATS) or label in ("cut short", "warning", "left behind", "blocked"):
+            assert squeeze(text) in squeeze(brief), label
+        if label == "next step":
+            assert squeeze(text) in squeeze(brief)
+    assert all(squeeze(each) in squeeze(details) for each in split_statements(results.reason) if results.valid is not False)
+    return brief, details

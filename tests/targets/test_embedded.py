@@ -183,7 +183,7 @@ def run_store(tmp_path, store, schedule):
     """Run a store under a schedule, and return the output and the results."""
     (tmp_path / "faults.toml").write_text(schedule)
     options = ["--schedule", "faults.toml", "--healthy", "1", "--time-limit", "3", "--rate", "100", "--op-timeout", "10", "--no-html"]
-    command = [sys.executable, "-P", "-m", "splitbrain", "run", "embedded", "-o", f"store={store}", *options]
+    command = [sys.executable, "-P", "-m", "splitbrain", "run", "embedded", "-o", f"store={store}", *options, "--details"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=150)
     assert done.returncode in (0, 1), done.stdout + done.stderr
     return " ".join(done.stdout.split()), json.loads((tmp_path / "store" / "latest" / "results.json").read_text())

@@ -36,7 +36,7 @@ def test_message_delay_and_loss_do_not_depend_on_other_messages():
 
 
 def test_a_naive_broadcast_is_shrunk_to_the_one_loss_that_matters(tmp_path):
-    done = explore(50, "broadcast", EXAMPLES / "broadcast_lossy.py", "--store", tmp_path)
+    done = explore(50, "broadcast", EXAMPLES / "broadcast_lossy.py", "--store", tmp_path, "--details")
     assert done.returncode == 1 and "shrunk to 1 operation and " in done.stdout and "LOST" in done.stdout, done.stdout + done.stderr
     folder = find_only_run(tmp_path)
     between = [each for each in read_messages(folder / "messages.jsonl") if not {each.src[0], each.dest[0]} & {"c"}]

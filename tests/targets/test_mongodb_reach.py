@@ -152,7 +152,7 @@ def test_a_member_started_standalone_is_refused_and_a_standalone_server_has_no_t
             standalone.drop_database("local")
             before = standalone.list_database_names()
             code, output = run_briefly(tmp_path, f"mongodb://{host}/shop", "--workload", "list-append")
-            assert code == 254 and "for a standalone server has no" in output and " s healthy" not in output, output
+            assert code == 254 and "for a standalone server has no" in output and "load without faults" not in output, output
             assert standalone.list_database_names() == before
             target, site = open_target(f"mongodb://{host}")
             asyncio.run(target.survey(site))

@@ -69,7 +69,7 @@ def test_a_correct_store_is_valid_and_left_as_it_was(store, tmp_path, workload):
 
 def test_the_default_run_finds_that_conditional_writes_are_not_atomic(tmp_path_factory, tmp_path):
     with start_store("4.09", tmp_path_factory.mktemp("seaweedfs")) as bucket:
-        done = run_by_url(bucket, tmp_path)
+        done = run_by_url(bucket, tmp_path, "--details")
     assert done.returncode == 1 and "lost-update" in done.stdout, done.stdout + done.stderr
 
 

@@ -16,7 +16,7 @@ SHORT = ("--time-limit", "5", "--healthy", "1", "--no-html")
 
 
 def wait_for_faults(process):
-    assert any(line.split()[-1:] == ["fault"] for line in process.stdout)
+    assert any(line.endswith(("s  load with faults\n", "s  load\n")) for line in process.stdout)
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +49,7 @@ def test_serializable_holds_through_pgbouncer_and_read_committed_does_not(postgr
         assert code == 0 and "no server-side fault was injected" in output, output
         assert read_results(tmp_path)["expected"] == "serializable"
         # The same faults again, at a level that is too weak.
-        replay = ("store/latest", "-o", "isolation=read-committed", "--consistency", "serializable", "--no-html")
+        replay = ("store/latest", "-o", "isolation=read-committed", "--consistency", "serializable", "--no-html", "--details")
         code, output = call(tmp_path, "run", *replay, PGPASSWORD=PASSWORD)
         assert code == 1 and "no server-side fault was injected" in output, output
     faults = read_results(tmp_path)["coverage"]["faults"]

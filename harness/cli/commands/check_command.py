@@ -70,8 +70,7 @@ def check_command(paths: Sequence[Path], request: CheckRequest, as_json: bool, d
         from splitbrain.harness.report.summary import format_labelled
 
         shown = ", or ".join(dict.fromkeys(explained))
-        statistics = "; --details adds statistics" if not details and any("stats" in each.checkers for each, _ in timed_results) else ""
-        print(format_labelled("more", f"`splitbrain explain PATH` shows {shown}{statistics}"))
+        print(format_labelled("more", f"`splitbrain explain PATH` shows {shown}{'' if details else '; --details shows the whole verdict'}"))
     undecided = [Undecided(each.error or each.reason, each.path) for each, _ in timed_results if each.valid not in (True, False)]
     if undecided and len(paths) > 1 and not as_json:
         print(describe_undecided(undecided, len(paths), "path"))

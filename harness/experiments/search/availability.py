@@ -10,7 +10,7 @@ Source: Meng et al., Greybox fuzzing of distributed systems (Mallory), CCS 2023,
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import groupby
+from itertools import groupby, pairwise
 
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.history.history import History
@@ -28,6 +28,17 @@ def extract_availability_features(history: History, begin: int, end: int) -> Ite
     In this example one node served throughout, and the second stopped when the third came back.
     """
     return (feature for feature, _ in extract_timed_availability(history, begin, end))
+
+
+def describe_availability(notation: str) -> str:
+    """Return `+++ ++- -++` in words: `2 of 3 nodes serving, then 1 came back, then 1 stopped`."""
+    states = list(zip(*notation.split(), strict=False))
+    phrases = [f"{state.count(SERVES)} of {len(state)} nodes serving" for state in states[:1]]
+    for before, after in pairwise(states):
+        changes = [now for then, now in zip(before, after, strict=True) if now != then]
+        counts = (changes.count(SERVES), "came back"), (changes.count(FAILS), "stopped")
+        phrases.append(" and ".join(f"{count} {verb}" for count, verb in counts if count))
+    return ", then ".join(phrases)
 
 
 def extract_timed_availability(history: History, begin: int, end: int) -> Iterator[TimedFeature]:

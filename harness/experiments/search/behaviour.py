@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.op import INVOKE, OK
-from splitbrain.harness.experiments.search.availability import TimedFeature, extract_timed_availability
+from splitbrain.harness.experiments.search.availability import TimedFeature, describe_availability, extract_timed_availability
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 
@@ -39,8 +39,6 @@ _DESCRIPTIONS = (  # a feature's notation -> words for the user
     (r"order (.*) > (.*): other node", r'the log line "\2" after "\1" on another node'),
     (r"op (\S+) (\S+) (.*): (\d+)\+ on 1", r'\1 ending as \2 with "\3", \4 or more times on one node'),
     (r"op (\S+) (\S+) (.*): (\d+)\+ on (\d+)", r'\1 ending as \2 with "\3", \4 or more times on \5 nodes'),
-    (r"service (.*)", r"this order of outages: \1 (a word for each node; + serving, - not)"),
-    (r"primaries (.*)", r"this order of primaries: \1"),
     (r"replicas apart at most (\S+), at the end (\S+)", r"replicas differing in \1 entries at worst, and in \2 at the end"),
     (r"replicas apart after a heal (\S+), for good", r"replicas differing in \1 entries after a heal, for good"),
     (r"replicas apart after a heal (\S+), for (\S+)", r"replicas differing in \1 entries after a heal, for \2 quarters of a second"),
@@ -49,6 +47,11 @@ _DESCRIPTIONS = (  # a feature's notation -> words for the user
 
 def describe_feature(feature: str) -> str:
     """Return a feature in words."""
+    kind, _, notation = feature.partition(" ")
+    if kind == "service":
+        return describe_availability(notation)
+    if kind == "primaries":
+        return f"this order of primaries: {notation.replace(' > ', ', then ').replace('+', ' and ')}"
     return next((match.expand(words) for pattern, words in _DESCRIPTIONS if (match := re.fullmatch(pattern, feature))), feature)
 
 

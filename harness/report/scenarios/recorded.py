@@ -28,7 +28,6 @@ def adapt_outline(outline: Outline, results: Results, facts: Facts, recorded: Re
     rest += f"; only {recorded.only} was tried" * bool(recorded.only)
     if results.valid is False:
         headline = f"{format_count(len(outline.findings), 'bug')} in {requests}{rest}"
-        headline += f": {outline.findings[0].title}" if len(outline.findings) == 1 else ""
         advice = "fix the application and replay the finding; put the `accept` line of a harmless one into a file, and add --accept FILE"
     elif results.valid is True:
         headline = f"no {'new ' * bool(accepted)}bug in {requests} under {format_count(facts.coverage.cases_tried, 'fault')}{rest}"
@@ -43,8 +42,7 @@ def adapt_outline(outline: Outline, results: Results, facts: Facts, recorded: Re
         *describe_faults(results, facts),
     ]
     steps = [("next step", [advice]), ("run again", [sanitize_command(facts.command) if results.valid not in (True, False) else ""])]
-    alerts = [part for part in outline.alerts if part[0] != "meaning"]
-    outline = outline._replace(headline=headline, coverage=coverage, alerts=alerts, next_steps=steps)
+    outline = outline._replace(headline=headline, coverage=coverage, next_steps=steps)
     return outline._replace(cases=list(_list_cases(outline, results, facts, recorded)))
 
 

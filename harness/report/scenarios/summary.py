@@ -14,23 +14,16 @@ from splitbrain.harness.report.scenarios.facts import PATTERNS, Facts, Finding, 
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL
 
-MAX_NAMED_RULES, MAX_SHOWN_EFFECTS, MAX_VALUE_CHARS = 3, 3, 400
+MAX_SHOWN_EFFECTS, MAX_VALUE_CHARS = 3, 400
 OUTCOME_WORDS = {"ok": "succeeded", "refused": "was refused", "unsure": "has an unknown outcome"}
 
 
 def describe_outcome(results: Results, findings: Sequence[Finding], facts: Facts | None) -> str:
-    """Return the headline."""
+    """Return the outcome, for `Outline.headline`."""
     if results.valid is False:
-        if len(findings) == 1:
-            return name_finding(findings[0])
-        if titles := list(dict.fromkeys(each.title for each in findings if each.title)):
-            return f"{len(findings)} findings; the first: {titles[0] if findings[0].title else name_finding(findings[0])}"
-        rules = [f'"{rule}"' for _, rule in dict.fromkeys((each.trial.scenario, each.rule) for each in findings if each.trial)]
-        if not findings or not all(each.trial for each in findings):
+        if not findings or not (len(findings) == 1 or all(each.trial for each in findings)):
             return "rules are broken, but the stored findings are damaged"
-        more = f" and {len(rules) - MAX_NAMED_RULES} more" if len(rules) > MAX_NAMED_RULES else ""
-        broken = f"{format_count(len(rules), 'rule is', 'rules are')} broken"
-        return f"{len(findings)} findings; {broken}: {', '.join(rules[:MAX_NAMED_RULES])}{more}"
+        return name_finding(findings[0]) if len(findings) == 1 else f"{len(findings)} findings"
     if results.valid is not True:
         return results.reason or "the run reached no verdict"
     count = len(results.rules)
@@ -168,8 +161,6 @@ def advise_on_warnings(warnings: Sequence[Finding]) -> str:
 
 def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
     """Yield what needs attention whatever the verdict is."""
-    if results.valid not in (True, False):
-        yield "meaning", ["neither a pass nor a failure: this run does not establish whether the rules hold under faults"]
     yield "cut short", ["" if results.cut_short in results.reason else results.cut_short]
     yield "left behind", results.left_behind
     if facts is None:

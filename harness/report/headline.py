@@ -1,0 +1,59 @@
+"""Reduces what a verdict says to its headline: one sentence of at most 120 characters. The rest is returned too, so no fact is lost."""
+
+from __future__ import annotations
+
+import re
+
+MAX_HEADLINE_CHARS = 120
+MIN_CLAUSE_CHARS = 20  # less than this does not say what happened
+REST_LABEL, FULL_LABEL = "also", "in full"
+_ENCLOSED = re.compile(r'"[^"]*"|`[^`]*`|\[[^\[\]]*\]|\((?:[^()]|\([^()]*\))*\)')
+_CLAUSE_END = re.compile(r"(?:, for example)?: |, so |, and | \(_*(?=$|[:,])")  # what comes before stays true without what follows
+_TOTAL = re.compile(r" among [\d,]+ \w+(?=: )")
+_NAMES = re.compile(r" \(([\w-]+); [^()]*\)$")  # the specific name, and then the general one
+_TRAILING_NAME = re.compile(r" \([\w-]+\)$")
+
+
+def split_headline(text: str) -> tuple[str, list[tuple[str, list[str]]]]:
+    """Return the headline of statements that are joined by semicolons, and (label, lines) pairs with all that it leaves out."""
+    first, *others = split_statements(text)
+    headline = shorten_sentence(first)
+    return headline, [(FULL_LABEL, [first] if headline != first else []), (REST_LABEL, others)]
+
+
+def split_statements(text: str) -> list[str]:
+    """Split a text at the semicolons that are not quoted or in brackets."""
+    ends = [match.start() for match in re.finditer("; ", _mask_enclosed(text))]
+    return [text[start + 2 : end] for start, end in zip([-2, *ends], [*ends, len(text)], strict=True)]
+
+
+def shorten_sentence(text: str, limit: int = MAX_HEADLINE_CHARS) -> str:
+    """Return the most clauses that fit in `limit` characters and hold no list, or else the first words and an ellipsis.
+
+    An anomaly's name in parentheses at the end is kept.
+    """
+    text = _NAMES.sub(r" (\1)", text)
+    masked = _mask_enclosed(text)
+    lists = [match.start() - 1 for match in _ENCLOSED.finditer(text) if match[0][0] == "(" and "; " in match[0]]
+    limit = min([limit, *(start for start in lists if start >= MIN_CLAUSE_CHARS)])
+    if len(text) <= limit:
+        return text
+    if len(without_total := _TOTAL.sub("", text, 1)) <= limit:
+        return without_total
+    name = match[0] if (match := _TRAILING_NAME.search(text)) and len(match[0]) < limit // 3 else ""
+    limit -= len(name)
+    end = max((match.start() for match in _CLAUSE_END.finditer(masked) if MIN_CLAUSE_CHARS <= match.start() <= limit), default=0)
+    return (text[:end] if end > (limit // 2 if name else 0) else cut_words(text, limit)) + name
+
+
+def cut_words(text: str, limit: int) -> str:
+    """Return a text, or as many of its words as fit in `limit` characters with an ellipsis."""
+    if len(text) <= limit:
+        return text
+    words = text[: limit - 1].rpartition(" ")[0]
+    return f"{words.rstrip(',;:')} …" if len(words) > limit // 2 else f"{text[: limit - 1]}…"
+
+
+def _mask_enclosed(text: str) -> str:
+    """Blank out the inside of quotes and brackets, keeping all positions."""
+    return _ENCLOSED.sub(lambda match: match[0][0].ljust(len(match[0]), "_"), text)
