@@ -10,7 +10,10 @@ import inspect
 import shutil
 import textwrap
 from collections.abc import Sequence
+from types import SimpleNamespace
 from typing import Any
+
+from splitbrain.harness.cli.run_modes import ALL, COMMON_OPTIONS, MODES, select_parameters
 
 EXAMPLES_HEADING = "Examples:"
 MIN_WIDTH, MAX_WIDTH = 50, 100
@@ -28,17 +31,38 @@ Sections = dict[str, list[tuple[str, str]]]  # heading -> (name, description) of
 
 def format_help(command: Any, context: Any) -> str:
     """Return the help page of a command or a group of commands, wrapped to the width of the terminal."""
+    tables = (_group_commands(command, context), _group_parameters(command))
+    ending = f"Run `{context.command_path} COMMAND --help` for a command's options and examples." if hasattr(command, "commands") else ""
+    return _format_page(_format_usage(command, context), command.help or "", tables, ending)
+
+
+def format_run_help(command: Any, context: Any, mode: str) -> str:
+    """Return the help page of one mode of `run`, or of all. For any other word, return an overview that fits on one screen."""
+    usage, path = _format_usage(command, context), context.command_path
+    if mode == ALL:
+        return format_help(command, context)
+    if mode in MODES:
+        examples = "".join(f"\n    {path} {example}" for example in MODES[mode].examples)
+        shown = SimpleNamespace(params=select_parameters(mode, command.params))
+        return _format_page(
+            _format_usage(shown, context), f"{MODES[mode].summary}\n\n{EXAMPLES_HEADING}{examples}", [_group_parameters(shown)]
+        )
+    common = [(_format_name(each), _describe_parameter(each)) for each in command.params if each.name in ("target", *COMMON_OPTIONS)]
+    modes = [*((name, each.summary) for name, each in MODES.items()), (ALL, "Every option.")]
+    return _format_page(usage, command.help, [{"Common options": common}, {f"More options, with `{path} --help MODE`": modes}])
+
+
+def _format_page(usage: str, docstring: str, tables: Sequence[Sections], ending: str = "") -> str:
     width = max(MIN_WIDTH, min(shutil.get_terminal_size().columns, MAX_WIDTH)) - 1
-    description, _, examples = inspect.cleandoc(command.help or "").partition(EXAMPLES_HEADING)
-    blocks = [_format_usage(command, context)]
-    blocks += [_format_paragraph(paragraph, width) for paragraph in description.strip().split("\n\n")]
+    description, _, examples = inspect.cleandoc(docstring).partition(EXAMPLES_HEADING)
+    blocks = [usage, *(_format_paragraph(paragraph, width) for paragraph in description.strip().split("\n\n"))]
     if examples:
         blocks.append(f"{EXAMPLES_HEADING}\n{_indent_as_written(examples)}")
-    for sections in (_group_commands(command, context), _group_parameters(command)):
+    for sections in tables:
         name_width = min(max((len(name) for rows in sections.values() for name, _ in rows), default=0), MAX_NAME_WIDTH)
         blocks += [f"{heading}:\n{_format_rows(rows, name_width, width)}" for heading, rows in sections.items() if rows]
-    if hasattr(command, "commands"):
-        blocks.append(_format_paragraph(f"Run `{context.command_path} COMMAND --help` for a command's options and examples.", width))
+    if ending:
+        blocks.append(_format_paragraph(ending, width))
     return "\n\n".join(blocks) + "\n"
 
 

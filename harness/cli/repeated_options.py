@@ -13,6 +13,7 @@ from splitbrain.harness.cli.command_classes import Command
 
 SINGLE_VALUE_OPTIONS = {"compose", "context", "namespace", "schedule", "workload", "target", "as_"}
 COMMAND = "splitbrain.command"  # in a context's `meta`: the words after `--`
+HELP_MODE = "splitbrain.help_mode"  # there too: the word after `--help`
 
 
 class RepeatWarningCommand(Command):
@@ -40,4 +41,11 @@ class RunCommand(RepeatWarningCommand):
                 len(command) > 1 or any(word.partition("=")[0] in ("--compose", "--label", "--containers") for word in own)
             ):
                 args, ctx.meta[COMMAND] = (args, None) if command and "://" in command[0] else (own, command)
+        ctx.meta[HELP_MODE] = args[args.index("--help") + 1] if "--help" in args[:-1] else ""
         return super().parse_args(ctx, args)
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Write the overview, or the help page of one mode."""
+        from splitbrain.harness.cli.help_page import format_run_help
+
+        formatter.write(format_run_help(self, ctx, ctx.meta.get(HELP_MODE, "").lower()))

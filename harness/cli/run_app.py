@@ -17,6 +17,7 @@ from splitbrain.harness.cli.shared_options import (
     FAULTS,
     LOAD,
     OUTPUT,
+    RECORDING,
     AgentImage,
     AgentNamespace,
     AllowCode,
@@ -55,7 +56,6 @@ from splitbrain.harness.cli.shared_options import (
 from splitbrain.harness.core import defaults
 
 app = typer.Typer()
-RECORDING = "Recording an application"
 
 
 @app.command(cls=Command)
@@ -87,7 +87,7 @@ RunTarget = Annotated[
 ]
 Nemesis = Annotated[
     list[str],
-    value("FAULTS", "Faults to inject at random, such as partition,kill; `default` is a mix of all. See `splitbrain list faults`."),
+    value("FAULTS", "Random faults, such as partition,kill, or `default` for a mix of all. See `splitbrain list faults`."),
 ]
 Schedule = Annotated[
     str,
@@ -96,22 +96,17 @@ Schedule = Annotated[
     ),
 ]
 FinalWait = Annotated[float, value("SECONDS", "Maximum wait for lagging replicas before the final reads.", group=LOAD)]
+TIME_LIMIT_HELP = f"Duration of the fault phase (default: {defaults.TIME_LIMIT:g}), or of an application's trials (default: no limit)."
 RUN_HELP = """Test a system under faults and check its consistency.
-
-Starts a cluster or attaches to yours, runs clients while injecting faults, heals the cluster, and checks the recorded history.
 
 Exit codes: 0 valid, 1 invalid, 2 unknown.
 
 Examples:
-    splitbrain run etcd --nemesis partition
-    splitbrain run ./mydb.py --nemesis partition,kill --time-limit 60
-    splitbrain run postgresql://app@db.example/shop    # test a running server
-    splitbrain run --compose shop    # test a running Compose project
-    splitbrain run --context kind-dev --namespace shop    # test pods
-    splitbrain run --compose shop -- pytest tests/e2e    # record and replay
-    splitbrain run market.toml --compose market    # test an application
-    splitbrain run store/latest      # repeat the last run
-    splitbrain run store/latest --repeat 10    # how often does it fail?
+    splitbrain run --compose shop -- pytest tests/e2e  # an application
+    splitbrain run --compose shop                      # a database in Docker
+    splitbrain run postgresql://app@db.example/shop    # a server, by URL
+    splitbrain run etcd --nemesis partition            # start a cluster
+    splitbrain run store/latest                        # repeat the last run
 """
 
 
@@ -122,7 +117,7 @@ def run(
     urls: Urls = None,
     workload: Workload = "",
     nemesis: Nemesis = [],
-    time_limit: Annotated[float, value("SECONDS", "Duration of the fault phase.")] = defaults.TIME_LIMIT,
+    time_limit: Annotated[float, value("SECONDS", TIME_LIMIT_HELP)] = defaults.TIME_LIMIT,
     nodes: Annotated[int, value("N", f"Number of nodes (default: {defaults.NODES}, or one per SSH host).")] = defaults.NODES,
     cluster: Annotated[str, value("KIND", "Where the nodes run: local, docker or ssh.")] = defaults.CLUSTER,
     option: TargetOptions = [],
@@ -139,7 +134,7 @@ def run(
     interval: Annotated[float, value("SECONDS", "Mean time between faults of one kind.", group=FAULTS)] = defaults.INTERVAL,
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault cannot be injected here.", FAULTS)] = False,
     trial: Annotated[str, value("NAME", "Run only this trial or scenario of a file, or this finding of a recording.", group=FAULTS)] = "",
-    exhaustive: Annotated[bool, flag("--exhaustive", "With a scenario file: also try the faults that are equivalent.", FAULTS)] = False,
+    exhaustive: Annotated[bool, flag("--exhaustive", "With an application: also try the faults that are equivalent.", FAULTS)] = False,
     consistency: Consistency = "",
     stop_on_anomaly: Annotated[bool, flag("--stop-on-anomaly", "Stop the load at the first violation; heal and check.", CHECKING)] = False,
     repeat: Annotated[int, value("N", "Repeat a stored invalid run N times, and say whether its anomaly is fixed.", group=CHECKING)] = 0,
@@ -151,7 +146,7 @@ def run(
     label: Labels = [],
     containers: Containers = [],
     keep_data: Annotated[bool, flag("--keep-data", "Do not delete the test data afterwards.", ATTACH)] = False,
-    record: Annotated[bool, flag("--record", "Record your requests until you press Enter; `-- COMMAND` records its.", RECORDING)] = False,
+    record: Annotated[bool, flag("--record", "Record your requests until you press Enter, instead of a command's.", RECORDING)] = False,
     accept: Annotated[str, value("FILE", "TOML file with accepted findings, and tables to ignore.", group=RECORDING)] = "",
     restore: Annotated[list[str], value("MOUNT", "Also overwrite this bind mount or external volume.", group=RECORDING)] = [],
     allow: Annotated[list[str], value("HOST", "Let the application reach this host outside the project.", group=RECORDING)] = [],

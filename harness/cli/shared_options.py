@@ -12,7 +12,7 @@ import typer
 
 # Headings of the option groups in `--help`. Options without a group come first.
 LOAD, FAULTS, CHECKING, OUTPUT, ADVANCED = "Load", "Faults", "Checking", "Output", "Advanced"
-ATTACH, PODS, SSH, BY_URL = "Running containers", "Kubernetes", "SSH hosts", "Connection URLs"
+ATTACH, PODS, SSH, BY_URL, RECORDING = "Running containers", "Kubernetes", "SSH hosts", "Connection URLs", "Recording an application"
 
 
 def value(metavar: str, description: str, *names: str, group: str | None = None, **settings: Any) -> Any:
@@ -64,7 +64,7 @@ Urls = Annotated[
     list[str] | None, typer.Argument(metavar="URL", help="Connection URLs of a running system: its primary, then any read replicas.")
 ]
 Yes = Annotated[
-    bool, flag("--yes", "Do not ask before writing to a server given by URL, despite a preflight risk, or before restoring data.", BY_URL)
+    bool, flag("--yes", "Do not ask before writing to a server given by URL, despite a preflight risk, or before restoring data.", ADVANCED)
 ]
 SshHosts = Annotated[
     list[str], value("H1,H2", "One host per node, each [user@]host[:port][=address]; or @FILE with one per line.", group=SSH)

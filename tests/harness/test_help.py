@@ -1,5 +1,6 @@
 """Every command's help has a summary and examples that parse, fits 80 columns, and lists every option; errors have one prefix."""
 
+import re
 import shlex
 import subprocess
 import sys
@@ -10,6 +11,7 @@ import typer
 from splitbrain.harness.cli.app import app
 from splitbrain.harness.cli.help_page import COMMAND_GROUPS
 from splitbrain.harness.cli.main import GROUP_MODULES, build_app, main
+from splitbrain.harness.cli.run_modes import MODES
 from splitbrain.harness.core.errors import UsageError, format_error, strip_error_prefix
 
 ROOT = typer.main.get_command(app)
@@ -28,8 +30,8 @@ COMMANDS = dict(walk_commands(ROOT))
 def read_help(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
 
-    def read(path):
-        assert main([*path.split(), "--help"]) == 0
+    def read(path, *mode):
+        assert main([*path.split(), "--help", *mode]) == 0
         return capsys.readouterr().out
 
     return read
@@ -45,9 +47,9 @@ def parse_command_line(words):
     return " ".join(path)
 
 
-@pytest.mark.parametrize("path", COMMANDS)
-def test_examples_parse(read_help, path):
-    examples = read_help(path).partition("\nExamples:\n")[2].partition("\n\n")[0].splitlines()
+@pytest.mark.parametrize(("path", "mode"), [*((path, ()) for path in COMMANDS), *(("run", (mode,)) for mode in MODES)])
+def test_examples_parse(read_help, path, mode):
+    examples = read_help(path, *mode).partition("\nExamples:\n")[2].partition("\n\n")[0].splitlines()
     assert examples
     for example in examples:
         program, *words = shlex.split(example, comments=True)
@@ -62,7 +64,7 @@ def test_example_with_unknown_option_would_fail():
 
 @pytest.mark.parametrize("path", COMMANDS)
 def test_help_is_plain_text_within_80_columns_and_lists_every_option(read_help, path):
-    text = read_help(path)
+    text = read_help(path, *(["all"] if path == "run" else []))
     assert text.isascii() and "\x1b" not in text and "None" not in text
     assert [line for line in text.splitlines() if len(line) >= 80 or line != line.rstrip()] == []
     options = [name for parameter in COMMANDS[path].params if parameter.param_type_name == "option" for name in parameter.opts]
@@ -77,11 +79,27 @@ def test_every_command_is_in_one_group_with_a_one_line_summary(read_help):
 
 
 def test_run_lists_common_options_first_with_defaults(read_help):
-    text = read_help("run")
+    text = read_help("run", "all")
     headings = [line for line in text.splitlines() if line.endswith(":") and not line.startswith(" ")]
     assert headings[:5] == ["Examples:", "Arguments:", "Common options:", "Load:", "Faults:"]
     common = text.partition("Common options:")[2].partition("Load:")[0]
-    assert "--time-limit SECONDS Duration of the fault phase (default: 30)." in " ".join(common.split())
+    assert "--time-limit SECONDS Duration of the fault phase (default: 30), or" in " ".join(common.split())
+
+
+@pytest.mark.parametrize("words", [(), ("etcd",)])
+def test_run_has_an_overview_of_one_screen_that_names_the_modes(read_help, words):
+    lines = read_help("run", *words).splitlines()
+    assert len(lines) <= 36 and max(map(len, lines)) < 80
+    assert [line.split()[0] for line in lines[-len(MODES) - 1 :]] == [*MODES, "all"]
+
+
+def test_each_option_of_run_is_on_the_page_of_a_mode(read_help):
+    shown = {mode: set(re.findall(r"^  (?:-\w, )?(-[\w-]+)", read_help("run", mode), re.MULTILINE)) for mode in (*MODES, "all")}
+    assert set().union(*(shown[mode] for mode in MODES)) == shown["all"]
+    for mode, example in ((mode, example) for mode in MODES for example in MODES[mode].examples):
+        assert set(re.findall(r"--\w[\w-]*", example)) <= shown[mode]
+    for option, modes in {"--accept": {"recording"}, "--nodes": {"start", "ssh"}, "--context": {"pods", "scenarios"}}.items():
+        assert {mode for mode in MODES if option in shown[mode]} == modes
 
 
 @pytest.mark.parametrize("path", ["", "spec", "maelstrom"])

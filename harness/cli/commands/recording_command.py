@@ -12,6 +12,7 @@ from splitbrain.harness.experiments.single_run import Run
 
 OWN_OPTIONS = {"record", "accept", "restore", "allow", "yes_outside"}
 POD_OPTIONS = {"context", "namespace", "agent_image", "agent_namespace"}
+APPLICABLE_OPTIONS = (OPTIONS | OWN_OPTIONS | {"yes"}) - POD_OPTIONS - {"target"}
 USAGE = "splitbrain run --compose PROJECT -- pytest tests/e2e, or --record to use a browser"
 
 
@@ -38,7 +39,7 @@ def build_recorded_run(options: Mapping[str, Any], explicit: set[str]) -> Run:
         raise UsageError("--record cannot be combined with a command" if command else "no command follows `--`", way_out=USAGE)
     if explicit & POD_OPTIONS:
         raise UsageError("requests are recorded only in Docker containers, whose data can be restored", way_out=USAGE)
-    if unused := sorted(explicit - OPTIONS - OWN_OPTIONS - {"yes"}):
+    if unused := sorted(explicit - APPLICABLE_OPTIONS - {"target"}):
         raise UsageError(f"--{unused[0].replace('_', '-')} does not apply to recorded requests", way_out="leave it out")
     plan, limit_s = plan_application_run("recording", options, explicit)
     if not plan.attach:

@@ -1,0 +1,57 @@
+"""The modes of `splitbrain run`, each with its examples and options, for `run --help MODE`. Plain `--help` has only the common options."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.cli.shared_options import PODS, RECORDING, SSH
+
+COMMON_OPTIONS = ("nemesis", "time_limit", "compose", "details")
+ALL = "all"
+_ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes"}
+_STARTED = {"nodes", "cluster", "keep"}
+_BY_URL = {"urls", "max_connections", "max_traffic", "keep_data", "isolation_table", "yes"}
+
+
+class Mode(NamedTuple):
+    """A way to use `run`. `own` has the options, and groups of options, that it does not share with every test of a database."""
+
+    summary: str
+    examples: Sequence[str]
+    own: Collection[str] = ()
+
+
+MODES = {
+    "recording": Mode(
+        "Test an application with the requests of its own tests.", ("--compose shop -- pytest tests/e2e", "--compose shop --record")
+    ),
+    "scenarios": Mode(
+        "Test an application with the requests in a file.",
+        ("shop.toml --compose shop", "shop.toml --context kind-dev --namespace shop --trial checkout"),
+    ),
+    "containers": Mode(
+        "Test a database that is running in Docker.",
+        ("--compose shop", "--compose shop --service db --isolation-table"),
+        {*_ATTACHED, "compose", "containers"},
+    ),
+    "pods": Mode("Test a database that is running in Kubernetes.", ("--context kind-dev --namespace shop",), {*_ATTACHED, PODS}),
+    "url": Mode("Test a running server by its connection URL.", ("postgresql://app@db.example/shop",), _BY_URL),
+    "start": Mode(
+        "Start a system on this machine or in Docker, and test it.",
+        ("etcd --nemesis partition", "./mydb.py --nemesis partition,kill --cluster docker", "store/latest --repeat 10"),
+        _STARTED,
+    ),
+    "ssh": Mode("Start a system on your hosts, and test it.", ("etcd --ssh-hosts h1,h2,h3 --nemesis partition",), {*_STARTED, SSH}),
+}
+
+
+def select_parameters(mode: str, parameters: Sequence[Any]) -> list[Any]:
+    """Return the parameters of `run` that apply in a mode."""
+    from splitbrain.harness.cli.commands.recording_command import APPLICABLE_OPTIONS
+    from splitbrain.harness.cli.commands.scenario_command import OPTIONS
+
+    if names := {"recording": APPLICABLE_OPTIONS, "scenarios": OPTIONS}.get(mode):  # these two refuse all others
+        return [each for each in parameters if each.name in names]
+    foreign = {RECORDING, "trial", "exhaustive"}.union(*(each.own for each in MODES.values())).difference(MODES[mode].own)
+    return [each for each in parameters if foreign.isdisjoint((each.name, each.rich_help_panel))]
