@@ -5,7 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator
 
-from program_list import CONTROLS, FURTHER_PROGRAMS, PROGRAMS
+from program_list import FURTHER_PROGRAMS, PROGRAMS
 from series_pages import OWN_SYSTEMS, read_newest_rows, read_program_findings
 from validation import FIGURES, TOP
 
@@ -41,22 +41,18 @@ def _describe_track_record() -> str:
 def _describe_crash_findings() -> str:
     counted = [row for row in read_program_findings() if row["counted"] == "yes"]
     swept = [row for row in counted if row["found by"] == "sweep"]
-    verdicts = {row["case"]: row["verdict"] for row in read_newest_rows("programs") if "verdict" in row}
     return (
-        f"**Crash points:** sweeps of {len(PROGRAMS) + len(FURTHER_PROGRAMS)} other programs "
-        f"({sum(each.faults == 'messages' for each in PROGRAMS.values())} "
-        f"of them at their requests to S3) gave {len(swept)} findings in {len({row['program'] for row in swept})} programs, and missed "
-        f"{len(counted) - len(swept)} that a schedule found. For {sum(row['reported'] == 'no' for row in swept)} findings, a search "
-        f"of GitHub's issues showed no earlier report. {sum(verdicts.get(name) == 'valid' for name in CONTROLS)} of {len(CONTROLS)} "
-        "controls were VALID ([programs and reproductions](docs/evidence/programs.md))."
+        f"**Crash points:** sweeps of {len(PROGRAMS) + len(FURTHER_PROGRAMS)} other programs gave {len(swept)} findings in "
+        f"{len({row['program'] for row in swept})} of them, and missed {len(counted) - len(swept)} "
+        "([reproductions](docs/evidence/programs.md))."
     )
 
 
 def _describe_checkers() -> str:
     recorded = len((TOP / "tests" / "corpora" / "manifest.tsv").read_text().splitlines()) - 1
     return (
-        f"**Checkers:** they are compared with brute-force oracles on random histories. Of {recorded} histories from other projects, "
-        f"{recorded - NOTHING_OBSERVED} get their known verdict; the other {NOTHING_OBSERVED} observe nothing, and are UNKNOWN "
+        f"**Checkers:** of {recorded} histories from other projects, {recorded - NOTHING_OBSERVED} get their known verdict and "
+        f"{NOTHING_OBSERVED} are UNKNOWN "
         "([validation](docs/evidence/validation.md))."
     )
 
@@ -66,10 +62,8 @@ def _describe_speed() -> str:
     cas, append, small = rows["cas-register 1000000"], rows["list-append 1000000 under faults"], rows["cas-register 100000"]
     first = next(row for row in read_newest_rows("first_check") if row["case"] == "cas 1000000")["checks_s"][0]
     return (
-        f"**Speed:** on two cores, the first check of a million operations after an installation from source takes {first:.0f} s, "
-        f"because it compiles the checker. Later ones take {cas['s']:.1f} s for compare-and-set registers in Splitbrain's JSON lines "
-        f"({cas['peer_s'] / cas['s']:.1f} times as fast as Porcupine, in {cas['own_mb'] / cas['peer_own_mb']:.0%} of its memory) and "
-        f"{append['s']:.1f} s for list-append ({append['peer_s'] / append['s']:.0f} times as fast as Elle). At 100,000 operations, "
-        f"where Python's start-up dominates, Porcupine takes {small['peer_s']:.2f} s and Splitbrain {small['s']:.2f} s "
-        "([benchmarks](docs/evidence/benchmarks.md))."
+        f"**Speed:** a million operations are checked in {cas['s']:.1f} s (registers, {cas['peer_s'] / cas['s']:.1f} times as fast as "
+        f"Porcupine) or {append['s']:.1f} s (list-append, {append['peer_s'] / append['s']:.0f} times as fast as Elle). At 100,000, "
+        f"Porcupine takes {small['peer_s']:.2f} s and Splitbrain {small['s']:.2f} s. Installed from source, the first check takes "
+        f"{first:.0f} s ([benchmarks](docs/evidence/benchmarks.md))."
     )
