@@ -65,12 +65,44 @@ def format_fault_phrase(fault: FaultInterval) -> str:
     return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {location} ({when})".replace("  ", " ")
 
 
+def list_fault_labels(fault: FaultInterval, node_count: int) -> list[str]:
+    """Return ways to say which of the nodes a fault hit, the longest first: `n1 cut off from n2, n3`, `n1 cut off`, `n1`."""
+    if not fault.in_place:
+        return ["not verified"]
+    if (sides := _find_sides(fault.value)) is None:
+        value = fault.value if isinstance(fault.value, dict) else {}
+        short = (value.get("params") or {}).get("shape") if value.get("pairs") else ", ".join(value.get("nodes") or ())
+        return [str(label) for label in (describe_value(value).removeprefix("of "), short) if label]
+    first, second = ", ".join(sides.first), ", ".join(sides.second)
+    if sides.is_one_way:
+        return [f"from {first} to {second}", f"{first}→{second}"]
+    if fault.kind != "partition":  # the links are slow or lossy, but not cut
+        return [f"between {first} and {second}", f"{first}↔{second}"]
+    is_from_all = len(sides.first) + len(sides.second) == node_count
+    return [f"{first} cut off from {second}", *([f"{first} cut off", first] if is_from_all else [f"{first} | {second}"])]
+
+
+class _Sides(NamedTuple):
+    """Two groups of nodes. `first` is the sending one, or the smaller one if both directions are affected."""
+
+    first: list[str]
+    second: list[str]
+    is_one_way: bool
+
+
 def _format_partition(value: Any) -> str:
     """Format blocked links as `between n1 and {n2, n3}` or, if one-way, `from n1 to {n2, n3}`. Return "" if they form no two sides."""
+    if (sides := _find_sides(value)) is None:
+        return ""
+    return ("from {} to {}" if sides.is_one_way else "between {} and {}").format(_format_side(sides.first), _format_side(sides.second))
+
+
+def _find_sides(value: Any) -> _Sides | None:
+    """Return the two sides between which a fault's links run, or None if they form no two sides."""
     pairs = value.get("pairs") if isinstance(value, dict) else None
     blocked = {(pair["src"], pair["dst"]) if isinstance(pair, dict) else (pair[0], pair[1]) for pair in pairs or ()}
     if not blocked:
-        return ""
+        return None
     # Guess the two sides from any one source: the nodes that it cannot reach, and the nodes that cannot reach those. The
     # guess holds if the blocked links are exactly those between the sides, in one direction or both.
     first = min(blocked)[0]
@@ -78,11 +110,11 @@ def _format_partition(value: Any) -> str:
     sources = {source for source, to in blocked if to in destinations}
     one_way = {(source, to) for source in sources for to in destinations}
     if sources & destinations or blocked not in (one_way, one_way | {(to, source) for source, to in one_way}):
-        return ""
+        return None
     if len(blocked) == len(one_way):
-        return f"from {_format_side(sorted(sources))} to {_format_side(sorted(destinations))}"
+        return _Sides(sorted(sources), sorted(destinations), True)
     smaller, larger = sorted((sorted(sources), sorted(destinations)), key=len)
-    return f"between {_format_side(smaller)} and {_format_side(larger)}"
+    return _Sides(smaller, larger, False)
 
 
 def _format_side(nodes: Sequence[str]) -> str:

@@ -96,8 +96,8 @@ def test_run_has_an_overview_of_one_screen_that_names_the_modes(read_help, words
 def test_each_option_of_run_is_on_the_page_of_a_mode(read_help):
     shown = {mode: set(re.findall(r"^  (?:-\w, )?(-[\w-]+)", read_help("run", mode), re.MULTILINE)) for mode in (*MODES, "all")}
     assert set().union(*(shown[mode] for mode in MODES)) == shown["all"]
-    for mode, example in ((mode, example) for mode in MODES for example in MODES[mode].examples):
-        assert set(re.findall(r"--\w[\w-]*", example)) <= shown[mode]
+    for name, mode in MODES.items():
+        assert set(re.findall(r"--\w[\w-]*", " ".join(mode.examples))) <= shown[name]
     for option, modes in {"--accept": {"recording"}, "--nodes": {"start", "ssh"}, "--context": {"pods", "scenarios"}}.items():
         assert {mode for mode in MODES if option in shown[mode]} == modes
 

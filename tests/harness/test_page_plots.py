@@ -109,3 +109,27 @@ def test_operation_is_described_in_words(f, asked, outcome, given, lines):
 def test_password_in_an_error_is_masked():
     lines = describe_call(Op(0, 0, 1, "invoke", "read"), Op(1, 0, 1, "fail", "read", None, "no route to db://u:hunter2@h"), timed=False)
     assert lines[1].startswith("failed: no route to db://u:") and "hunter2" not in lines[1]
+
+
+def link(sources, destinations):
+    return [[a, b] for a in sources for b in destinations] + [[b, a] for a in sources for b in destinations]
+
+
+@pytest.mark.parametrize(
+    ("kind", "outcome", "value", "labels"),
+    [
+        ("partition", "ok", {"pairs": link(["n2"], ["n1", "n3"])}, ["n2 cut off from n1, n3", "n2 cut off", "n2"]),
+        ("partition", "ok", {"pairs": link(["n1"], ["n2"])}, ["n1 cut off from n2", "n1 | n2"]),  # both still reach n3
+        ("partition", "ok", {"pairs": [["n1", "n2"], ["n1", "n3"]]}, ["from n1 to n2, n3", "n1→n2, n3"]),
+        ("partition", "info", {"pairs": link(["n2"], ["n1", "n3"])}, ["not verified"]),
+        ("latency", "ok", {"pairs": link(["n1"], ["n2", "n3"])}, ["between n1 and n2, n3", "n1↔n2, n3"]),
+        ("clock", "ok", {"nodes": ["n3"], "params": {"shape": "bump"}}, ["(bump) of n3", "n3"]),
+    ],
+)
+def test_fault_bar_says_whom_the_fault_hit(kind, outcome, value, labels):
+    lines = [(0, "invoke", "read", None), ("nemesis", "invoke", kind, None), ("nemesis", outcome, kind, value), (0, "ok", "read", 1)]
+    history = History([Op(i, i * S, process, type_, f, given) for i, (process, type_, f, given) in enumerate(lines)])
+    results = combine_verdicts("run", {}, "", [])
+    results.tested = {"nodes": 3}
+    layout = plots.build_plots(history, RunData(results), ())
+    assert layout.select_one({"name": "fault-labels"}).data["labels"] == ["\n".join(labels)]

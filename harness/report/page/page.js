@@ -3,6 +3,21 @@
 const TEXT_COLOURS = ["text_color", "label_text_color", "major_label_text_color", "axis_label_text_color"];
 const getAxis = () => Bokeh.documents[0].get_model_by_name("time");
 
+// Gives each fault's bar the longest of its labels that fits, again after every zoom or change of width.
+function labelFaults(plot, source) {
+  if (!source) return;
+  const axis = getAxis(), pen = document.createElement("canvas").getContext("2d");
+  pen.font = "11px sans-serif";
+  const fit = () => {
+    const { left, right, labels } = source.data, x = left.map(each => Math.max(each, axis.start));
+    const pixels = (plot.properties.inner_width.is_unset ? 0 : plot.inner_width) / (axis.end - axis.start);
+    const fits = i => label => pen.measureText(label).width + 6 <= (Math.min(right[i], axis.end) - x[i]) * pixels;
+    source.data = { ...source.data, x, text: labels.map((each, i) => each.split("\n").find(fits(i)) ?? "") };
+  };
+  for (const property of [axis.properties.start, axis.properties.end, plot.properties.inner_width]) property.change.connect(fit);
+  fit();
+}
+
 function adaptPlots() {
   const plots = Bokeh.documents[0];
   if (!plots?.roots().length) return setTimeout(adaptPlots, 20);
@@ -14,6 +29,7 @@ function adaptPlots() {
   };
   paint();
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", paint);
+  labelFaults(plots.get_model_by_name("faults"), plots.get_model_by_name("fault-labels"));
   if (innerWidth > 700) return;
   for (const model of models) {  // on a narrow screen, labels would overlap or be cut off
     if (model.name === "names") model.visible = false;

@@ -28,7 +28,7 @@ from bokeh.models import (
 )
 from bokeh.plotting import figure
 
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase, list_fault_labels
 from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly
@@ -169,6 +169,7 @@ def _plot_faults(
     bars = plot.hbar(y="lane", left="left", right="right", height=0.72, color="colour", fill_alpha=0.85, source=source)
     names = {"x": [row[1] for row in wide], "y": [0] * len(wide), "text": [row[4] for row in wide]}
     plot.text(**names, x_offset=5, text_baseline="middle", name="names", **BAR_TEXT_STYLE)
+    _label_fault_bars(plot, faults, rows[len(rows) - len(faults) :], run.results)
     prefix = find_run_prefix(run.results)
     marks = {
         "x": [float(calls.at[anomaly.ops].max()) for anomaly in located],
@@ -178,6 +179,18 @@ def _plot_faults(
     markers = plot.scatter(x="x", y=len(lanes) - 1, size=12, marker="diamond", color="colour", source=ColumnDataSource(marks))
     plot.add_tools(HoverTool(renderers=[bars, markers], tooltips="@says", point_policy="follow_mouse", limit=4))
     yield plot
+
+
+def _label_fault_bars(plot: Any, faults: Sequence[FaultInterval], bars: Sequence[Sequence[Any]], results: Results) -> None:
+    """Add to each bar (lane, left, right) the labels that say whom its fault hit. page.js shows the longest one that fits."""
+    following: dict[int, float] = {}  # lane -> the start of its next bar, where a label must end
+    rows, node_count = [], results.tested.get("nodes", 0)
+    for fault, (lane, left, right, *_) in sorted(zip(faults, bars, strict=True), key=lambda each: -each[1][1]):
+        labels = [escape_line(label_nodes(label, results.nodes)) for label in list_fault_labels(fault, node_count)]
+        rows.append((lane, left, min(right, following.get(lane, right)), "\n".join(labels), left, ""))
+        following[lane] = left
+    columns = {name: [row[i] for row in rows] for i, name in enumerate(("y", "left", "right", "labels", "x", "text"))}
+    plot.text(x_offset=4, text_baseline="middle", source=ColumnDataSource(columns, name="fault-labels"), **BAR_TEXT_STYLE)
 
 
 def _plot_reactions(run: RunData, time_axis: Range1d) -> Iterator[Any]:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     import jinja2
 
 PAGE_FILE = "report.html"
-PAGE_MARK = '<meta name="generator" content="Splitbrain report 2">'  # a stored page with another number is written again
+PAGE_MARK = '<meta name="generator" content="Splitbrain report 3">'  # a stored page with another number is written again
 MAX_NARROW_PICTURE_PX = 470  # a picture up to this width leaves room for the cause and the next steps beside it
 STALE_MTIME = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
 
