@@ -119,7 +119,7 @@ def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
     """Describe when the lost items were acknowledged and when they went missing."""
     last_seen, missing = loss.between_s
     first, last = loss.acknowledged_s
-    subject = f"{loss.count:,} of the lost writes"
+    subject = f"{loss.count:,} of the {at_end.on_no_node:,} lost writes"
     if loss.count == at_end.on_no_node:
         subject = "the lost write" if loss.count == 1 else "both lost writes" if loss.count == 2 else f"all {loss.count:,} lost writes"
     clients_text = f" to clients of {format_name_list(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""

@@ -83,6 +83,16 @@ def test_page_leads_with_the_headline_and_its_picture(tmp_path):
     assert f"splitbrain run {tmp_path / 'run'}" in body
 
 
+def test_example_is_visible_only_in_the_card_of_the_first_finding(folder):
+    before, _, after = read_body(folder).partition("<dt>example</dt>")
+    assert before.rindex('<details class="proof">') > before.index('id="lead"') and "</details>" not in before.partition('id="lead"')[2]
+    assert "why this is wrong" in after.partition("</details>")[0] and "<dt>example</dt>" not in after
+
+
+def test_count_of_findings_says_if_it_counts_keys(folder):
+    assert re.search(r'<span class="count invalid">\d+ keys?</span>', read_body(folder))
+
+
 def test_cause_is_beside_a_narrow_picture_and_below_a_wide_one(folder, tmp_path):
     assert '<div class="cards beside">' in read_body(folder)
     assert '<div class="cards">' in read_body(build_lossy_set().fault("partition", "n1", 12, 18).write(tmp_path / "run"))

@@ -84,7 +84,8 @@ def run_python(*arguments):
 
 
 def run_and_end(project, ending):
-    return run_python("-c", f"from tests.harness.test_state_docker import *; asyncio.run(use_state({project!r}, {ending!r}))")
+    handle = "signal.signal(signal.SIGINT, signal.default_int_handler)"  # a shell's background job starts with it ignored
+    return run_python("-c", f"from tests.harness.test_state_docker import *; {handle}; asyncio.run(use_state({project!r}, {ending!r}))")
 
 
 async def test_a_normal_end_and_a_client_outside(market, monkeypatch):

@@ -16,6 +16,7 @@ SUBJECT = frozenset({"tested"})  # below the headline
 WARNINGS = frozenset({"warning", "cut short", "left behind", "meaning"})  # before everything else
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
 GAPS = frozenset({"not tested", "not exercised"})
+EXAMPLE = frozenset({"example"})
 ADVICE = frozenset({"next step"})
 RUN_LIMIT = "a test can show that a bug exists, but not that none does: another seed, other faults or a longer run may find one"
 FILE_LIMIT = "the verdict covers only the operations in this history"
@@ -31,16 +32,20 @@ class Card(NamedTuple):
 
 
 class Overview(NamedTuple):
-    """The top of the page. `verdict` is valid, invalid or unknown, and `subject` names the system under test."""
+    """The top of the page. `verdict` is valid, invalid or unknown, and `subject` names the system under test.
+
+    `example` is the summary's example if it goes into the card of the first finding, which shows the same operations.
+    """
 
     verdict: str
     headline: str
     subject: str
     alerts: Parts
     cards: list[Card]
+    example: Parts = ()
 
 
-def arrange_summary(results: Results, commands: Parts, failures: Sequence[str]) -> Overview:
+def arrange_summary(results: Results, commands: Parts, failures: Sequence[str], has_lead: bool = False) -> Overview:
     """Sort every part of the summary into its place. `failures` are the parts of the page that could not be drawn."""
     (verdict, first_line), *parts = build_summary_parts(results)
 
@@ -50,6 +55,7 @@ def arrange_summary(results: Results, commands: Parts, failures: Sequence[str]) 
         return taken
 
     subject, warnings = "".join(text for _, text in take(SUBJECT)), [*take(WARNINGS), *(("warning", failure) for failure in failures)]
+    example = take(EXAMPLE) if has_lead else ()
     next_steps = Card("What to do next", take(ADVICE), commands, wide=results.valid is not False)
     if results.valid is False:
         if results.coverage:
@@ -63,7 +69,7 @@ def arrange_summary(results: Results, commands: Parts, failures: Sequence[str]) 
     if len(narrow := [card for card in shown if not card.wide]) == 1:
         shown[shown.index(narrow[0])] = narrow[0]._replace(wide=True)
     headline = first_line.removeprefix(escape_line(f"{results.path}: "))
-    return Overview(verdict.lower(), headline, subject, warnings, shown)
+    return Overview(verdict.lower(), headline, subject, warnings, shown, example)
 
 
 def _describe_operations(results: Results) -> Parts:

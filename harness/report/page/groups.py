@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type
+from splitbrain.harness.report.summary import SEARCH_TYPES
 from splitbrain.harness.store.results import Results
 
 MAX_EXAMPLES = 3  # of one type
@@ -25,6 +26,7 @@ class Group(NamedTuple):
     kinds     otherwise: kind -> how many of the witnesses have it
     allowed   whether the expected model allows them
     examples  the witnesses to draw
+    unit      what `total` counts: "keys" if a key is reported only once, however many of its operations are wrong
     """
 
     type: str
@@ -34,6 +36,7 @@ class Group(NamedTuple):
     kinds: dict[str, int]
     allowed: bool
     examples: list[Anomaly]
+    unit: str = "findings"
 
 
 def group_anomalies(results: Results, lead: Anomaly | None) -> list[Group]:
@@ -55,4 +58,5 @@ def _build_group(type_: str, results: Results, lead: Anomaly | None, limit: int)
     first_of_kind = {each.kind: each for each in reversed(witnesses)}
     examples = sorted(witnesses, key=lambda each: first_of_kind[each.kind] is not each)[:limit]
     allowed = results.valid is True or (type_ not in results.broken and bool(results.broken or results.valid is not False))
-    return Group(type_, only_kind or type_, means, total, {} if only_kind else dict(kinds), allowed, examples)
+    unit = "keys" if type_ in SEARCH_TYPES and any(each.key is not None for each in witnesses) else "findings"
+    return Group(type_, only_kind or type_, means, total, {} if only_kind else dict(kinds), allowed, examples, unit)

@@ -105,9 +105,10 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
     commands = list(list_next_steps(path, results)) if case.context.is_run and not check_options else []
     if not commands and results.valid is False:
         commands = [("explain", explain), ("minimize", f"{explain} --minimize")]
+    drawn_lead = next((example for _, examples in groups for example in examples if example["is_lead"]), None)
     values = {
-        **arrange_summary(results, commands, failures)._asdict(),
-        "lead": next((example for _, examples in groups for example in examples if example["is_lead"]), None),
+        **arrange_summary(results, commands, failures, drawn_lead is not None)._asdict(),
+        "lead": drawn_lead,
         "groups": [(Group(**_make_printable(group._asdict())), examples) for group, examples in groups],
         "faults": faults,
         "details": strip_prefix("\n".join(format_details(run)).strip("\n"), find_run_prefix(results)),
@@ -127,7 +128,7 @@ def _prepare_examples(group: Group, lead: Anomaly | None, case: Case, results: R
         with isolate_failure("drawing the findings", results.path) as failed:
             examples.append(
                 _prepare_finding(anomaly, case, results)
-                | {"is_lead": anomaly is lead, "total": group.total, "group": escape_line(group.name)}
+                | {"is_lead": anomaly is lead, "total": group.total, "group": escape_line(f"{group.name} {group.unit}")}
             )
         failures += [failure for failure in failed if failure not in failures]
     return examples
