@@ -70,12 +70,12 @@ def _format_all(counts: AtEnd) -> str:
 def _format_subject(counts: AtEnd, number: int, *, more: bool) -> str:
     """Format a sentence's subject: `12 of 481 acknowledged adds are`, or with `more`, `12 more are`.
 
-    For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `that of 3 more is`.
+    For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `... of 3 more keys is`.
     """
     thing, things, *latest = _get_nouns(counts.of)
     amount = f"{number:,} more" if more else f"{number:,} of {counts.acknowledged:,} {thing if counts.acknowledged == 1 else things}"
     if latest:
-        return f"{'that' if more else latest[0]} of {amount} is"
+        return f"{latest[0]} of {amount}{f' {thing if number == 1 else things}' if more else ''} is"
     if not more and 100 <= counts.acknowledged != number:
         amount += f" ({format_percent(number, counts.acknowledged)})"
     return f"{amount} {'is' if number == 1 else 'are'}"

@@ -72,7 +72,7 @@ def _describe_covered(covered: Covered) -> Iterator[Part]:
         by_kind.setdefault(FAULTS[key].kind, []).append(f"{covered.faults[key]} {key}")
     titles = {"kill": "", "power": f"power cuts on {covered.file_system}: ", "io_error": "failed calls: "}
     yield "faults", [titles[kind] + ", ".join(counts) for kind, counts in by_kind.items()]
-    states = f"{covered.states} that differ at their point; something that was written is missing in {covered.lossy}"
+    states = f"{covered.states} distinct states of the files after a crash; in {covered.lossy}, the fault had discarded some writes"
     yield "states", [states if covered.states else ""]
     yield "load", [covered.load]
 

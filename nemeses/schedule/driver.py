@@ -203,8 +203,8 @@ class ScheduleDriver:
             return f"{description} waited for {' or '.join(each.text for each in line.when)}, which did not happen{window_text}"
         if line.at and min(line.at) < self.time_limit_s:
             return f"{description} was due at {min(line.at):g} s, but the fault phase had already ended"
-        at = f" at {min(line.at):g} s" if line.at else ""
-        return f"{description} was due{at}, after the time limit of {self.time_limit_s:g} s"
+        at = f" at {min(line.at):g} s," if line.at else ""
+        return f"{description} was due{at} after the time limit of {self.time_limit_s:g} s"
 
 
 def _ensure_selection(line: Line, node_count: int) -> Line:

@@ -140,7 +140,8 @@ def test_each_workload_has_its_own_loss_message():
                 "read", {"key": key, "value": None}, node, {"key": key, "value": 1 if key == "x" or (key, node) == ("y", "n1") else None}
             )
     assert describe_losses(check_final_state(Staleness(), log, 6)) == [
-        "the latest acknowledged write of 1 of 3 keys is lost: missing from every node", "that of 1 more is missing from n2 and n3",
+        "the latest acknowledged write of 1 of 3 keys is lost: missing from every node",
+        "the latest acknowledged write of 1 more key is missing from n2 and n3",
     ]  # fmt: skip
     for op in log.ops[6:]:
         op.value = {"key": op.value["key"], "value": 1 if op.type == "ok" else None}

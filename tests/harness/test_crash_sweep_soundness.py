@@ -62,7 +62,7 @@ def test_valid_after_kills_alone_says_what_it_covered(tmp_path):
     done = splitbrain(*list_arguments(tmp_path, locate_store("Durable"), "--nemesis", "kill"))
     text = " ".join(done.stdout.split())
     assert done.returncode == 0 and "--nemesis left out power, io_error, which the system also promises to survive" in text
-    assert "keys were overwritten, and no key was deleted" in text and "something that was written is missing in 0" in text
+    assert "keys were overwritten, and no key was deleted" in text and "in 0, the fault had discarded some writes" in text
 
 
 @pytest.mark.skipif(not shutil.which("unshare"), reason="needs unshare")

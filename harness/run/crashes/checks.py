@@ -64,7 +64,7 @@ def describe_effect(results: Results) -> str:
     worst = results.broken[0]
     if lost := sum(each.on_no_node for each in results.at_end):
         others = [type_ for type_ in results.broken if not type_.startswith("lost")]
-        return f"{format_count(lost, 'acknowledged write')} lost" + (f", and {', '.join(others)}" if others else "")
+        return f"{format_count(lost, 'acknowledged write')} lost" + (f" (also found: {', '.join(others)})" if others else "")
     anomaly = next((each for each in results.anomalies if each.type == worst), None)
     if anomaly is not None and worst == "not-recovered":
         return textwrap.shorten(f"it does not start again: {anomaly.witness['says']}", MAX_EFFECT_CHARS, placeholder=" …")
