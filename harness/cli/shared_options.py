@@ -26,7 +26,7 @@ def flag(name: str, description: str, group: str | None = None) -> Any:
 
 
 Json = Annotated[bool, flag("--json", "Print only JSON to stdout, one object per line.", OUTPUT)]
-Details = Annotated[bool, flag("--details", "Also print examples, statistics and coverage.", OUTPUT)]
+Details = Annotated[bool, flag("--details", "Print the whole verdict, with statistics and coverage.", OUTPUT)]
 Quiet = Annotated[bool, flag("--quiet", "Do not show the live view.", OUTPUT)]
 Junit = Annotated[Path | None, value("FILE", "Also write the verdict as JUnit XML.", group=OUTPUT)]
 Store = Annotated[str, value("DIR", "Directory of stored runs.", "--store")]
