@@ -67,7 +67,7 @@ def format_fault_phrase(fault: FaultInterval) -> str:
 
 def list_fault_labels(fault: FaultInterval, node_count: int) -> list[str]:
     """Return ways to say which of the nodes a fault hit, the longest first: `n1 cut off from n2, n3`, `n1 cut off`, `n1`."""
-    if not fault.in_place:
+    if not fault.in_place or fault.unverified:
         return ["not verified"]
     if (sides := _find_sides(fault.value)) is None:
         value = fault.value if isinstance(fault.value, dict) else {}

@@ -1,7 +1,7 @@
 """Fits the summary of any kind of run into 16 lines for the terminal: the headline, the example, the likely cause and one next step.
 
 It only leaves things out. `--details` and the reports show the whole summary. What limits a VALID verdict, and what needs the user's
-attention whatever the verdict is (a warning, something left behind), is never left out, even if the verdict then takes more lines.
+attention whatever the verdict is (a warning, an assumption, something left behind), is never left out, even beyond 16 lines.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ def format_brief(summary: Iterable[tuple[str, str]], width: int = WIDTH, reserve
     """
     parts = [(label, text.split("\n")) for label, text in summary]
     verdict = parts[0][0]
+    is_file = "tested" not in dict(parts)
     hidden = (*HIDDEN[verdict], *([FULL_LABEL] if "example" in dict(parts) else []))  # the example says it better
     parts = [part for part in parts if part[0] not in hidden]
     if verdict == "INVALID":
@@ -48,10 +49,12 @@ def format_brief(summary: Iterable[tuple[str, str]], width: int = WIDTH, reserve
         )
 
     def fits(candidate: Parts, at_width: int) -> bool:
+        if sum(len(text) for _, paragraphs in candidate for text in paragraphs) > 2 * MAX_LINES * TERMINAL_COLUMNS:
+            return False  # wrapping a huge text again for each version would take seconds
         return count_rows(_format_parts(candidate, at_width), at_width) + reserved <= MAX_LINES
 
     for label in OPTIONAL[verdict]:
-        parts = parts if fits(parts, width) else [part for part in parts if part[0] != label]
+        parts = parts if fits(parts, width) else _drop(parts, label, is_file)
     for shorten, at_width in ((_trim_causes, width), (_cut_findings, max(width, WIDTH))) if verdict != "VALID" else ():
         versions = shorten(parts)
         while not fits(parts, at_width) and (shorter := next(versions, None)) is not None:
@@ -78,6 +81,21 @@ def _edit(parts: Parts, labels: Iterable[str], change: Callable[[list[str]], lis
     return [(label, change(paragraphs) if label in labels else paragraphs) for label, paragraphs in parts]
 
 
+def _drop(parts: Parts, label: str, is_file: bool) -> Parts:
+    """Return the parts without an optional one, except for what the others cannot be understood without."""
+    texts, others = dict(parts), [part for part in parts if part[0] != label]
+    if label not in texts or (label == "expected" and "actual" in texts):
+        return parts
+    if label == "expected" and is_file:  # nothing else names the consistency model, which the user may not have chosen
+        name = texts[label][0].partition(": ")[0]
+        if "model" in texts:
+            return _edit(others, ["model"], lambda lines: [f"{lines[0]}; expected: {name}"])
+        return _edit(parts, [label], lambda _: [name])
+    if label == "to accept":
+        return _edit(others, ["next step"], lambda lines: [each + " (the line is in --details)" * ("`accept`" in each) for each in lines])
+    return others
+
+
 def _trim_causes(parts: Parts) -> Iterator[Parts]:
     """Yield ever shorter versions, with less about the cause and with long lists cut."""
     yield (parts := _edit(parts, CAUSE_LABELS, lambda lines: lines[:2]))
@@ -94,7 +112,7 @@ def _cut_findings(parts: Parts) -> Iterator[Parts]:
     # An example ends with its conclusion, which can be read alone.
     for most in range(MAX_LINES, 0, -1):
         yield (shortest := _edit(parts, ["example"], partial(_keep_last, most=most)))
-    labels = ("example", FULL_LABEL, REST_LABEL, "assumption", "outcome", "normally", "with fault", "in turn", "concurrently", "actual")
+    labels = ("example", FULL_LABEL, REST_LABEL, "outcome", "normally", "with fault", "in turn", "concurrently", "actual")
     for limit in range(MAX_LINES * 100, MIN_CUT_CHARS - 1, -20):
         yield _edit(shortest, labels, partial(_cut_middles, limit=limit))
 

@@ -8,7 +8,9 @@ MAX_HEADLINE_CHARS = 120
 MIN_CLAUSE_CHARS = 20  # less than this does not say what happened
 REST_LABEL, FULL_LABEL = "also", "in full"
 _ENCLOSED = re.compile(r'"[^"]*"|`[^`]*`|\[[^\[\]]*\]|\((?:[^()]|\([^()]*\))*\)')
-_CLAUSE_END = re.compile(r"(?:, for example)?: |, so |, and | \(_*(?=$|[:,])")  # what comes before stays true without what follows
+# What comes before such a place stays true without what follows, unless that begins with a condition.
+_CLAUSE_END = re.compile(r"(?:, for example)?(?<!not confirmed): |, so |, and | \((?=_*(?:$|[:,]))")
+_CONDITION = re.compile(r"(?:then|only|if|unless|except|but|first crash)\b")
 _TOTAL = re.compile(r" among [\d,]+ \w+(?=: )")
 _NAMES = re.compile(r" \(([\w-]+); [^()]*\)$")  # the specific name, and then the general one
 _TRAILING_NAME = re.compile(r" \([\w-]+\)$")
@@ -42,7 +44,8 @@ def shorten_sentence(text: str, limit: int = MAX_HEADLINE_CHARS) -> str:
         return without_total
     name = match[0] if (match := _TRAILING_NAME.search(text)) and len(match[0]) < limit // 3 else ""
     limit -= len(name)
-    end = max((match.start() for match in _CLAUSE_END.finditer(masked) if MIN_CLAUSE_CHARS <= match.start() <= limit), default=0)
+    ends = (match.start() for match in _CLAUSE_END.finditer(masked) if not _CONDITION.match(text, match.end()))
+    end = max((each for each in ends if MIN_CLAUSE_CHARS <= each <= limit), default=0)
     return (text[:end] if end > (limit // 2 if name else 0) else cut_words(text, limit)) + name
 
 

@@ -55,6 +55,7 @@ def check_trials(log: TrialLog, path: str) -> Results:
     findings = group_findings(log)
     doubts = {id(each): doubt for each in findings if each.stands and (doubt := _find_doubt(each, findings, log))}
     violations = [each for each in findings if each.stands and not each.is_warning and id(each) not in doubts]
+    violations.sort(key=lambda each: not each.is_confirmed)  # the verdict leads with the first
     warnings = [each for each in findings if each not in violations and _is_worth_a_warning(each, log)]
     gaps = recorded.list_gaps(log, findings) if log.recorded else list_gaps(log, findings)
     reasons = [] if violations else [*doubts.values(), *gaps]

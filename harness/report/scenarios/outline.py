@@ -45,6 +45,6 @@ def _make_entry(title: str, finding: Finding, is_replay: bool, earlier: Sequence
     if (trial := finding.trial) is None:
         return Entry(title, parts, details)
     what = title if is_warning else finding.title or f'"{finding.rule}" is broken'
-    line = "" if finding.names else f"{what} {finding.cause}"
+    line = "not confirmed: " * (not finding.confirmed and not is_replay) + (title if finding.names else f"{what} {finding.cause}")
     draw_text, effect = partial(draw_text_diagram, trial) if trial.steps else list, finding.title if finding.names else ""
     return Entry(title, parts, details, draw_text, partial(draw_sequence, trial), effect=effect, line=line)

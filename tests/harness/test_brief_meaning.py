@@ -1,0 +1,74 @@
+"""What the brief verdict leaves out does not change what it says."""
+
+import pytest
+
+from splitbrain.harness.check.intervals import FaultInterval, list_fault_labels
+from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.report import brief
+from splitbrain.harness.report.headline import shorten_sentence
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.results import Results
+from testkit.harness.trial_logs import OVERSOLD, make_buggy_log
+
+FULL = ("example", "\n".join(f"step {number}" for number in range(14)))  # with the headline, it leaves one line
+MODEL = ("expected", "serializable: transactions behave as if run one at a time, " + "in some order " * 9)
+
+
+def squash(*parts, verdict="INVALID"):
+    return " ".join(" ".join(brief.format_brief([(verdict, "x: headline"), *parts])).split())
+
+
+def test_full_verdict_on_a_file_still_names_the_consistency_model():
+    assert "expected serializable example step 0" in squash(MODEL, FULL)
+    assert squash(MODEL, FULL, ("model", "list-append, guessed")).endswith("step 13 model list-append, guessed; expected: serializable")
+    assert "serializable" not in squash(("tested", "etcd"), MODEL, FULL)
+
+
+def test_actual_effects_are_never_shown_without_the_expected_ones():
+    effects = [("expected", "orders unchanged"), ("actual", "orders +1 row"), ("tested", "scenario checkout")]
+    assert "expected orders unchanged actual orders +1 row" in squash(*effects, FULL)
+
+
+def test_assumption_is_never_cut():
+    assumption = "; ".join(f"key {number} starts as null" for number in range(90))
+    assert assumption in squash(FULL, ("assumption", assumption))
+
+
+def test_next_step_says_where_the_accept_line_is_if_it_is_not_shown():
+    parts = [("to accept", 'accept."race" = "YOUR REASON"'), ("next step", "add its `accept` line")]
+    assert squash(*parts).endswith("`accept` line") and squash(FULL, *parts).endswith("`accept` line (the line is in --details)")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '"paid once" is broken when [a -> b: POST] was lost, and then b crashed right after [b -> c: COMMIT]',
+        "1 acknowledged write lost, from kill after fsync (first crash: power cut before the rename of `a`)",
+        "the balance may be read as negative: only if an overdraft was never allowed for this account",
+        "not promised: not confirmed: power cut after the write of `data/000001.log` and before its fsync",
+    ],
+)
+def test_condition_is_not_dropped_silently(text):
+    assert shorten_sentence(text, 70).endswith(" …")
+
+
+def test_confirmed_finding_leads_and_the_others_say_that_they_are_not():
+    log = make_buggy_log()
+    log.trials = [each for each in log.trials if each.repeats is None or each.injections[0].fault == "crash-before"]
+    lines = make_report(check_trials(log, "run")).format().splitlines()
+    assert "every order is charged" in lines[0] and any(line.startswith("  evidence      confirmed") for line in lines)
+    others = [line[16:] for line in lines if " is broken when " in line]
+    assert others and all(line.startswith("not confirmed: ") for line in others) and any(OVERSOLD in line for line in others)
+
+
+def test_huge_text_is_not_wrapped_again_for_each_version(monkeypatch):
+    wrapped, wrap = [], brief.wrap_paragraph
+    monkeypatch.setattr(brief, "wrap_paragraph", lambda label, text, width: wrapped.append(len(text)) or wrap(label, text, width))
+    assert len(make_report(Results(1, "x", "unknown", "word " * 40_000)).format().splitlines()) <= 15
+    assert sum(wrapped) < 200_000
+
+
+def test_fault_that_had_lapsed_is_not_said_to_have_cut_a_node_off():
+    fault = FaultInterval("partition", 0, 0, 1, 0, 1, True, False, False, {"pairs": [["n1", "n2"], ["n2", "n1"]]}, "")
+    assert list_fault_labels(fault, 2)[0] == "n1 cut off from n2"
+    assert list_fault_labels(fault._replace(unverified="traffic bypassed it"), 2) == ["not verified"]
