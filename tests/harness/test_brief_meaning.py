@@ -1,12 +1,20 @@
 """What the brief verdict leaves out does not change what it says."""
 
+import shlex
+from pathlib import Path
+from xml.etree import ElementTree
+
 import pytest
 
+from splitbrain.harness.check.crash_sweep import convert_sweep
 from splitbrain.harness.check.intervals import FaultInterval, list_fault_labels
 from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.report import brief
 from splitbrain.harness.report.headline import shorten_sentence
+from splitbrain.harness.report.junit import write_junit
 from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.crashes import Crash, Failure, Finding, SweepResult
 from splitbrain.harness.store.results import Results
 from testkit.harness.trial_logs import OVERSOLD, make_buggy_log
 
@@ -72,3 +80,46 @@ def test_fault_that_had_lapsed_is_not_said_to_have_cut_a_node_off():
     fault = FaultInterval("partition", 0, 0, 1, 0, 1, True, False, False, {"pairs": [["n1", "n2"], ["n2", "n1"]]}, "")
     assert list_fault_labels(fault, 2)[0] == "n1 cut off from n2"
     assert list_fault_labels(fault._replace(unverified="traffic bypassed it"), 2) == ["not verified"]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "labels"),
+    [
+        ("VALID", ("not tested", "scope", "not exercised", "not reached", "not tried", "not checked", "skipped", "note", "allowed")),
+        ("INVALID", ("result", "assumption", "evidence", "intermittent", "replay")),
+        ("UNKNOWN", ("in full", "run again")),
+    ],
+)
+def test_caveats_and_alerts_stay_when_there_is_no_room(verdict, labels):
+    labels = (*labels, "left behind", "cut short", "warning", "blocked")
+    shown = squash(*((label, f"what {label} says") for label in labels), ("next step", "line\n" * 16 + "end"), verdict=verdict)
+    assert [label for label in labels if f"what {label} says" not in shown] == []
+
+
+def test_cause_and_example_say_that_they_were_cut():
+    faults = "; ".join(f"kill of n{number} (1.0 to 2.0 s)" for number in range(20))
+    shown = squash(FULL, ("likely cause", faults))
+    assert "2.0 s); more in --details" in shown and "kill of n19" not in shown
+    assert "example (only the end; --details shows all of it) step " in shown and "step 13" in shown and "step 0" not in shown
+
+
+def test_command_for_the_details_can_be_pasted():
+    assert shlex.split(brief.point_to_details("my store/it's a run")[1]) == ["splitbrain", "show", "my store/it's a run", "--details"]
+
+
+def test_sweep_leads_with_lost_data_and_qualifies_its_warnings():
+    def find(anomaly, effect, **fields):
+        failure = Failure("kill", Crash(fault="kill"), anomaly, effect, "1.jsonl")
+        return Finding(f"kill: {effect}", anomaly, [failure], "kill", run="run", **fields)
+
+    findings = [find("not-recovered", "it does not start", confirmed=True), find("lost-write", "2 writes lost", confirmed=True)]
+    findings += [find("lost-write", "3 writes lost"), find("lost-write", "4 writes lost", confirmed=True, unpromised="fsync is off")]
+    text = make_report(convert_sweep(SweepResult("store", False, "", 3.0, Coverage(), findings, {}, []), Path("store"))).format()
+    assert text.startswith("INVALID  store: after a fault, 2 writes lost\n") and "also found    it does not start, from kill\n" in text
+    assert "not confirmed: kill: 3 writes lost" in text and "not promised: kill: 4 writes lost" in text
+
+
+def test_junit_has_the_whole_summary_because_its_reader_cannot_ask_for_details(tmp_path):
+    write_junit(tmp_path / "junit.xml", [(check_trials(make_buggy_log(), "run"), 1.0)])
+    text = ElementTree.parse(tmp_path / "junit.xml").find("*/*/failure").text
+    assert text.count("  replay ") == 5 and "  tested " in text
