@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, get_affected_nodes, select_active
 from splitbrain.harness.core.protocols.fault import Fault, load_fault_class
@@ -36,9 +36,17 @@ class RankedFaults(NamedTuple):
 class RunFaults:
     """The faults of a run. `roles` maps each node to its role, and `serving` lists the nodes that clients talk to."""
 
-    def __init__(self, history: History, roles: Mapping[str, str], serving: Collection[str] = ()) -> None:
+    def __init__(
+        self, history: History, roles: Mapping[str, str], serving: Collection[str] = (), events: Sequence[Mapping[str, Any]] = ()
+    ) -> None:
         self.history, self.intervals = history, fault_intervals(history)
+        self._primary_changes = [event for event in events if event["event"] == "primary-changed"]
         self.all_down = find_downtimes(self.intervals, roles, serving)
+
+    def list_hit_primaries(self, fault: FaultInterval) -> list[str]:
+        """Return the nodes that a fault affected and that were last seen as primaries before it began."""
+        seen = [event["primaries"] for event in self._primary_changes if event["time"] <= fault.start]
+        return sorted(get_affected_nodes(fault.value).intersection(seen[-1])) if seen else []
 
     def around(self, first: int, last: int, nodes: Collection[str] = ()) -> RankedFaults:
         """Rank the faults that were active between two op indices, for an anomaly on `nodes` (empty: on all).
@@ -49,7 +57,7 @@ class RunFaults:
         2. it affected these nodes in another way
         3. it can lose data, but affected other nodes
         4. anything else; these are returned as `others`
-        Within a rank the earlier fault comes first.
+        Within a rank the earlier fault comes first, except that in rank 1 those that hit a primary precede the others.
         """
         begin, end = self.history.ops[first].time, self.history.ops[last].time
         downtimes = [
@@ -76,7 +84,8 @@ class RunFaults:
             )
 
         ranked = sorted(
-            ((rank(fault), fault) for fault in select_active(self.intervals, first, last)), key=lambda pair: (pair[0], pair[1].first)
+            ((rank(fault), fault) for fault in select_active(self.intervals, first, last)),
+            key=lambda pair: (pair[0], pair[0] == 1 and not self.list_hit_primaries(pair[1]), pair[1].first),
         )
         return RankedFaults(
             [fault for priority, fault in ranked if priority < 4], [fault for priority, fault in ranked if priority == 4], downtimes

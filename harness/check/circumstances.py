@@ -63,7 +63,7 @@ def annotate_causes(
     """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
     nodes_event = next((event for event in events if event["event"] == "nodes"), {})
     roles = nodes_event.get("roles") or dict.fromkeys(nodes_event.get("nodes", nodes), "")
-    faults = RunFaults(history, roles, nodes_event.get("serving", ()))
+    faults = RunFaults(history, roles, nodes_event.get("serving", ()), events)
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     run = RunRecord(faults, events, lines, results.convergence.get("held") or {})
     # Losses come first, because the span of a lost-write anomaly is derived from its loss's shrinks.
@@ -74,7 +74,7 @@ def annotate_causes(
         loss.during = _list_faults_throughout(first, last, loss, run)
         loss.since = _list_faults_at_onset(first, loss, run)
         if preceding := _find_preceding_faults(first, last, loss, run):
-            loss.after = [_format_fault(fault, events) for fault in preceding]
+            loss.after = [_format_fault(fault, run) for fault in preceding]
             _quote_losing_node(loss, preceding[0].start, history.ops[last].time, run)
     if results.valid is False:
         results.example = _find_earliest_violation(history, run, results)
@@ -114,7 +114,7 @@ def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRe
             primary_since_s = round(event["time"] / 1e9, 1)
     kinds = sorted({fault.kind for fault in (*ranked.matter, *ranked.others)})
     faults = ranked.matter or ranked.others
-    fault_texts, omitted_count = [_format_fault(fault, run.events) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
+    fault_texts, omitted_count = [_format_fault(fault, run) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
     last_fault_text = "" if faults else _describe_last_fault(last, run)
     return Happened(
         ranked.all_down,
@@ -131,7 +131,7 @@ def _describe_last_fault(position: int, run: RunRecord) -> str:
     """Describe the fault that ended last among those begun before a position. An unverified one may have had an effect too."""
     begun = [fault for fault in run.faults.intervals if fault.first <= position and not fault.skipped]
     fault = max(begun, key=lambda interval: (interval.in_place, interval.last or interval.first), default=None)
-    return "" if fault is None else _format_fault(fault, run.events) if fault.in_place else f"unverified {format_fault_phrase(fault)}"
+    return "" if fault is None else _format_fault(fault, run) if fault.in_place else f"unverified {format_fault_phrase(fault)}"
 
 
 def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequence[FaultInterval], run: RunRecord) -> list[Wrote]:
@@ -139,12 +139,11 @@ def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequ
     return select_relevant_lines(run.lines(min([begin, *(fault.start for fault in faults)]), end), nodes, MAX_SHOWN)
 
 
-def _format_fault(fault: FaultInterval, events: Sequence[Mapping[str, Any]]) -> str:
+def _format_fault(fault: FaultInterval, run: RunRecord) -> str:
     """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
-    primaries_seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= fault.start]
-    affected_primaries = sorted(get_affected_nodes(fault.value).intersection(primaries_seen[-1])) if primaries_seen else []
+    affected_primaries = run.faults.list_hit_primaries(fault)
     text = format_fault_phrase(fault)
-    is_single_node = any(event["event"] == "nodes" and len(event.get("nodes", ())) == 1 for event in events)
+    is_single_node = any(event["event"] == "nodes" and len(event.get("nodes", ())) == 1 for event in run.events)
     if len(affected_primaries) != 1 or is_single_node:
         return text
     return f"{text.removesuffix(')')}; {affected_primaries[0]} was the primary)"
@@ -200,7 +199,7 @@ def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -
     lasting = [fault for fault in run.faults.intervals if fault.in_place and not fault.over]
     lasting.sort(key=lambda fault: get_affected_nodes(fault.value).isdisjoint(loss.by))
     return [
-        _format_fault(fault, run.events)
+        _format_fault(fault, run)
         for fault in lasting
         if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
     ]
@@ -214,7 +213,7 @@ def _list_faults_at_onset(first: int, loss: Loss, run: RunRecord) -> list[str]:
         for fault in run.faults.intervals
         if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= onset_ns - fault.start <= ONSET_WINDOW_NS
     ]
-    return [_format_fault(fault, run.events) for fault in begun]
+    return [_format_fault(fault, run) for fault in begun]
 
 
 def _find_preceding_faults(first: int, last: int, loss: Loss, run: RunRecord) -> list[FaultInterval]:

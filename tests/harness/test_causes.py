@@ -11,6 +11,7 @@ from splitbrain.harness.core.verdict import Anomaly, Downtime
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import Results
+from tests.harness.scripted_runs import build_lossy_set, get_verdict_line, run_cli
 
 S = 1_000_000_000
 NODES = {"n1": "node", "n2": "node", "n3": "node"}
@@ -114,3 +115,10 @@ def test_the_report_says_how_many_faults_it_leaves_out():
 def test_downtimes_scale_to_thousands_of_faults():
     history = make_fault_history(*((("kill", [f"n{1 + i % 3}"], i, i + 5)) for i in range(4000)))
     assert len(find_downtimes(fault_intervals(history), NODES)) == 1
+
+
+def test_kill_of_the_primary_is_named_before_an_earlier_kill_of_a_replica(tmp_path, capsys):
+    run = build_lossy_set().primaries((1, ["n1"])).fault("kill", "n3", 24, 26).fault("kill", "n1", 28, 30).write(tmp_path / "run")
+    verdict = run_cli(capsys, "check", run)[1]
+    assert "disappeared: kill of n1 (28.0 to 30.0 s; n1 was the primary)" in get_verdict_line(verdict, "likely cause")
+    assert "around the kill of n1" in get_verdict_line(verdict, "next step")
