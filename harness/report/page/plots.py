@@ -162,7 +162,9 @@ def _plot_faults(
     wide = [row for row in rows if row[2] - row[1] > 0.06 * calls.span]
     for fault in faults:
         colour, note = (COLOURS[1], "") if fault.exercised else (COLOURS[4], "; no effect on the system's traffic")
-        colour, note = (colour, note) if fault.in_place else (GREY, f"; not verified: {fault.why}")
+        colour, note = (
+            (colour, note) if fault.in_place and not fault.unverified else (GREY, f"; not verified: {fault.unverified or fault.why}")
+        )
         text = escape_line(label_nodes(format_fault_phrase(fault), run.results.nodes) + note)
         rows.append((bool(phases) + kinds.index(fault.kind), *_locate_fault(fault, calls), colour, text))
     source = ColumnDataSource({name: [row[i] for row in rows] for i, name in enumerate(("lane", "left", "right", "colour", "says"))})
