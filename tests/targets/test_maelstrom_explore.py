@@ -3,10 +3,12 @@
 import json
 import os
 import re
+from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order
+from splitbrain.harness.maelstrom.explore.program import wait_for_any
 from splitbrain.harness.maelstrom.explore.starter import ProgramStarter, find_python_interpreter
 from splitbrain.harness.store.messages import read_messages
 from tests.harness.runs import find_only_run, splitbrain, wait_until_false
@@ -110,3 +112,9 @@ def test_warm_start_of_script_behaves_like_cold_start(tmp_path):
 def test_only_plain_python_is_started_warm(first, warm, tmp_path):
     (tmp_path / "node").write_text(f"{first}\n")
     assert bool(find_python_interpreter(str(tmp_path / "node"))) is warm
+
+
+def test_waiting_for_nodes_after_the_deadline_is_a_timeout():
+    reader, writer = os.pipe()
+    with open(reader, "rb"), open(writer, "wb"):
+        assert wait_for_any([SimpleNamespace(_stdout_fd=reader, ended=False)], -0.001) is False

@@ -159,7 +159,7 @@ class NodeProgram:
 def wait_for_any(programs: Sequence[NodeProgram], limit_s: float) -> bool:
     """Wait in real time until a program writes something. Return False on timeout."""
     alive = [program._stdout_fd for program in programs if not program.ended]
-    return bool(alive) and bool(select.select(alive, [], [], limit_s)[0])
+    return bool(alive) and bool(select.select(alive, [], [], max(0.0, limit_s))[0])
 
 
 def _read_thread_state(pid: int, thread: str) -> bytes:
