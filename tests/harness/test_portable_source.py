@@ -20,6 +20,7 @@ LINUX_ONLY = (
     "harness/clusters/kubernetes/faults/node/",
     "harness/clusters/ssh/supervisor.py",
     "harness/clusters/ssh/sweep.py",
+    "harness/recording/state/files_agent.py",
     # the local cluster
     "harness/clusters/local/",
     "harness/clusters/callers.py",
@@ -50,6 +51,7 @@ ALLOWED = {
     "harness/core/util/deadlines.py": {"/proc": OPTIONAL},
     "harness/core/util/memory.py": {"/proc": OPTIONAL, "/sys": OPTIONAL},
     "harness/core/util/procfs.py": {"/proc": OPTIONAL},
+    "harness/recording/state/files_helper.py": {"/proc": ON_NODE},
     "harness/run/clock_offsets.py": {"/proc": OPTIONAL},
     "harness/testing/calls.py": {"prctl": GUARDED},
 }
