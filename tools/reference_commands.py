@@ -25,7 +25,7 @@ def format_commands() -> Iterator[str]:
     options = [option for path in originals.values() for option in commands[path].params if option.param_type_name == "option"]
     shared = find_shared(map(_describe_parameter, options))
     yield "# Commands"
-    yield "`splitbrain COMMAND --help` adds examples. In a checkout, `./dev COMMAND` runs it."
+    yield "`splitbrain COMMAND --help` adds examples, and `run --help MODE` filters by mode. In a checkout, `./dev COMMAND` runs it."
     yield "\n".join(
         f"- **{heading}**: " + ", ".join(f"[`{name}`](#{name})" for name, _ in rows) for heading, rows in groups.items() if rows
     )
