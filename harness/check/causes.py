@@ -9,13 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cache
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, get_affected_nodes, select_active
-from splitbrain.harness.core.protocols.fault import Fault, load_fault_class
 from splitbrain.harness.core.registry import is_registered
 from splitbrain.harness.core.verdict import ROLE, SERVING, Downtime
 from splitbrain.harness.history.history import History
+
+if TYPE_CHECKING:
+    from splitbrain.harness.core.protocols.fault import Fault
 
 KILLING_EFFECTS = frozenset({"process", "version", "membership", "disk:power"})  # values of a fault's `effect`
 # Memory is lost with the process.
@@ -181,4 +183,6 @@ def _get_effect(fault: FaultInterval) -> str:
 @cache
 def _find_fault_class(kind: str) -> type[Fault] | None:
     """Return the registered fault class, or None for one from a user's file."""
+    from splitbrain.harness.core.protocols.fault import load_fault_class  # it imports asyncio, which a small check would notice
+
     return load_fault_class(kind) if is_registered("faults", kind) else None

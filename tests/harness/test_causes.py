@@ -1,6 +1,9 @@
 """Ranking the faults around an anomaly: all nodes down at once first, then those on its nodes, and none silently omitted."""
 
 import random
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -122,3 +125,10 @@ def test_kill_of_the_primary_is_named_before_an_earlier_kill_of_a_replica(tmp_pa
     verdict = run_cli(capsys, "check", run)[1]
     assert "disappeared: kill of n1 (28.0 to 30.0 s; n1 was the primary)" in get_verdict_line(verdict, "likely cause")
     assert "around the kill of n1" in get_verdict_line(verdict, "next step")
+
+
+def test_checking_a_small_history_does_not_import_asyncio():
+    history = Path(__file__).parents[2] / "examples" / "write-skew.edn"
+    code = f"import sys; from splitbrain.harness.cli.main import main; main(['check', {str(history)!r}]); print('asyncio' in sys.modules)"
+    output = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, timeout=120).stdout
+    assert output.startswith("INVALID") and output.endswith("\nFalse\n"), output
