@@ -39,7 +39,7 @@ def transact(link: Link, commands: Sequence[Command], end: str = "EXEC") -> list
 
 def check_server(site: Site, link: Link) -> None:
     """Raise SetupError for a server that must not or cannot be restored."""
-    key = secrets.token_hex(8)  # only a login for all keys may use it
+    key = f"^{secrets.token_hex(8)}^"  # no usual prefix or suffix matches it, so only a login for all keys may use it
     try:
         for command in (("CLIENT", "SETNAME", CLIENT_NAME), ("SELECT", 0), ("SCAN", 0, "COUNT", 1), ("TIME",), ("CLIENT", "LIST")):
             link.call(*command)
