@@ -9,7 +9,7 @@ import asyncio
 import math
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,7 +25,7 @@ from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.sends import SendFilter
 from splitbrain.harness.scenarios.steps import Session
 from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
-from splitbrain.harness.store.trials import Injection, Message, Observation, TrialLog, TrialRecord
+from splitbrain.harness.store.trials import Injection, Message, Observation, Point, TrialLog, TrialRecord
 
 QUIET_S, LEARNING_QUIET_S = 0.12, 0.7  # how long no message must pass
 IDLE_S = 2.5  # how long background traffic is learned
@@ -36,6 +36,7 @@ MAX_HOLD_S = 2.0  # how long a race waits for requests that are slow rather than
 MAX_CALL_S = 10.0  # the relay must answer each command well within the link's timeout
 MAX_UNFINISHED = 50  # the relay looks for each one's values in every message
 DISTINCTIVE_LENGTH = 6  # shorter values, such as an id of 7, cannot attribute a late message to its trial
+UNANSWERED = ("lost-answer", "crash-after")  # the message arrived, and its sender does not know
 
 
 @dataclass(eq=False)
@@ -45,6 +46,7 @@ class TrackedTrial(OpenTrial):
     ledger: Ledger = field(default_factory=Ledger)
     before: dict[str, Any] | None = None
     late: set[str] = field(default_factory=set)  # the tables that changed after a step's answer, if there was no fault
+    is_hit_recognizable: bool = False  # the message that its fault hit carries a distinctive value
 
 
 @dataclass
@@ -105,6 +107,7 @@ class TrialRunner:
         trial.late |= trial.ledger.arrivals
         await self._collect(trial)
         await self._wait_for_redelivery(trial)
+        await self._wait_for_retry(trial)
         await self._begin(None, [])
         if not plan.steps and not plan.linger_s:  # only the `see` steps ran
             self._readers |= {message.point.sender for message in record.messages if plan.scenario.see}
@@ -321,7 +324,7 @@ class TrialRunner:
                 return
             await asyncio.sleep(2 * QUIET_S)
 
-    async def _wait_for_redelivery(self, trial: OpenTrial) -> None:
+    async def _wait_for_redelivery(self, trial: TrackedTrial) -> None:
         """Verify a lost acknowledgement: the broker delivers the message again once the consumer has reconnected."""
         for injection in trial.record.injections:
             if injection.fault != "duplicate" or "dropped" not in injection.evidence:
@@ -335,6 +338,30 @@ class TrialRunner:
                 await asyncio.sleep(2 * QUIET_S)
                 await self._wait_for_quiet(QUIET_S, RECOVERY_S)
                 await self._collect(trial)
+
+    async def _wait_for_retry(self, trial: TrackedTrial) -> None:
+        """If a request succeeded although one of its calls got no answer, wait until that call is made again, or for the deadline.
+
+        A call leaves no row. Unless it carries a distinctive value, a retry after a pause would be taken for a later trial's call.
+        """
+        record = trial.record
+        if trial.scenario.rule or trial.is_hit_recognizable or [each.outcome for each in record.requests] != ["ok"]:
+            return
+        hit = next((each.point for each in reversed(record.injections) if each.evidence and each.fault in UNANSWERED), None)
+        calls = {(each.source, each.table) for each in self._sends.list_sends(record) if not each.is_temporary}
+        if hit is None or (hit.receiver, hit.name) not in calls:
+            return
+
+        def count(points: Iterable[Point]) -> int:
+            return sum((each.receiver, each.name) == (hit.receiver, hit.name) for each in points)
+
+        learned = next(each.points for each in self._log.scenarios if each.name == record.scenario)
+        usual = max(hit.occurrence, count(learned.get(record.steps[0], ())))
+        while count(each.point for each in record.messages) <= usual and time.monotonic() < trial.due:
+            await asyncio.sleep(2 * QUIET_S)
+            await self._wait_for_quiet(QUIET_S, RECOVERY_S)
+            trial.latest = await self.observe(trial)
+            await self.observe_due()
 
     async def follow(self, trial: TrackedTrial, is_done: Callable[[], bool], limit_s: float = math.inf) -> None:
         """Go on watching the latest trial, which has been kept, with no other one beside it: until `is_done`, the limit or its deadline."""
@@ -353,7 +380,7 @@ class TrialRunner:
     async def _wait_for_quiet(self, seconds: float, timeout_s: float) -> bool:
         return bool((await self._application.call("quiet", seconds=seconds, timeout=timeout_s))["quiet"])
 
-    async def _collect(self, current: OpenTrial | None) -> None:
+    async def _collect(self, current: TrackedTrial | None) -> None:
         """Give each logged message to its trial: the one whose values it carries, or else the current one."""
         for entry in (await self._application.call("messages"))["messages"]:
             at, values = entry["at"] - self._offset, set(entry["values"])
@@ -364,6 +391,8 @@ class TrialRunner:
             is_read |= current is None and entry["on"] == "answer" and entry["meanings"] == ["read"] and "effect" not in entry["traits"]
             if trial is None or (is_read and "fault" not in entry):
                 continue
+            if "fault" in entry:
+                trial.is_hit_recognizable = any(len(value) >= DISTINCTIVE_LENGTH for value in values)
             self._sends.note(append_message(trial.record.messages, entry, self._offset + trial.begun, self.tracker.stores))
 
 

@@ -55,14 +55,14 @@ class SimulatedApplication(Application):
     def describe_logs(self, service):
         return f"logs {service}"
 
-    async def send(self, route, name, wallet, apply=lambda: None, is_pending=False):
+    async def send(self, route, name, wallet, apply=lambda: None, is_pending=False, is_recognizable=True):
         """Send a message such as `UPDATE wallets`, and return what `apply` does at its receiver. Raise ConnectionError at a fault."""
         await asyncio.sleep(MESSAGE_S)
         (sender, receiver), (verb, table), now = route.split(), name.split(), time.monotonic()
         is_read, tables = verb == "SELECT", ["*" if verb == "POST" else table]
         has_effect, meaning = not (is_read or is_pending), {"SELECT": "read", "COMMIT": "commit"}.get(verb, "write")
         entry = {"at": now, "sender": sender, "receiver": receiver, "name": name, "on": "request", "values": [wallet["key"]]}
-        entry["values"] = [each for each in entry["values"] if each in (*self._values, *self._earlier)]
+        entry["values"] = [each for each in entry["values"] if each in (*self._values, *self._earlier) and is_recognizable]
         entry |= {"background": False, "answer": "", "answered": now, "traits": ["expects_answer", *["effect"] * has_effect]}
         entry |= {"meanings": [meaning], "reads": tables, "writes": tables * (not is_read), "delivery_id": ""}
         self._messages.append(entry)
@@ -75,7 +75,7 @@ class SimulatedApplication(Application):
             await trap["released"].wait()
         result = None if entry.get("fault") == "lost-request" else apply()
         if entry.get("fault", "").startswith("lost"):
-            raise ConnectionError
+            raise ConnectionError(entry["fault"])
         return result
 
     def is_armed(self, fault):

@@ -272,6 +272,39 @@ def test_a_delivery_that_is_made_up_for_in_a_later_trial_is_not_that_trials(monk
     assert results.valid == "unknown" and "came later" in results.reason and "twice" not in str(results.warnings)
 
 
+@pytest.mark.parametrize("is_recognizable", [False, True])
+@pytest.mark.parametrize(
+    ("calls", "retry_s", "findings"),
+    [
+        (1, 0.3, ["double-effect: POST charge"]),
+        (1, 8, ["double-effect: POST charge"]),
+        (2, 3, ["double-effect: POST charge"]),
+        (1, None, []),
+    ],
+)
+def test_a_call_that_is_repeated_after_a_pause_is_found(monkeypatch, is_recognizable, calls, retry_s, findings):
+    async def charge(app, wallet):
+        left = calls
+        while left:
+            try:
+                await app.send("worker bank", "POST charge", wallet, is_recognizable=is_recognizable)
+            except ConnectionError as error:
+                if (was_refused := str(error) == "lost-request") or retry_s:
+                    await asyncio.sleep(0 if was_refused else retry_s)
+                    continue
+            left -= 1
+
+    async def order(app, wallet):
+        with contextlib.suppress(ConnectionError):
+            await pay(app, wallet)
+            app.start_job(charge(app, wallet))
+            return 202
+        return 500
+
+    results = SimulatedApplication(order=order).run(monkeypatch, build_scenario("order"))
+    assert list_findings(results) == findings and results.valid is (not findings)
+
+
 def test_what_only_a_second_step_sends_is_noted_without_learning_again(monkeypatch):
     async def edit(app, wallet):
         name = "COMMIT wallets" if wallet["balance"] == 10 else "UPDATE wallets"
