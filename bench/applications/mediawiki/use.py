@@ -32,7 +32,7 @@ def edit(user: User, title: str, **fields: object) -> int:
 
 
 def sign_up(name: str) -> str:
-    fields = {"username": name, "password": PASSWORD, "retype": PASSWORD, "email": f"{name}@example.com"}
+    fields = {"username": name, "realname": name, "password": PASSWORD, "retype": PASSWORD, "email": f"{name}@example.com"}
     return act(User(ADDRESS, HOST), "createaccount", "createaccount", createreturnurl=f"http://{HOST}/", **fields)["status"]
 
 
