@@ -9,7 +9,9 @@ import pytest
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.report.outline import iter_parts
+from splitbrain.harness.report.scenarios.facts import read_facts
 from splitbrain.harness.report.scenarios.outline import outline_scenario_run
+from splitbrain.harness.report.scenarios.summary import describe_coverage
 from splitbrain.harness.scenarios.scenario import Scenario
 from splitbrain.harness.scenarios.stores.discovery import Unseen
 from tests.harness.simulated_application import SimulatedApplication
@@ -333,3 +335,11 @@ def test_what_is_left_half_done_in_the_same_tables_is_one_warning(monkeypatch):
 def test_the_next_step_after_one_scenario_is_the_others(monkeypatch):
     results = SimulatedApplication(pay=pay).run(monkeypatch, build_scenario("pay"), only="pay")
     assert dict(outline_scenario_run(results).next_steps)["next step"] == ["run without --trial to try every scenario"]
+
+
+def test_scenarios_that_the_time_limit_left_out_are_named_together_and_not_as_tested(monkeypatch):
+    names = ["one", "two", "three"]
+    results = SimulatedApplication(**dict.fromkeys(names, pay)).run(monkeypatch, *map(build_scenario, names), time_limit_s=1)
+    assert results.valid == "unknown" and results.reason.startswith("two, three could not be tested: the time limit")
+    assert not [each for each in results.notes if "could not be tested" in each]
+    assert dict(describe_coverage(results, read_facts(results)))["tested"][0].startswith("scenario one of shop.toml")

@@ -38,6 +38,14 @@ def _list_unevaluated(trial: TrialRecord) -> list[str]:
     return [f"{key} {problem}" for key, problem in trial.deadline.undecided.items()]
 
 
+def _list_untested(log: TrialLog) -> list[str]:
+    """Return each reason why scenarios were not tested, with their names."""
+    names: dict[str, list[str]] = {}
+    for scenario in (each for each in log.scenarios if each.problem):
+        names.setdefault(scenario.problem, []).append(scenario.name)
+    return [f"{_list_some(each)} could not be tested: {problem}" for problem, each in names.items()]
+
+
 def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
     """Yield the reasons why a run without a violation could have missed one."""
     coverage = log.coverage
@@ -45,7 +53,7 @@ def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
         yield f"the run ended early: {log.cut_short}"
     elif not log.scenarios:
         yield "no scenario was run"
-    yield from (f"{each.name} could not be tested: {each.problem}" for each in log.scenarios if each.problem)
+    yield from _list_untested(log)
     if "." in log.only and not any(each.name == log.only and all(one.evidence for one in each.injections) for each in log.trials):
         yield f"the trial {log.only} could not be run: the application no longer sends its message, or the name is wrong"
     if coverage.not_tried:
@@ -125,8 +133,7 @@ def list_notes(log: TrialLog, findings: list[Finding], has_violations: bool) -> 
     for finding in findings:
         if _is_cleared(finding) and not finding.is_warning and not finding.is_of_effects:
             yield f'"{finding.rule}" was false at a deadline while other trials injected faults, and held when that trial ran alone'
-    problems_left = [each for each in log.scenarios if each.problem][0 if has_violations or log.cut_short else 1 :]  # one may be the reason
-    yield from (f"{each.name} could not be tested: {each.problem}" for each in problems_left)
+    yield from _list_untested(log)[0 if has_violations or log.cut_short else 1 :]  # one may be the reason
     yield from log.unseen
     yield from (f"some changes in {where} were missed: {why}" for where, why in list(log.missed.items())[:MAX_NAMED])
     for scenario in (each for each in log.scenarios if not each.problem):

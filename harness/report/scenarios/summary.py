@@ -117,7 +117,8 @@ def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
         yield COVERAGE_LABEL, ["unknown: the stored coverage is damaged; `splitbrain check` computes it again from trials.json"]
         return
     source = results.tested.get("target")
-    names = f"scenario{'s' * (len(facts.scenarios) != 1)} {', '.join(facts.scenarios) or '(none was reached)'}"
+    tested = [name for name in facts.scenarios if name not in facts.untested]
+    names = f"scenario{'s' * (len(tested) != 1)} {', '.join(tested) or '(none was reached)'}"
     origin = "from Python" if source == "scenarios" else f"of {source}"
     yield COVERAGE_LABEL, [f"{names} {origin}; {format_count(facts.trials, 'trial')} in {facts.seconds:.0f} s"]
     yield from describe_faults(results, facts)
