@@ -66,7 +66,7 @@ def install_program(name: str) -> str:
         options += ["--no-binary", "django-haystack"]  # pure Python, but it has no wheel
         run_checked([sys.executable, "-m", "pip", "install", *options, "-r", "requirements.txt"], PROJECTS / name, {})
         stamp.write_text(pins)
-    return dict(line.removeprefix("django-").split("==") for line in pins.splitlines())[name]
+    return dict(line.removeprefix("django-").split("==") for line in pins.splitlines() if "==" in line)[name]
 
 
 def run_setup(name: str, setup: Setup) -> dict[str, Any]:

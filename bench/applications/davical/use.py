@@ -64,26 +64,26 @@ assert f"delete_member={bob_id}" in page
 ann, bob = log_in(ANN), log_in(BOB)
 
 # A calendar
-send_xml(ann, "MKCALENDAR", f"{HOME}/work/", 201, "C:mkcalendar", "<set><prop><displayname>Work</displayname></prop></set>")
-ann.call("MKCALENDAR", f"{HOME}/work/", 405)
+send_xml(ann, "MKCALENDAR", f"{HOME}/team/", 201, "C:mkcalendar", "<set><prop><displayname>Team</displayname></prop></set>")
+ann.call("MKCALENDAR", f"{HOME}/team/", 405)
 assert "200 OK" in send_xml(
-    ann, "PROPPATCH", f"{HOME}/work/", 207, "propertyupdate", "<set><prop><displayname>Office</displayname></prop></set>"
+    ann, "PROPPATCH", f"{HOME}/team/", 207, "propertyupdate", "<set><prop><displayname>Office</displayname></prop></set>"
 )
-put(ann, f"{HOME}/work/review.ics", 201, entry("VEVENT", "Review", "RRULE:FREQ=WEEKLY;COUNT=4"))
-stale = edit(ann, f"{HOME}/work/review.ics", "COUNT=4", "COUNT=6")
-put(ann, f"{HOME}/work/review.ics", 412, entry("VEVENT", "Review"), stale)
-put(ann, f"{HOME}/work/report.ics", 201, entry("VTODO", "Report"))
-ann.call("MOVE", f"{HOME}/work/report.ics", headers={"Destination": f"http://{HOST}{HOME}/calendar/report.ics"})
+put(ann, f"{HOME}/team/review.ics", 201, entry("VEVENT", "Review", "RRULE:FREQ=WEEKLY;COUNT=4"))
+stale = edit(ann, f"{HOME}/team/review.ics", "COUNT=4", "COUNT=6")
+put(ann, f"{HOME}/team/review.ics", 412, entry("VEVENT", "Review"), stale)
+put(ann, f"{HOME}/team/report.ics", 201, entry("VTODO", "Report"))
+ann.call("MOVE", f"{HOME}/team/report.ics", headers={"Destination": f"http://{HOST}{HOME}/calendar/report.ics"})
 ann.call("GET", f"{HOME}/calendar/report.ics")
 assert "review.ics" in send_xml(
-    ann, "REPORT", f"{HOME}/work/", 207, "sync-collection", "<sync-token/><sync-level>1</sync-level><prop><getetag/></prop>"
+    ann, "REPORT", f"{HOME}/team/", 207, "sync-collection", "<sync-token/><sync-level>1</sync-level><prop><getetag/></prop>"
 )
 
 # Sharing and an invitation
 grant = "<grant><privilege><read/></privilege><privilege><write/></privilege></grant>"
-send_xml(ann, "ACL", f"{HOME}/work/", 200, "acl", f"<ace><principal><href>{BOB_HOME}/</href></principal>{grant}</ace>")
-send_xml(bob, "BIND", f"{BOB_HOME}/", 201, "bind", f"<segment>ann</segment><href>{HOME}/work/</href>")
-put(bob, f"{HOME}/work/visit.ics", 201, entry("VEVENT", "Visit"))
+send_xml(ann, "ACL", f"{HOME}/team/", 200, "acl", f"<ace><principal><href>{BOB_HOME}/</href></principal>{grant}</ace>")
+send_xml(bob, "BIND", f"{BOB_HOME}/", 201, "bind", f"<segment>ann</segment><href>{HOME}/team/</href>")
+put(bob, f"{HOME}/team/visit.ics", 201, entry("VEVENT", "Visit"))
 people = (
     f"ORGANIZER:mailto:{ANN}@example.com",
     f"ATTENDEE;ROLE=CHAIR:mailto:{ANN}@example.com",
@@ -114,6 +114,6 @@ edit(ann, f"{HOME}/clients/eve.vcf", "555-0100", "555-0101")
 # Removal
 ann.call("DELETE", f"{HOME}/clients/eve.vcf", 204)
 ann.call("DELETE", f"{HOME}/calendar/Lunch-{NEW}.ics", 204)
-ann.call("DELETE", f"{HOME}/work/", 204)
+ann.call("DELETE", f"{HOME}/team/", 204)
 admin.call("GET", f"{PRINCIPAL}&id={team}&delete_member={bob_id}")
 assert f"delete_member={bob_id}" not in admin.call("GET", f"{PRINCIPAL}&id={team}").text

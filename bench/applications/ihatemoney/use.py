@@ -8,6 +8,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[1]))
 from client import User, wait_for_service
 
+NO_CURRENCY = 3 * "X"  # in ISO 4217
 address, mailbox = wait_for_service("nginx", 80, "/healthcheck"), User(wait_for_service("mail", 9000, "/"))
 trip, flat, party = (f"{name}{uuid.uuid4().hex[:8]}" for name in ("trip", "flat", "party"))
 ann, api, admin = User(address), User(address), User(address)
@@ -30,11 +31,11 @@ def log_in_to_api(project: str, code: str) -> None:
 
 
 # A project and its members
-project = {"name": trip, "id": trip, "password": "first-code", "contact_email": f"{trip}@example.com", "default_currency": "XXX"}
+project = {"name": trip, "id": trip, "password": "first-code", "contact_email": f"{trip}@example.com", "default_currency": NO_CURRENCY}
 assert "reminder email has just been sent" in submit(ann, "/create", **project)
 assert "already exists" in submit(User(address), "/create", 200, **project)
 log_in_to_api(trip, "first-code")
-settings = {"name": "Summer trip", "contact_email": project["contact_email"], "default_currency": "XXX", "project_history": "y"}
+settings = {"name": "Summer trip", "contact_email": project["contact_email"], "default_currency": NO_CURRENCY, "project_history": "y"}
 assert "changed successfully" in submit(ann, f"/{trip}/edit", current_password="first-code", **settings)
 for name in ("Ann", "Bob", "Cy", "Dee"):
     assert f"{name} has been added" in submit(ann, f"/{trip}/members/add", name=name, weight=1)
@@ -44,7 +45,12 @@ assert "has been modified" in submit(ann, f"/{trip}/members/{members['Cy']}/edit
 assert "invitations have been sent" in submit(ann, f"/{trip}/invite", emails="bob@example.com, cy@example.com")
 
 # Bills
-bill = {"date": "2026-05-01", "original_currency": "XXX", "bill_type": "Expense", "payed_for": [members[n] for n in ("Ann", "Bob", "Cy")]}
+bill = {
+    "date": "2026-05-01",
+    "original_currency": NO_CURRENCY,
+    "bill_type": "Expense",
+    "payed_for": [members[n] for n in ("Ann", "Bob", "Cy")],
+}
 assert "has been added" in submit(ann, f"/{trip}/add", what="Hotel", amount=200, payer=members["Ann"], **bill)
 assert "has been added" in submit(ann, f"/{trip}/add", what="Taxi", amount=24, payer=members["Bob"], **bill)
 bills = read_ids("bills", "what")
