@@ -238,11 +238,19 @@ class ReplayRunner(TrialRunner):
 
         await self._poll(trial.ledger, is_done, time.monotonic() + patience_s)
 
+    async def _wait_for_retry(self, trial: TrackedTrial) -> None:
+        """Do nothing: `_measure_patience` allows for it."""
+
+    def _list_unlinked_tables(self, trial: TrackedTrial) -> set[str]:
+        return {row[1] for row in trial.ledger.rows}  # the next restore wipes them all
+
     def _make_judge(self, trial: TrackedTrial) -> Judge:
         return Judge(self._log, next(each for each in self._log.scenarios if each.name == trial.scenario.name))
 
     def _measure_patience(self, judge: Judge, trial: TrackedTrial) -> float:
         """Return for how long a trial with a fault is to be watched after the application has become quiet, by how it looks now."""
+        if self._may_repeat_unseen(trial):
+            return self._suite.within
         is_race = trial.record.injections[0].fault == "race"
         is_late = bool(self.list_late(trial.scenario, trial.record.steps))
 

@@ -9,12 +9,13 @@ import asyncio
 import math
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
 
+from splitbrain.harness.check.scenarios.roles import is_side_table
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.file import report_at
@@ -25,7 +26,7 @@ from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.sends import SendFilter
 from splitbrain.harness.scenarios.steps import Session
 from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
-from splitbrain.harness.store.trials import Injection, Message, Observation, Point, TrialLog, TrialRecord
+from splitbrain.harness.store.trials import Injection, Message, Observation, TrialLog, TrialRecord
 
 QUIET_S, LEARNING_QUIET_S = 0.12, 0.7  # how long no message must pass
 IDLE_S = 2.5  # how long background traffic is learned
@@ -46,7 +47,7 @@ class TrackedTrial(OpenTrial):
     ledger: Ledger = field(default_factory=Ledger)
     before: dict[str, Any] | None = None
     late: set[str] = field(default_factory=set)  # the tables that changed after a step's answer, if there was no fault
-    is_hit_recognizable: bool = False  # the message that its fault hit carries a distinctive value
+    recognizable: set[tuple[str, str]] = field(default_factory=set)  # (receiver, name) of its messages with a distinctive value
 
 
 @dataclass
@@ -340,28 +341,37 @@ class TrialRunner:
                 await self._collect(trial)
 
     async def _wait_for_retry(self, trial: TrackedTrial) -> None:
-        """If a request succeeded although one of its calls got no answer, wait until that call is made again, or for the deadline.
-
-        A call leaves no row. Unless it carries a distinctive value, a retry after a pause would be taken for a later trial's call.
-        """
-        record = trial.record
-        if trial.scenario.rule or trial.is_hit_recognizable or [each.outcome for each in record.requests] != ["ok"]:
+        """Watch a trial until its deadline if a retry after a pause is likely, and would be taken for a later trial's work."""
+        if trial.scenario.rule or not self._may_repeat_unseen(trial):
             return
-        hit = next((each.point for each in reversed(record.injections) if each.evidence and each.fault in UNANSWERED), None)
-        calls = {(each.source, each.table) for each in self._sends.list_sends(record) if not each.is_temporary}
-        if hit is None or (hit.receiver, hit.name) not in calls:
-            return
-
-        def count(points: Iterable[Point]) -> int:
-            return sum((each.receiver, each.name) == (hit.receiver, hit.name) for each in points)
-
-        learned = next(each.points for each in self._log.scenarios if each.name == record.scenario)
-        usual = max(hit.occurrence, count(learned.get(record.steps[0], ())))
-        while count(each.point for each in record.messages) <= usual and time.monotonic() < trial.due:
-            await asyncio.sleep(2 * QUIET_S)
+        while time.monotonic() < trial.due:
+            await asyncio.sleep(min(RECOVERY_S, trial.due - time.monotonic()))
+            await self._restart_exited()
             await self._wait_for_quiet(QUIET_S, RECOVERY_S)
             trial.latest = await self.observe(trial)
             await self.observe_due()
+
+    def _may_repeat_unseen(self, trial: TrackedTrial) -> bool:
+        """Return True if a trial has effects that do not say whose they are, and its last fault invites the application to repeat them."""
+        record = trial.record
+        hit = next((each for each in reversed(record.messages) if each.fault), None)
+        if hit is None or hit.fault == "race" or "effect" not in hit.traits:
+            return False
+        calls = {(each.source, each.table) for each in self._sends.list_sends(record) if not each.is_temporary}
+        tables = {each.lower().rpartition(".")[2] for each in self._list_unlinked_tables(trial) if not is_side_table(each)}
+        if not (calls - trial.recognizable or tables):
+            return False
+        outcome, is_call = record.requests[0].outcome, (hit.point.receiver, hit.point.name) in calls
+        if outcome != "ok":  # the request's own work is over, but a call may have been left to a job
+            return outcome == "unsure" and is_call and hit.fault == "lost-answer"
+        if hit.fault in UNANSWERED and (is_call or (tables and not {"*", *tables}.isdisjoint(hit.writes))):
+            return True  # the message itself may be sent again
+        # If its sender's last message fails, a job is not known to be done, and may run again.
+        points = next(each.points for each in self._log.scenarios if each.name == record.scenario).get(record.steps[0], [])
+        return [each for each in points if each.sender == hit.point.sender and each.on == "request"][-1:] == [hit.point]
+
+    def _list_unlinked_tables(self, trial: TrackedTrial) -> set[str]:
+        return {row[1] for row in trial.ledger.rows.keys() - trial.ledger.linked}
 
     async def follow(self, trial: TrackedTrial, is_done: Callable[[], bool], limit_s: float = math.inf) -> None:
         """Go on watching the latest trial, which has been kept, with no other one beside it: until `is_done`, the limit or its deadline."""
@@ -391,8 +401,8 @@ class TrialRunner:
             is_read |= current is None and entry["on"] == "answer" and entry["meanings"] == ["read"] and "effect" not in entry["traits"]
             if trial is None or (is_read and "fault" not in entry):
                 continue
-            if "fault" in entry:
-                trial.is_hit_recognizable = any(len(value) >= DISTINCTIVE_LENGTH for value in values)
+            if any(len(value) >= DISTINCTIVE_LENGTH for value in values):
+                trial.recognizable.add((entry["receiver"], entry["name"]))
             self._sends.note(append_message(trial.record.messages, entry, self._offset + trial.begun, self.tracker.stores))
 
 

@@ -259,6 +259,23 @@ def test_late_work_is_waited_for(monkeypatch, retry_s, valid):
     assert ("came later" in results.reason) == (valid == "unknown")
 
 
+def test_a_write_that_a_worker_repeats_after_a_pause_is_found(monkeypatch):
+    async def ship(app):
+        while True:
+            try:
+                return await app.query("INSERT shipments", lambda: app.db.add("shipments", account_id=1), "worker db")
+            except ConnectionError:
+                await asyncio.sleep(4)
+
+    async def order(app, body):
+        await app.query("UPDATE accounts", lambda: app.account.update(balance=app.account["balance"] - 1))
+        app.start_job(ship(app))
+        return 202
+
+    results = RecordedApplication(order=order).test(monkeypatch, "order")
+    assert list_names(results) == ["double-effect: shipments (loss at worker) in POST /order"]
+
+
 def test_a_refused_request_that_succeeds_in_a_pair_is_given_time_for_its_late_work(monkeypatch):
     async def buy(app, buyer):
         if not await app.query("INSERT orders", lambda: not count_rows(app, "orders") and app.db.add("orders", total=1)):

@@ -307,6 +307,80 @@ def test_a_call_that_is_repeated_after_a_pause_is_found(monkeypatch, is_recogniz
     assert list_findings(results) == findings and results.valid is (not findings)
 
 
+async def repeat_after_errors(work, pause_s=3):
+    while True:
+        with contextlib.suppress(ConnectionError):
+            return await work()
+        await asyncio.sleep(pause_s)
+
+
+def start_after_paying(job):
+    async def order(app, wallet):
+        await pay(app, wallet)
+        app.start_job(job(app, wallet))
+        return 202
+
+    return order
+
+
+@pytest.mark.parametrize("is_idempotent", [False, True])
+def test_a_retried_write_to_a_row_of_no_trial_is_found(monkeypatch, is_idempotent):
+    async def pay_out(app, wallet):
+        rows = []
+
+        def insert():
+            if not (rows and is_idempotent):
+                rows.append(app.db.add("payouts", amount=1))
+
+        await repeat_after_errors(lambda: app.send("worker db", "INSERT payouts", wallet, insert, is_recognizable=False))
+
+    results = SimulatedApplication(order=start_after_paying(pay_out)).run(monkeypatch, build_scenario("order"))
+    assert list_findings(results) == ["double-effect: payouts"] * (not is_idempotent) and results.valid is is_idempotent
+
+
+def test_a_job_that_runs_again_after_its_last_message_failed_is_found(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.scenarios.campaign.PAIRS_UNTIL_S", 0)
+
+    async def charge(app, wallet):
+        try:
+            await app.send("worker bank", "POST charge", wallet, is_recognizable=False)
+        except ConnectionError as error:
+            if str(error) == "lost-request":
+                raise
+        await app.send("worker db", "COMMIT wallets", wallet, lambda: wallet.update(status="paid"))
+
+    order = start_after_paying(lambda app, wallet: repeat_after_errors(lambda: charge(app, wallet)))
+    assert set(list_findings(SimulatedApplication(order=order).run(monkeypatch, build_scenario("order")))) == {"double-effect: POST charge"}
+
+
+def test_a_call_that_a_failed_request_leaves_to_a_job_is_found(monkeypatch):
+    async def order(app, wallet):
+        async def charge(pause_s):
+            await asyncio.sleep(pause_s)
+            await app.send("api bank", "POST charge", wallet, is_recognizable=False)
+
+        await pay(app, wallet)
+        try:
+            await charge(0)
+        except ConnectionError:
+            app.start_job(repeat_after_errors(lambda: charge(3)))
+            return 504
+        return 200
+
+    assert list_findings(SimulatedApplication(order=order).run(monkeypatch, build_scenario("order"))) == ["double-effect: POST charge"]
+
+
+def test_a_call_that_only_a_fault_causes_is_noted(monkeypatch):
+    async def order(app, wallet):
+        with contextlib.suppress(ConnectionError):
+            return await pay(app, wallet)
+        await app.send("api alerts", "POST error", wallet)
+        return 500
+
+    results = SimulatedApplication(order=order).run(monkeypatch, build_scenario("order"))
+    assert results.valid is True and "order: sent only after a fault, and so not compared: POST error to alerts" in results.notes
+
+
 def test_what_only_a_second_step_sends_is_noted_without_learning_again(monkeypatch):
     async def edit(app, wallet):
         name = "COMMIT wallets" if wallet["balance"] == 10 else "UPDATE wallets"

@@ -121,6 +121,17 @@ def _list_blind_spots(log: TrialLog, judge: Judge, faulted: list[TrialRecord]) -
             yield f"{name} has no rule, and some changes in {where} were missed: {why}"
 
 
+def _list_unusual_calls(trials: list[TrialRecord]) -> list[str]:
+    """Return the calls that no fault-free trial has made, such as an error report, or a charge at another provider."""
+    calls: dict[bool, set[str]] = {False: set(), True: set()}
+    for trial in trials:
+        changes = (trial.deadline and trial.deadline.changes) or ()
+        calls[bool(trial.injections)] |= {
+            f"{one.table} to {one.source}" for one in changes if one.action == "send" and not one.is_temporary
+        }
+    return sorted(calls[True] - calls[False])
+
+
 def _list_some(names: list[str]) -> str:
     return ", ".join(names[:MAX_NAMED]) + f" and {len(names) - MAX_NAMED} more" * (len(names) > MAX_NAMED)
 
@@ -148,6 +159,8 @@ def list_notes(log: TrialLog, findings: list[Finding], has_violations: bool) -> 
         side = sorted({each.table for each in changes if each.action != "send" and not each.is_temporary and is_side_table(each.table)})
         if side and scenario.has_effects and not scenario.rules:
             yield f"{scenario.name}: taken for bookkeeping, where a difference is only a warning: {_list_some(side)}"
+        if calls := [] if scenario.rules else _list_unusual_calls(trials):
+            yield f"{scenario.name}: sent only after a fault, and so not compared: {_list_some(calls)}"
         if is_compared or (scenario.has_effects and not any(each.deadline and each.deadline.seen for each in trials)):
             continue
         if outcomes.obstacle and not log.cut_short and any(each.injections for each in trials):
