@@ -103,12 +103,16 @@ def format_effects() -> Iterator[str]:
     )
     yield from format_table("case | found | right | time", lines)
     sentences = [f"In {len(clean)} cases of correct code, all {sum(map(len, clean.values()))} runs were valid."]
-    if runs := [row for each in first.values() for row in each]:
-        times = format_range((row.get("first_finding_s") for row in runs), " s")
-        sentences.append(
-            f"Stopped at their first finding (`--first`), {add_up(runs, 'passed')} of {len(runs)} runs of {format_names(first)} "
-            f"had the race, after {times}."
-        )
+    sentences += [
+        f"`{name}` ran {len(runs)} times, for {format_range((row['run_s'] for row in runs), ' s')}."
+        for name, runs in clean.items()
+        if len(runs) > 1
+    ]
+    if stopped := [
+        f"`{name}` {add_up(runs, 'passed')} of {len(runs)} after {format_range((row.get('first_finding_s') for row in runs), ' s')}"
+        for name, runs in first.items()
+    ]:
+        sentences.append(f"Runs that stop at their first finding (`--first`) had the right one: {'; '.join(stopped)}.")
     if runs := [row for each in exhaustive.values() for row in each]:
         sentences.append(f"With `--exhaustive`, {add_up(runs, 'passed')} of {len(runs)} runs of {format_names(exhaustive)} found no more.")
     else:
