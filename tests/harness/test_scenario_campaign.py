@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.report.outline import iter_parts
 from splitbrain.harness.report.scenarios.facts import read_facts
@@ -417,3 +418,11 @@ def test_scenarios_that_the_time_limit_left_out_are_named_together_and_not_as_te
     assert results.valid == "unknown" and results.reason.startswith("two, three could not be tested: the time limit")
     assert not [each for each in results.notes if "could not be tested" in each]
     assert dict(describe_coverage(results, read_facts(results)))["tested"][0].startswith("scenario one of shop.toml")
+
+
+def test_a_scenario_that_stopped_working_after_some_trials_counts_as_tested(monkeypatch):
+    app = SimulatedApplication(pay=pay)
+    app.run(monkeypatch, build_scenario("pay"))
+    app.log.scenarios[0].problem = "the stock is used up"
+    results = check_trials(app.log, "run")
+    assert results.valid == "unknown" and dict(describe_coverage(results, read_facts(results)))["tested"][0].startswith("scenario pay of")

@@ -85,7 +85,7 @@ def check_trials(log: TrialLog, path: str) -> Results:
             )
         ),
         "scenarios": [each.name for each in log.scenarios],
-        "untested": [each.name for each in log.scenarios if each.problem],
+        "untested": [each.name for each in log.scenarios if each.problem and all(one.scenario != each.name for one in log.trials)],
         "without_rules": [each.name for each in log.scenarios if each.has_effects and not each.rules],
         "trials": sum(not each.is_copy for each in log.trials),
         "seconds": log.seconds,

@@ -77,7 +77,7 @@ class Facts(msgspec.Struct):
     coverage: Coverage
     faults: dict[str, int] = {}
     scenarios: list[str] = []
-    untested: list[str] = []  # those among them that did not work, or were not reached
+    untested: list[str] = []  # those among them that never worked, or were not reached
     without_rules: list[str] = []
     trials: int = 0
     seconds: float = 0.0
