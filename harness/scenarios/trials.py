@@ -344,6 +344,8 @@ class TrialRunner:
         """Watch a trial until its deadline if a retry after a pause is likely, and would be taken for a later trial's work."""
         if trial.scenario.rule or not self._may_repeat_unseen(trial):
             return
+        if (left_s := trial.due - time.monotonic()) > MAX_CALL_S:
+            self._say(f"  waiting {left_s:.0f} s (`within`) for a late retry")
         while time.monotonic() < trial.due:
             await asyncio.sleep(min(RECOVERY_S, trial.due - time.monotonic()))
             await self._restart_exited()

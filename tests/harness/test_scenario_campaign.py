@@ -335,7 +335,9 @@ def test_a_retried_write_to_a_row_of_no_trial_is_found(monkeypatch, is_idempoten
 
         await repeat_after_errors(lambda: app.send("worker db", "INSERT payouts", wallet, insert, is_recognizable=False))
 
-    results = SimulatedApplication(order=start_after_paying(pay_out)).run(monkeypatch, build_scenario("order"))
+    app = SimulatedApplication(order=start_after_paying(pay_out))
+    results = app.run(monkeypatch, build_scenario("order", within=20))
+    assert "  waiting 20 s (`within`) for a late retry" in app.said
     assert list_findings(results) == ["double-effect: payouts"] * (not is_idempotent) and results.valid is is_idempotent
 
 
