@@ -11,6 +11,7 @@ from functools import lru_cache
 SIDE_WORD = re.compile(
     r"session|cached?|lock|mutex|stat|statistic|analytic|metric|audit|log|logentry|history|historical|journal|activity|attempt|visit"
     r"|impression|tracking|throttle|ratelimit|heartbeat|telemetry|trace|migration"
+    r"|(page|model|audit|admin|activity|action|access)log(entry)?"  # Django joins a model's words; but `blogentry` is data
 )
 SIDE_TABLE = re.compile(r"version|revision|action|feed")  # `versions` is an audit table, but `package_version` and `action_run` are data
 OWN_TABLE = re.compile(r"journal_(entry|line|item|posting)$|^(session|activity|visit)_(booking|reservation|registration|ticket|order)$")
