@@ -143,6 +143,18 @@ async def test_append_is_torn_at_a_block_and_overwrite_at_a_sector(tmp_path):
         assert says.startswith("torn write: log kept") and "table kept" in says and says.endswith("ext4 with its default options")
 
 
+async def test_file_that_was_emptied_and_is_still_open_can_be_torn(tmp_path):
+    async with lab(tmp_path, 1) as disk_lab:
+        (log := disk_lab.path("n1", "log")).write_text("old")
+        await prepare(disk_lab)
+        with log.open("wb", buffering=0) as file:
+            file.write(b"b" * 8192)
+            view = View(["n1"], {}, None, Random(1), 1.0)
+            await Power().inject(disk_lab.plane, "1", ["n1"], {**Power.params, "unsynced": "torn"}, view)
+        await Power().heal(disk_lab.plane, "1")
+        assert log.read_bytes() == b"b" * 4096
+
+
 async def test_gap_in_an_append_names_the_mount_option_that_allows_it(tmp_path):
     async with lab(tmp_path, 1) as disk_lab:
         await prepare(disk_lab)

@@ -13,7 +13,7 @@ import os
 import stat
 import time
 import zlib
-from collections.abc import Collection, Iterator, Sized
+from collections.abc import Callable, Collection, Iterator, Sized
 from typing import Any, NamedTuple
 
 MAX_FILES = 20_000
@@ -111,7 +111,7 @@ def open_file(fd: int, path: str, flags: int) -> int:
     return file_fd
 
 
-def snapshot_files(fd: int) -> dict[str, FileSnapshot]:
+def snapshot_files(fd: int, close: Callable[[int], None] = os.close) -> dict[str, FileSnapshot]:
     """Return a snapshot of all files below a folder, with checksums for up to MAX_CHECKSUM_BYTES in total."""
     budget, snapshots = MAX_CHECKSUM_BYTES, {}
     for path in list_files(fd):
@@ -127,7 +127,7 @@ def snapshot_files(fd: int) -> dict[str, FileSnapshot]:
                         crc, offset = zlib.crc32(data, crc), offset + len(data)
                 snapshots[path] = FileSnapshot(size, crc)
             finally:
-                os.close(file)
+                close(file)
     return snapshots
 
 

@@ -21,7 +21,7 @@ from typing import Any
 
 from . import loops, volumes
 from .files import opened_folder, snapshot_files
-from .unsynced import save_unsynced, write_out_files
+from .unsynced import postponing_close, save_unsynced, write_out_files
 
 SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN
 FLUSH_LOG, LOSE_LOG = 1, 2
@@ -48,16 +48,17 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
     results: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
     with contextlib.ExitStack() as stack:
+        close = stack.enter_context(postponing_close())
         # Do the slow work first (opening, checking, snapshots), so that the shutdowns below follow each other closely.
         for node, place in places.items():
             try:
                 open_fds[node] = stack.enter_context(opened_folder(place))
                 device = require_own_device(run, place, open_fds[node])
-                results[node] = {"before": snapshot_files(open_fds[node])} if seen else {}
+                results[node] = {"before": snapshot_files(open_fds[node], close)} if seen else {}
                 if unsynced == "data":
                     write_out_files(open_fds[node])
                 elif unsynced != "lost":
-                    results[node]["saved"] = save_unsynced(open_fds[node])
+                    results[node]["saved"] = save_unsynced(open_fds[node], close)
                 results[node][volumes.NO_AUTO_FLUSH] = volumes.has_option(device, volumes.NO_AUTO_FLUSH)
                 results[node]["open_files"] = _count_open_files(place["pids"], open_fds[node])
             except OSError as error:

@@ -19,7 +19,7 @@ import ctypes
 import errno
 import os
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
@@ -29,6 +29,7 @@ from .states import Unit, find_state, list_states, split_into_writes
 SECTOR, BLOCK, CHUNK = 512, 4096, 1 << 18
 MAX_SAVED_BYTES = 256 << 20  # per node; further files lose all their unsynced data
 MAX_LISTED_FILES, MAX_LISTED_WRITES = 20, 64
+MAX_KEPT_OPEN = 512  # half of the usual limit of a process
 WRITE_AND_WAIT = 7  # the flags of sync_file_range(2)
 SYS_CACHESTAT = 451  # Linux 6.5; the same on x86-64 and arm64
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -53,7 +54,29 @@ class Choice(NamedTuple):
     focus: str = ""
 
 
-def save_unsynced(folder: int) -> dict[str, CachedFile]:
+@contextlib.contextmanager
+def postponing_close() -> Iterator[Callable[[int], None]]:
+    """Yield a replacement for `os.close` that keeps files with unsynced data open until the end of the block.
+
+    When any process closes a file that was truncated to nothing, ext4 writes its data out (auto_da_alloc). A look at a file before a power
+    loss must not do that.
+    """
+    kept: list[int] = []
+
+    def close(fd: int) -> None:
+        if len(kept) < MAX_KEPT_OPEN and _may_be_dirty(fd, 0, os.fstat(fd).st_size):
+            kept.append(fd)
+        else:
+            os.close(fd)
+
+    try:
+        yield close
+    finally:
+        for fd in kept:
+            os.close(fd)
+
+
+def save_unsynced(folder: int, close: Callable[[int], None] = os.close) -> dict[str, CachedFile]:
     """Return the files below a folder that may have unsynced data. The processes that write them must be frozen."""
     saved, seen, budget = {}, set(), MAX_SAVED_BYTES
     for path in list_files(folder):
@@ -68,7 +91,7 @@ def save_unsynced(folder: int) -> dict[str, CachedFile]:
                 saved[path] = CachedFile(status.st_size, {offset: os.pread(fd, CHUNK, offset) for offset in offsets})
                 budget -= sum(map(len, saved[path].chunks.values()))
         finally:
-            os.close(fd)
+            close(fd)
     return saved
 
 
