@@ -230,10 +230,12 @@ class ChangeTracker:
                 continue
             is_plain_key = column == "value" and is_sensitive(row.table)  # such as `otp:17` in Redis
             value = self.masker.mask_cell(row.table if is_plain_key else column, new)
-            referrers = new_ids.get((store.service, column.lower(), str(new))) if isinstance(value, int) else None
+            target = table.references.get(column)
+            may_refer = (store.service, target, str(new)) in ledger.rows if target else isinstance(new, int)
+            referrers = new_ids.get((store.service, column.lower().replace("_", ""), str(new))) if may_refer else None
             is_reference = column in table.references or referrers is not None
             # A race may swap two ids, but the rows of two requests must not get the same one.
-            if referrers is not None and row.before is None and column not in table.references and row.table not in referrers:
+            if referrers is not None and row.before is None and (column,) != table.key and row.table not in referrers:
                 referrers.add(row.table)
                 values[DISTINCT + self.masker.mask_field(column)] = ANY
             if (referenced := self._find_referenced(store, row.table, column, new)) and referenced[0] is ledger and referenced[1]:
@@ -251,11 +253,14 @@ SHARED = Ledger()
 
 
 def list_new_ids(ledger: Ledger) -> NewIds:
-    """Return how rows may refer to those that a trial has added without a foreign key or an underscore, as `courseid` to `mdl_course`."""
+    """Return how rows may refer to those that a trial has added, as `courseid` or `course_id` to `mdl_course`."""
     new_ids: NewIds = {}
-    for service, table, key in (row_id for row_id, row in ledger.rows.items() if row.before is None):
+    for (service, table, key), row in (each for each in ledger.rows.items() if each[1].before is None):
         words = table.lower().rpartition(".")[2].removeprefix("tbl").split("_")
-        new_ids |= {(service, f"{make_singular(''.join(words[start:]))}id", key): set() for start in range(len(words))}
+        names = [f"{make_singular(''.join(words[start:]))}id" for start in range(len(words))]
+        # If `project_users` has a `user_id` besides its own id, that name means another table.
+        own = {column.lower().replace("_", "") for column in row.after or ()}
+        new_ids |= {(service, name, key): set() for name in names if name == names[0] or not {name, "id"} <= own}
     return new_ids
 
 

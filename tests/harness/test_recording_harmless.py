@@ -2,6 +2,8 @@
 
 import pytest
 
+from splitbrain.harness.scenarios.stores.changes import RowChange
+from splitbrain.harness.scenarios.tracker import Ledger, list_new_ids
 from tests.harness.simulated_recording import LOST_UPDATE, RecordedApplication, count_rows, list_names, pay_carelessly
 
 
@@ -14,6 +16,7 @@ from tests.harness.simulated_recording import LOST_UPDATE, RecordedApplication, 
         ("shop_historicalbill", "amount history_id history_date history_type", True),
         ("transactions", "Field OldValue NewValue", True),
         ("transaction", "issued_at remote_addr amount", False),
+        ("changelog", "message", True),
         ("price_versions", "amount valid_from", False),
         ("payments", "amount transaction_id operation_type", False),
         ("wallet_ledger", "old_value new_value amount_cents", False),
@@ -90,16 +93,33 @@ def test_ids_that_a_race_swaps_are_no_bug_although_their_column_has_no_underscor
     assert app.test(monkeypatch, "note", "reply", only="race: notes in POST /note + POST /reply").valid is valid
 
 
+@pytest.mark.parametrize("column", ["orderid", "order_id"])
 @pytest.mark.parametrize("takes_latest", [True, False])
-def test_the_rows_of_two_requests_must_not_refer_to_the_same_new_row(monkeypatch, takes_latest):
+def test_the_rows_of_two_requests_must_not_refer_to_the_same_new_row(monkeypatch, takes_latest, column):
     async def order(app, body):
         own = await app.query("INSERT orders", lambda: add_numbered(app, "orders"))
         latest = await app.query("SELECT orders", lambda: count_rows(app, "orders"))
         for _ in range(2):
-            await app.query("INSERT lines", lambda: add_numbered(app, "lines", orderid=latest if takes_latest else own))
+            await app.query("INSERT lines", lambda: add_numbered(app, "lines", **{column: latest if takes_latest else own}))
         return 200
 
     assert RecordedApplication(order=order).test(monkeypatch, "order").valid is not takes_latest
+
+
+def test_a_column_that_a_new_row_has_itself_does_not_refer_to_it():
+    row = RowChange("project_users", (2,), None, {"id": 2, "user_id": 2})
+    assert list(list_new_ids(Ledger(rows={("db", "project_users", "2"): row}))) == [("db", "projectuserid", "2")]
+
+
+def test_a_parent_that_is_created_twice_is_named_without_the_rows_that_refer_to_it(monkeypatch):
+    async def add(app, body):
+        basket = await app.query("SELECT baskets", lambda: count_rows(app, "baskets"))
+        basket = basket or await app.query("INSERT baskets", lambda: add_numbered(app, "baskets"))
+        await app.query("INSERT lines", lambda: add_numbered(app, "lines", basket_id=basket))
+        return 200
+
+    [name] = list_names(RecordedApplication(add=add).test(monkeypatch, "add"))
+    assert "baskets" in name and "lines" not in name
 
 
 @pytest.mark.parametrize(

@@ -266,6 +266,8 @@ def _describe(kind: str, facts: Facts, reference: Facts, first: Sequence[Place] 
     places = [*first, *(place for place in places if place not in first and kind not in (REDELIVERY, REFUSED))]
     # If the number of rows differs, so does each of their columns.
     places = [place for place in places if not place.column or place.rows not in places]
+    if any(not place.column for place in places):  # and so does the number of ids by which other tables refer to them
+        places = [place for place in places if not (place.column.startswith(DISTINCT) and place.column.lower().endswith("id"))]
     sizes = {place: (measure(place, reference.get(place, ())), measure(place, facts.get(place, ()))) for place in places}
     places.sort(key=lambda place: (place not in first, sizes[place][0] == sizes[place][1], ORDER.index(place.action)))
     rows = [(str(place), *format_both(place, reference.get(place, ()), facts.get(place, ()))) for place in places]

@@ -13,7 +13,7 @@ SIDE_WORD = re.compile(
     r"session|cached?|lock|mutex|stat|statistic|analytic|metric|audit|log|logentry|history|historical|journal|activity|attempt|visit"
     r"|impression|tracking|throttle|ratelimit|heartbeat|telemetry|trace|migration|revinfo"
     # Django and MediaWiki join words; but `blogentry` is data.
-    r"|(page|model|audit|admin|activity|action|access)log(entry)?|(editing|user|login)session|(object|query|parser)cache"
+    r"|(page|model|change|audit|admin|activity|action|access)log(entry)?|(editing|user|login)session|(object|query|parser)cache"
 )
 # `versions` is an audit table, but `package_version` and `action_run` are data.
 SIDE_TABLE = re.compile(r"(reversion_)?(version|revision)|action|feed|logging|thumbnail_kvstore")
