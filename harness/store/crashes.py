@@ -46,6 +46,7 @@ FAULTS: Mapping[str, CrashFault] = {
     "dropped": CrashFault("io_error", {"error": "EIO", "effect": "dropped"}, "EIO with dropped data"),
 }
 Count = Annotated[int, msgspec.Meta(ge=0)]
+SECTOR, BLOCK = 512, 4096
 
 
 class Aim(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, frozen=True):
@@ -57,6 +58,7 @@ class Aim(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, frozen
     span       the write at the point must cross a multiple of this many bytes
     write      the write after the point must need a new block ("grows"), or be one that can be "short"
     temporary  the patterns of temporary names that the sweep has learned
+    edge       a block must end this many bytes after the start of the write at the point or, if negative, before its end
     """
 
     nth: Count | None = None
@@ -65,12 +67,14 @@ class Aim(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, frozen
     span: Count = 0
     write: Literal["", "grows", "short"] = ""
     temporary: tuple[tuple[str, Count, Count, str], ...] = ()
+    edge: int = 0
 
     def describe(self) -> list[str]:
         """Return what tells this point from others with the same calls."""
         nth = [] if self.nth in (None, 1) else [f"occurrence {self.nth}" if self.nth else "across two operations"]
         kind = [f"in {'an' if self.kind[0] in 'aeiou' else 'a'} {self.kind}"] if self.kind else []
-        return [*nth, *kind, *([f"with {' and '.join(map(_quote, self.unsynced))} unsynced"] if self.unsynced else [])]
+        edge = [f"with a block boundary in its {'first' if self.edge > 0 else 'last'} bytes"] if self.edge else []
+        return [*nth, *kind, *edge, *([f"with {' and '.join(map(_quote, self.unsynced))} unsynced"] if self.unsynced else [])]
 
 
 class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, frozen=True):
@@ -80,7 +84,7 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     fault         a key of FAULTS; "" does the same without a fault
     after, before the calls on both sides of the point; with neither, the node is idle between two operations
     then          for a call that fails: the crash that follows it
-    cause         for "recovery": the crash that the node recovers from
+    cause         for "recovery", or with `restarted`: the crash that the node recovers from
     warm_up       how many operations the store has served before the point is awaited
     max_ops, max_s  the point counts as not reached once the load has exceeded both
     seed          chooses which unsynced writes survive
@@ -92,6 +96,7 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     retries       whether the node does the failed task again before `then`
     role          which node of several is held at the point; "" is the first
     everywhere    whether the fault hits all nodes at once
+    restarted     for "load": whether the point is its first occurrence after a restart
     """
 
     during: Activity = "load"
@@ -113,6 +118,7 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     role: Role = ""
     everywhere: bool = False
     retries: bool = False
+    restarted: bool = False
 
     @property
     def point(self) -> Point | None:
@@ -155,7 +161,7 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
         return self.action or self.during.replace("first", "the first")
 
     def _list_circumstances(self) -> list[str]:
-        during = [] if self.during == "load" else [f"during {self._name_activity()}"]
+        during = ["as the first write after a restart"] * self.restarted if self.during == "load" else [f"during {self._name_activity()}"]
         role = {"leader": ["on the leader"], "follower": ["on a follower"], "": []}[self.role]
         return [*during, *(self.aim.describe() if self.aim else []), *role, *(["hitting all nodes"] if self.everywhere else [])]
 
@@ -179,7 +185,7 @@ def read_crash(table: Mapping[str, Any]) -> Crash:
         calls = [pattern.call for pattern in (each.after, each.before) if pattern is not None]
         if unknown := [*(name for name in each.faults if name not in FAULTS), *(call for call in calls if call not in FILE_CALLS)]:
             raise UsageError(f"the plan's crash has an unknown fault or call {unknown[0]!r}", way_out=hint)
-        if (each.during == "recovery") != (each.cause is not None) or (each is not crash and each.cause is not None):
+        if (not each.restarted and (each.during == "recovery") != (each.cause is not None)) or (each is not crash and each.cause):
             raise UsageError("the plan's crash must have one `cause` if it is during recovery, and none otherwise", way_out=hint)
     return crash
 

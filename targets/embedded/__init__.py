@@ -115,6 +115,14 @@ class Embedded(Target):
             return str(op.f)
         return {("add", 0): "insert", ("remove", per_key - 1): "delete"}.get((op.f, op.value % per_key), "overwrite")
 
+    def count_spare_bytes(self) -> int:
+        """Return how much longer than the shortest value the longest one may be."""
+        return self._sizes[1] - self._sizes[0]
+
+    async def pad_next_write(self, access: Access, count: int) -> None:
+        """Make the next write this many bytes longer than the shortest one."""
+        await _ask(access, "pad", count=count)
+
     def describe_load(self, done: Mapping[str, int]) -> str:
         """Say whether keys were overwritten and deleted. `done` counts the writes that succeeded, by operation."""
         methods = {method.removesuffix("_many") for method in self._store.declared.methods}

@@ -76,6 +76,7 @@ class Operations:
         self.per_key = config.get("per_key", 1)
         self.parts = BATCH if {"put_many", "append_many"} & set(self.methods) else 1
         self.damaged: list[str] = []
+        self.padding: int | None = None  # of the next write
         self.caller: object = None  # the connection of the current operation
         self.delivered: tuple[Any, Any] | None = None  # the unacknowledged delivery: as the store returned it, and its element
         self.holder: object = None  # the connection that has it; None if that has closed
@@ -83,7 +84,9 @@ class Operations:
     def _encode(self, key: str, payload: Any, parts: int) -> list[tuple[str, str]]:
         low, high = self.sizes
         size = low + zlib.crc32(f"{key.partition('-')[2]} {payload}".encode()) % (high - low + 1)  # the same in every run
-        return [(name, encode(key, part, parts, payload, size)) for part, name in enumerate(_name_parts(key, parts))]
+        sizes = [size] * parts if self.padding is None else [*[low] * (parts - 1), min(high, low + self.padding)]
+        self.padding = None
+        return [(name, encode(key, part, parts, payload, sizes[part])) for part, name in enumerate(_name_parts(key, parts))]
 
     def _decode(self, records: Iterable[tuple[Any, Any]]) -> list[Any]:
         """Return the payloads of the whole writes among (key or None, value) pairs, as often as they were stored."""
@@ -202,6 +205,10 @@ class Operations:
     def maintain(self, action: str) -> None:
         """Call one of the store's maintenance methods."""
         getattr(self.store, action)()
+
+    def pad(self, count: int) -> None:
+        """Make the next write this many bytes longer than the shortest one."""
+        self.padding = count
 
     def ping(self) -> None:
         """Do nothing; an answer shows that the store is open."""

@@ -2,6 +2,7 @@
 
 import re
 import string
+from itertools import accumulate
 from pathlib import Path
 from random import Random
 
@@ -15,14 +16,16 @@ from splitbrain.harness.core.sweep import Coverage, Missed, Sweep
 from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, decide_verdict, group_failures
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.run.crashes.learning import PointLearner, measure_wait
+from splitbrain.harness.run.crashes.learning import PointLearner, list_edge_tears, measure_wait
 from splitbrain.harness.run.crashes.names import Names, belongs_to_glob, generalize_path
 from splitbrain.harness.run.crashes.planning import Planner
 from splitbrain.harness.run.crashes.runner import CrashOutcome
+from splitbrain.harness.run.crashes.trail import Trail
 from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import (
     INCONCLUSIVE,
     NOT_INJECTED,
+    Aim,
     Crash,
     Failure,
     Finding,
@@ -423,3 +426,41 @@ def test_a_crash_survives_a_plan():
 def test_an_invalid_crash_is_a_usage_error(table):
     with pytest.raises(UsageError, match="the plan's crash"):
         read_crash(table)
+
+
+def record_appends(sizes, mode="", rewinds=False):
+    offsets = [0] * len(sizes) if rewinds else accumulate(sizes, initial=0)
+    return [
+        Call(time, "n1", 1, 7, 7, "write", "log", "", at, size, mode) for time, (at, size) in enumerate(zip(offsets, sizes, strict=False))
+    ]
+
+
+@pytest.mark.parametrize(
+    ("calls", "edges"),
+    [
+        (record_appends(range(5000, 5020)), [1, -1]),
+        (record_appends(range(5000, 5160, 8), "O_DSYNC"), [8, -8]),
+        (record_appends(range(5120, 15360, 512)), []),
+        (record_appends([12] * 20), []),
+        (record_appends(range(5000, 5020), rewinds=True), []),
+    ],
+    ids=["unaligned", "aligned", "whole sectors", "fixed size", "rewritten"],
+)
+def test_only_records_that_a_block_can_split_are_torn_at_their_edges(calls, edges):
+    tears = list(list_edge_tears(calls, Names(RUN_ID), range(len(calls))))
+    assert [tear.aim.edge for tear in tears] == edges and all(tear.midway == bool(calls[0].mode) for tear in tears)
+
+
+@pytest.mark.parametrize(
+    ("offset", "size", "edges"), [(4095, 100, [1]), (4000, 97, [-1]), (4095, 1, []), (4094, 100, []), (4095, 2, [1, -1])]
+)
+def test_edge_is_a_block_boundary_inside_the_write(offset, size, edges):
+    trail, write = Trail(Names(RUN_ID), ()), Call(1, "n1", 1, 7, 7, "write", "log", "", offset, size)
+    assert [edge for edge in (1, -1) if trail.look_behind(write).fits(Aim(edge=edge))] == edges
+
+
+def test_sweep_that_cannot_choose_sizes_says_so():
+    sweep = Sweep()
+    planner = Planner(sweep, SweepSettings(("torn",), 60), CallWatch(None, RUN_ID), 1, has_peers=False)
+    planner.add_edge_tears("", record_appends(range(5000, 5020)), range(20), can_pad=False)
+    assert not sweep.measure_coverage("").cases and "inside the header of a record" in planner.notes[0]

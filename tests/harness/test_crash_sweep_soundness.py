@@ -21,6 +21,7 @@ KINDS = ["Relink", "UnlinksFirst", "LooseBatch", "UnsyncedDelete", "UnsyncedReco
 KINDS += ["UnsyncedUndoLog", "IgnoresShortWrite", "KeepsPartialRecord", "RepeatsSync"]
 KINDS += ["SplitRecord", "NewestFirst", "NewestFirstUnderLoad", "DropsUndoLogFirst", "UnsyncedRollback"]
 KINDS += ["StaleTemporary", "StaleTemporaryUnderLoad", "MergesTornTail", "StaleDescriptor", "ForgetsDirty"]
+KINDS += ["TornHeader", "TornTableHeader", "TornTrailer", "ForgetsTurn", "TrustsTornVersion"]
 RING = f"""{RENAMING}
 import ctypes
 ctypes.CDLL(None).syscall(425, 1, bytes(8) + bytes([2]) + bytes(111))

@@ -21,6 +21,7 @@ from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.crashes.coverage import describe_load, describe_untraced
+from splitbrain.harness.run.crashes.loads import can_pad
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.planning import COSTS, PATIENCE, Planner
 from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashRunner
@@ -130,6 +131,7 @@ class Campaign:
         for role, node in roles.items():
             planner.add_idle(replace(load, role=role))
             planner.add_points(replace(load, role=role), loaded.calls[node], loaded, invoked_at)
+            planner.add_edge_tears(role, loaded.calls[node], invoked_at, can_pad(runner.target))
         for activity, calls, outcome in sorted(recorded, key=lambda each: COSTS[each[0].during]):
             if planner.add_points(activity, calls, outcome) and activity.during != "shutdown":
                 planner.add_idle(activity)
@@ -175,7 +177,7 @@ class Campaign:
             return f"{INCONCLUSIVE}: {outcome.results.reason}"
         self._count(case, outcome)
         planner.add_revealed(case, outcome)
-        if not self._is_spoiled and crash.during in ("load", "maintenance") and not crash.then:
+        if not self._is_spoiled and crash.during in ("load", "maintenance") and not crash.then and not crash.restarted:
             await self._learn_recovery(crash, outcome)
         return ""
 

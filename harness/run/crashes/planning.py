@@ -13,22 +13,24 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.sweep import Case, Sweep
-from splitbrain.harness.run.crashes.learning import Gap, Planned, PointLearner, measure_wait
+from splitbrain.harness.run.crashes.learning import MIN_SHARE, PASSIVE_CALLS, Gap, Planned, PointLearner, list_edge_tears, measure_wait
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.recoveries import Recoveries
 from splitbrain.harness.run.crashes.runner import FEW_OPS
 from splitbrain.harness.run.crashes.watch import CallWatch
-from splitbrain.harness.store.crashes import FAULTS, Aim, Crash, SweepSettings
+from splitbrain.harness.store.crashes import FAULTS, Aim, Crash, Role, SweepSettings
 
 MAX_FIRST_START_POINTS = 30  # each case needs a new data folder, which takes seconds for a system with more points than this
 PATIENCE = 3  # a point is awaited this many times as long as it ever took while it was learned
 MIN_WAIT_S = 0.3
 MIN_WARM_UP = 40  # operations, after which a load with few keys overwrites them
+MAX_OPS_TO_EDGE = 40  # three usually suffice to put the end of a file at a chosen place
 RANDOM_STATES = 2  # of each kind, at a point with several; they are optional
 COSTS = {"load": 0, "maintenance": 10, "recovery": 20, "start-up": 30, "shutdown": 30, "first start": 40}
 STATES_COST, FOLLOWING_COST = 1, 2  # added for the further states at a point, and for a point that only precedes another
 ERROR_COST = 50  # failed calls come after all plain crashes, whose findings are simpler
 TORN_PARTS = ("start", "most", "alone", "cut")
+NO_EDGE_TEARS = "a tear inside the header of a record comes only by chance, since the sweep cannot choose the size of values"
 
 
 class Planner:
@@ -46,6 +48,7 @@ class Planner:
         self._planned: set[tuple[str, str, str, bool, bool, Crash | None]] = set()  # (point, fault, part, goes_on, retries, cause)
         self._with_states: dict[tuple[object, ...], str] = {}  # a gap -> the one kind of operation in which its states are required
         self._drops: dict[str, Crash] = {}  # point -> its failed sync that drops data
+        self._frequent: set[str] = set()  # the points that many operations of the load pass
         self.needs_new_data: set[str] = set()
         self.notes: list[str] = []
 
@@ -69,6 +72,14 @@ class Planner:
             self._recoveries.note_data_files(calls)
         self._add_gaps(activity, gaps, invoked_at, is_slow)
         return bool(gaps)
+
+    def add_edge_tears(self, role: Role, calls: Sequence[Call], invoked_at: Sequence[int], can_pad: bool) -> None:
+        """Add the tears in a record's header and trailer. They need a target that `can_pad` its values."""
+        tears = list(list_edge_tears(calls, self._watch.names, invoked_at)) if "torn" in self._settings.faults else []
+        for crash in tears if can_pad else ():
+            self._add(replace(crash, role=role, warm_up=MIN_WARM_UP, max_ops=MAX_OPS_TO_EDGE), COSTS["load"] + FOLLOWING_COST)
+        if tears and not can_pad and NO_EDGE_TEARS not in self.notes:
+            self.notes.append(NO_EDGE_TEARS)
 
     def add_recovery(self, cause: Crash, outcome: CrashOutcome) -> None:
         """Add the cases for the recovery from a crash: at its new points, and at known ones where it may have more to lose than before."""
@@ -109,6 +120,7 @@ class Planner:
         # A point that ceased long before the load did, such as the creation of a key's file, will not come back on this data.
         is_early = len(times) == 1 or sum(time > times[-1] for time in invoked_at) > PATIENCE * (most_ops + 1)
         self.needs_new_data.update([crash.describe_point()] if is_early else [])
+        self._frequent.update([crash.describe_point()] if len(gap.steps) >= MIN_SHARE * len(invoked_at) > 0 and not is_early else [])
         # Where it recurs, aim at a later occurrence: the second compaction replaces what the first one wrote.
         warm_up = 0 if len(times) <= 2 else first_ops + 1 if is_early else max(first_ops + 1, MIN_WARM_UP)
         return replace(crash, warm_up=warm_up, max_ops=PATIENCE * (most_ops + 1), max_s=round(MIN_WAIT_S + PATIENCE * most_s, 2))
@@ -125,6 +137,8 @@ class Planner:
                 self._add(replace(crash, goes_on=True), cost, case.optional)
             if crash.during == "maintenance" or (crash.during == "load" and crash.max_ops > PATIENCE * FEW_OPS):
                 self._add(replace(crash, retries=True), cost, case.optional)
+        if outcome.has_passed and case.point in self._frequent:
+            self._add_first_writes(crash, case.optional or self._has_peers)
         if crash.point is None or crash.fault not in ("journal", "metadata", "kept") or crash.everywhere:
             return
         parts, aim = outcome.state.get("parts", {}), crash.aim or Aim()
@@ -136,6 +150,19 @@ class Planner:
             self._add(replace(crash, fault=fault, part=part), cost, case.optional or is_optional or is_repeated)
         for number in range(RANDOM_STATES if parts and self._settings.thorough else 0):
             self._add_all((replace(crash, fault=fault) for fault in ("torn", "reordered")), cost + 1 + number, optional=True)
+
+    def _add_first_writes(self, crash: Crash, optional: bool) -> None:
+        """Repeat a crash that interrupts a write in the first operation after a restart, and after the recovery from the same tear.
+
+        A node that has forgotten which of two copies is the newer one overwrites the only good one then.
+        """
+        is_torn = crash.fault == "torn" and crash.part == "start:-1"
+        is_between = crash.fault == "kill" and all(side and side.call not in PASSIVE_CALLS for side in (crash.after, crash.before))
+        if crash.aim is not None and (is_torn or (is_between and crash.aim.nth != 0)) and not crash.everywhere:
+            first = replace(crash, restarted=True, aim=replace(crash.aim, kind=""))
+            self._add(first, COSTS["start-up"], optional)
+            if is_torn:
+                self._add(replace(first, cause=crash), COSTS["start-up"] + STATES_COST, optional)
 
     def _add_drops(self, crash: Crash, cost: int, optional: bool) -> None:
         for goes_on in (False, True):  # later operations can write the dropped page again, or hide behind it

@@ -32,7 +32,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.crashes.checks import check_session
 from splitbrain.harness.run.crashes.coverage import classify_op
-from splitbrain.harness.run.crashes.loads import load_until_delete, load_until_point
+from splitbrain.harness.run.crashes.loads import load_one_write, load_until_delete, load_until_edge, load_until_point
 from splitbrain.harness.run.crashes.needs import get_effect
 from splitbrain.harness.run.crashes.outcome import CrashOutcome, explain_miss, explain_other_state
 from splitbrain.harness.run.crashes.scene import archive_folder, describe_calls, describe_step, list_write_outcomes
@@ -52,6 +52,7 @@ WRITE_LIMIT_S, WRITE_POLL_S = 3.0, 0.2  # for the first write after a restart
 QUICK_POLL_S, QUICK_POLLS_FOR_S = 0.01, 3.0  # most stores are back long before the usual probe is repeated
 LINGER_S = 0.02  # for how long the other threads of a held node go on; one of them may acknowledge too early
 MAX_KNOWN_WRITES = 1000
+NOT_STARTED = "the node did not start"
 LINE = f"{NEMESIS}:0"
 
 
@@ -243,7 +244,8 @@ class CrashRunner:
     async def _prepare(self, crash: Crash) -> str:
         """Bring the node to where the activity begins. Return "", or why that failed."""
         if crash.cause is not None:
-            return await self._provoke(crash.cause, CrashOutcome())
+            missed = await self._provoke(crash.cause, CrashOutcome())
+            return missed or ("" if not crash.restarted or await self._restart() else NOT_STARTED)
         if not (node := await self.find_node(crash.role)):
             return f"no node was the {crash.role}"
         self.node = node
@@ -259,10 +261,23 @@ class CrashRunner:
             await load_until_delete(self.session, self.watch)
         if crash.during == "start-up":
             await self._stop_nodes([self.node], graceful=True)
+        return await self._restart_twice() if crash.restarted else ""
+
+    async def _restart_twice(self) -> str:
+        """Restart, write once, and restart. If a start resets where the node writes, its next write overwrites the newest one."""
+        for is_first in (True, False):
+            await self._stop_nodes([self.node], graceful=True)
+            if not await self._restart():
+                return NOT_STARTED
+            if is_first:
+                await load_one_write(self.session)
         return ""
 
     async def _act(self, crash: Crash, outcome: CrashOutcome) -> str:
         """Make the node do the crash's activity. Return "", or what went wrong."""
+        if crash.during == "load" and crash.aim is not None and crash.aim.edge:
+            await load_until_edge(self.session, self.watch, crash, self.target, self.access(self.node), self.node)
+            return ""
         if crash.during == "load":
             await self.session.load(crash.max_ops, crash.max_s)
             return ""
@@ -273,7 +288,7 @@ class CrashRunner:
             problem = await self._maintain(crash.action)
         else:
             await self._heal()
-            problem = "" if await self._poll_quickly(float(self.target.opt["ready_timeout"])) else "the node did not start"
+            problem = "" if await self._poll_quickly(float(self.target.opt["ready_timeout"])) else NOT_STARTED
             self.session.reconnect()
         outcome.loaded_ns = self.watch.mark()
         if not problem and (crash.during != "first start" or (crash.fault and crash.point is None)):

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.protocols.points import SYNC_CALLS, Call, CallPattern
 from splitbrain.harness.run.crashes.names import Names
-from splitbrain.harness.store.crashes import Aim
+from splitbrain.harness.store.crashes import BLOCK, Aim
 
 Sides = tuple[CallPattern | None, CallPattern | None]  # the calls before and behind a gap
 NAME_CALLS = ("create", "mkdir", "link", "symlink", "rename", "unlink")
@@ -47,6 +47,8 @@ class Step(NamedTuple):
         """Return whether this is an occurrence that a crash aims at. `midway`: the write at the point is the one behind the gap."""
         write = self.before if midway else self.after
         if aim.span and (write is None or write.size < 1 or write.offset // aim.span == (write.offset + write.size - 1) // aim.span):
+            return False
+        if aim.edge and (write is None or write.size <= abs(aim.edge) or (write.offset + aim.edge % write.size) % BLOCK):
             return False
         if aim.write and not getattr(self.before, aim.write, False):
             return False

@@ -26,7 +26,7 @@ class CallWatch:
     """
 
     def __init__(self, points: PointBackend, run_id: str) -> None:
-        self._points, self._run_id, self._keys = points, run_id, 0
+        self._points, self.run_id, self._keys = points, run_id, 0
         self.calls: defaultdict[str, list[Call]] = defaultdict(list)
         self.beginnings: list[int] = []
         self.kinds: list[str] = []
@@ -58,7 +58,7 @@ class CallWatch:
         def simplify(call: str) -> str:
             return "write" if call in ("create", "open") else call  # a file that the crash has left is not created again
 
-        names = Names(self._run_id, crash.aim.temporary if crash.aim else ())
+        names = Names(self.run_id, crash.aim.temporary if crash.aim else ())
         made = {(simplify(call.call), names.generalize(call.path)) for call in await self.list_calls(node, since_ns)}
         return all((simplify(side.call), side.path) in made for side in (crash.after, crash.before) if side is not None)
 
@@ -92,7 +92,7 @@ class CallWatch:
 
     async def wait_for_hit(self, key: str, crash: Crash, node: str, activity: asyncio.Task[Any]) -> Hit | str:
         """Return the call at which the node is held or, if the activity ends first, what was seen instead."""
-        trail, judged, others = Trail(Names(self._run_id, crash.aim.temporary if crash.aim else ()), self.beginnings, self.kinds), 0, 0
+        trail, judged, others = Trail(Names(self.run_id, crash.aim.temporary if crash.aim else ()), self.beginnings, self.kinds), 0, 0
         while True:
             waiting = asyncio.create_task(self._points.wait(key))
             try:
@@ -113,7 +113,7 @@ class CallWatch:
         """Add the calls to the trail, and return whether the held one is at the crash's point."""
         assert crash.point is not None
         if crash.aim is None:
-            return belongs_to_glob(hit.path, self._run_id, crash.point.pattern.path)
+            return belongs_to_glob(hit.path, self.run_id, crash.point.pattern.path)
         held, is_point = self.find_held(hit), False
         for call in calls:
             step = trail.add(call)
