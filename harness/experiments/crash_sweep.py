@@ -209,6 +209,8 @@ def _list_suspects(failures: Sequence[Failure], faults: Sequence[str]) -> Iterat
     had_option = "metadata" in faults and any(FAULTS[name].kind == "power" for name in first.faults)
     if had_option and "metadata" not in first.faults:
         yield replace(first, noauto_da_alloc=True)
+    if first.during == "maintenance" and first.point is not None:  # in the sweep, the crash before it had restarted the node
+        yield replace(first, restarted=True)
     # The same fault at another point comes first: a harsher fault would be blamed for what this one does alone.
     yield from [failure.crash for failure in failures[1:] if failure.crash.fault == first.fault][:1]
     yield from [failure.crash for failure in failures if failure.crash.fault != first.fault][:1]

@@ -84,7 +84,7 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     fault         a key of FAULTS; "" does the same without a fault
     after, before the calls on both sides of the point; with neither, the node is idle between two operations
     then          for a call that fails: the crash that follows it
-    cause         for "recovery", or with `restarted`: the crash that the node recovers from
+    cause         for "recovery", or a `restarted` load: the crash that the node recovers from
     warm_up       how many operations the store has served before the point is awaited
     max_ops, max_s  the point counts as not reached once the load has exceeded both
     seed          chooses which unsynced writes survive
@@ -96,7 +96,7 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
     retries       whether the node does the failed task again before `then`
     role          which node of several is held at the point; "" is the first
     everywhere    whether the fault hits all nodes at once
-    restarted     for "load": whether the point is its first occurrence after a restart
+    restarted     whether the point is its first occurrence after a restart
     """
 
     during: Activity = "load"
@@ -161,7 +161,8 @@ class Crash(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True, froz
         return self.action or self.during.replace("first", "the first")
 
     def _list_circumstances(self) -> list[str]:
-        during = ["as the first write after a restart"] * self.restarted if self.during == "load" else [f"during {self._name_activity()}"]
+        during = [] if self.during == "load" else [f"during {self._name_activity()}"]
+        during += ["for the first time after a restart"] * self.restarted
         role = {"leader": ["on the leader"], "follower": ["on a follower"], "": []}[self.role]
         return [*during, *(self.aim.describe() if self.aim else []), *role, *(["hitting all nodes"] if self.everywhere else [])]
 
@@ -185,7 +186,8 @@ def read_crash(table: Mapping[str, Any]) -> Crash:
         calls = [pattern.call for pattern in (each.after, each.before) if pattern is not None]
         if unknown := [*(name for name in each.faults if name not in FAULTS), *(call for call in calls if call not in FILE_CALLS)]:
             raise UsageError(f"the plan's crash has an unknown fault or call {unknown[0]!r}", way_out=hint)
-        if (not each.restarted and (each.during == "recovery") != (each.cause is not None)) or (each is not crash and each.cause):
+        is_free = each.restarted and each.during == "load"
+        if (not is_free and (each.during == "recovery") != (each.cause is not None)) or (each is not crash and each.cause is not None):
             raise UsageError("the plan's crash must have one `cause` if it is during recovery, and none otherwise", way_out=hint)
     return crash
 

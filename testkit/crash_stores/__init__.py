@@ -30,8 +30,12 @@ PLANTED = {
     "TornHeader": ("torn", "power cut with a torn write right after write of `log`, with a block boundary in its first bytes"),
     "TornTableHeader": ("torn", "power cut with a torn write in the middle of write of `log`, with a block boundary in its first bytes"),
     "TornTrailer": ("torn", "power cut with a torn write right after write of `log`, with a block boundary in its last bytes"),
-    "ForgetsTurn": ("torn", "power cut with a torn write after write of `slots`, before fsync of `slots`, as the first write"),
-    "TrustsTornVersion": ("torn", "power cut with a torn write after write of `slots`, before fsync of `slots`, as the first write"),
+    "ForgetsTurn": ("torn", "power cut with a torn write after write of `slots`, before fsync of `slots`, for the first time"),
+    "TrustsTornVersion": ("torn", "power cut with a torn write after write of `slots`, before fsync of `slots`, for the first time"),
+    "GrownHeader": ("torn", "power cut with a torn write right after write of `log`, with a block boundary in its first bytes"),
+    "ShardedHeader": ("torn", "power cut with a torn write right after write of `shard-*.log`, with a block boundary in its first bytes"),
+    "TrustsFooter": ("torn,reordered", "power cut with a torn write after write of `slots`, before fsync of `slots`, for the first time"),
+    "ForgetsCheckpoint": ("kill", "kill after truncating open of `checkpoint-*`"),
     "TornMiddle": ("reordered", "power cut with reordered writes"),
     "Head": ("reordered", "power cut with reordered writes"),
     "Index": ("reordered", "power cut with reordered writes"),
@@ -49,7 +53,7 @@ PLANTED = {
     "KeepsPartialRecord": ("partial", "short count and ENOSPC from write"),
     "RepeatsSync": ("dropped", "EIO with dropped data from fsync"),
 }
-CORRECT = [*(f"{name}Fixed" for name in PLANTED), "Daemon", "Eager", "Lazy", "PidLock", "TemporaryName", "Segments"]
+CORRECT = [*(f"{name}Fixed" for name in PLANTED), "Daemon", "Eager", "Lazy", "PidLock", "TemporaryName", "Segments", "Base64Log"]
 
 
 def locate_store(name):

@@ -16,7 +16,8 @@ from splitbrain.harness.core.sweep import Coverage, Missed, Sweep
 from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, decide_verdict, group_failures
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.run.crashes.learning import PointLearner, list_edge_tears, measure_wait
+from splitbrain.harness.run.crashes.edges import list_edge_tears
+from splitbrain.harness.run.crashes.learning import PointLearner, measure_wait
 from splitbrain.harness.run.crashes.names import Names, belongs_to_glob, generalize_path
 from splitbrain.harness.run.crashes.planning import Planner
 from splitbrain.harness.run.crashes.runner import CrashOutcome
@@ -428,8 +429,8 @@ def test_an_invalid_crash_is_a_usage_error(table):
         read_crash(table)
 
 
-def record_appends(sizes, mode="", rewinds=False):
-    offsets = [0] * len(sizes) if rewinds else accumulate(sizes, initial=0)
+def record_appends(sizes, mode="", rewinds=False, start=0):
+    offsets = [0] * len(sizes) if rewinds else accumulate(sizes, initial=start)
     return [
         Call(time, "n1", 1, 7, 7, "write", "log", "", at, size, mode) for time, (at, size) in enumerate(zip(offsets, sizes, strict=False))
     ]
@@ -438,13 +439,14 @@ def record_appends(sizes, mode="", rewinds=False):
 @pytest.mark.parametrize(
     ("calls", "edges"),
     [
-        (record_appends(range(5000, 5020)), [1, -1]),
-        (record_appends(range(5000, 5160, 8), "O_DSYNC"), [8, -8]),
+        (record_appends(range(5000, 5020)), [1, 4, 8, 12, 16, -1, -4, -8]),
+        (record_appends(range(5000, 5160, 8), "O_DSYNC"), [8, 16, -8]),
+        (record_appends(range(5000, 5160, 8), start=5), [3, 11, 19, -5, -13]),
         (record_appends(range(5120, 15360, 512)), []),
-        (record_appends([12] * 20), []),
+        (record_appends([8] * 1000), []),
         (record_appends(range(5000, 5020), rewinds=True), []),
     ],
-    ids=["unaligned", "aligned", "whole sectors", "fixed size", "rewritten"],
+    ids=["unaligned", "aligned", "behind a magic number", "whole sectors", "fixed size", "rewritten"],
 )
 def test_only_records_that_a_block_can_split_are_torn_at_their_edges(calls, edges):
     tears = list(list_edge_tears(calls, Names(RUN_ID), range(len(calls))))
@@ -462,5 +464,5 @@ def test_edge_is_a_block_boundary_inside_the_write(offset, size, edges):
 def test_sweep_that_cannot_choose_sizes_says_so():
     sweep = Sweep()
     planner = Planner(sweep, SweepSettings(("torn",), 60), CallWatch(None, RUN_ID), 1, has_peers=False)
-    planner.add_edge_tears("", record_appends(range(5000, 5020)), range(20), can_pad=False)
-    assert not sweep.measure_coverage("").cases and "inside the header of a record" in planner.notes[0]
+    planner.add_edge_tears("", list(list_edge_tears(record_appends([5001] * 20), Names(RUN_ID), range(20))), steerable=())
+    assert not sweep.measure_coverage("").cases and "inside a header in `log`" in planner.notes[0]

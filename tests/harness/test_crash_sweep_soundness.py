@@ -22,6 +22,7 @@ KINDS += ["UnsyncedUndoLog", "IgnoresShortWrite", "KeepsPartialRecord", "Repeats
 KINDS += ["SplitRecord", "NewestFirst", "NewestFirstUnderLoad", "DropsUndoLogFirst", "UnsyncedRollback"]
 KINDS += ["StaleTemporary", "StaleTemporaryUnderLoad", "MergesTornTail", "StaleDescriptor", "ForgetsDirty"]
 KINDS += ["TornHeader", "TornTableHeader", "TornTrailer", "ForgetsTurn", "TrustsTornVersion"]
+KINDS += ["GrownHeader", "ShardedHeader", "TrustsFooter", "ForgetsCheckpoint"]
 RING = f"""{RENAMING}
 import ctypes
 ctypes.CDLL(None).syscall(425, 1, bytes(8) + bytes([2]) + bytes(111))
@@ -47,6 +48,12 @@ def test_unusual_store_is_valid(tmp_path, name):
 def test_store_that_writes_dropped_data_again_is_valid(tmp_path):
     result = sweep(tmp_path, locate_store("RepeatsSyncFixed"), "--nemesis", "dropped")
     assert result["valid"] is True and result["covered"]["faults"] == {"dropped": 2}
+
+
+@needs_disks
+def test_store_with_encoded_values_is_valid_with_a_note(tmp_path):
+    result = sweep(tmp_path, locate_store("Base64Log"), "--nemesis", "torn")
+    assert result["valid"] is True and any("inside a header in `log` comes only by chance" in note for note in result["notes"])
 
 
 @pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")

@@ -21,7 +21,7 @@ from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.crashes.coverage import describe_load, describe_untraced
-from splitbrain.harness.run.crashes.loads import can_pad
+from splitbrain.harness.run.crashes.edges import list_edge_tears
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.planning import COSTS, PATIENCE, Planner
 from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashRunner
@@ -114,6 +114,8 @@ class Campaign:
         if self._is_spoiled:
             return False
         self._log.silent = not any(loaded.calls.values())
+        steerable = await runner.make_padder().list_steerable() if "torn" in self._settings.faults else set()
+        await runner.sync_disks()
         # The first start leaves little data, so the others are learned with as much as each of their crashes can afford.
         actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in runner.target.maintenance()]
         others = [replace(each, role=role) for role in roles for each in (*actions, Crash("shutdown"), Crash("start-up"))]
@@ -131,7 +133,8 @@ class Campaign:
         for role, node in roles.items():
             planner.add_idle(replace(load, role=role))
             planner.add_points(replace(load, role=role), loaded.calls[node], loaded, invoked_at)
-            planner.add_edge_tears(role, loaded.calls[node], invoked_at, can_pad(runner.target))
+            tears = list(list_edge_tears(loaded.calls[node], runner.watch.names, invoked_at)) if "torn" in self._settings.faults else []
+            planner.add_edge_tears(role, tears, steerable)
         for activity, calls, outcome in sorted(recorded, key=lambda each: COSTS[each[0].during]):
             if planner.add_points(activity, calls, outcome) and activity.during != "shutdown":
                 planner.add_idle(activity)

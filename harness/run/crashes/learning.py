@@ -19,7 +19,6 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from math import gcd
 from statistics import median_low
 from typing import NamedTuple
 
@@ -28,14 +27,13 @@ from msgspec.structs import replace
 from splitbrain.harness.core.protocols.points import SYNC_CALLS, Call, CallPattern
 from splitbrain.harness.run.crashes.names import Names
 from splitbrain.harness.run.crashes.trail import Sides, Step, Trail, are_related
-from splitbrain.harness.store.crashes import BLOCK, SECTOR, Aim, Crash
+from splitbrain.harness.store.crashes import BLOCK, SECTOR, Aim
 
 EXPOSING_CALLS = ("rename", "link", "symlink", "unlink", "truncate", "open")  # after them, a program may rely on data that is not synced
 PASSIVE_CALLS = (*SYNC_CALLS, "syncfs", "writeback")  # a kill right after them leaves what one before them does
 MIN_SHARE = 0.2  # a pair of calls of two threads is chance if it has less than this share of the occurrences of both
 MAX_NTH, MAX_UNSYNCED_SETS = 3, 3  # for one gap; the last occurrence in an operation is a point too
 MAX_SPLIT_GAPS = 30  # an activity with more gets further points for a gap only if there is time to spare
-MIN_RECORD_SIZES = 8  # with fewer, the sizes of the records in a file do not depend on those of the values
 
 
 class Planned(NamedTuple):
@@ -117,26 +115,6 @@ def measure_wait(occurred_at: Sequence[int], invoked_at: Sequence[int]) -> tuple
     most_ops = max((late - early for early, late in pairwise(counts)), default=0)
     most_ns = max((late - early for early, late in pairwise(times)), default=0)
     return bisect_left(invoked_at, occurred_at[0]), most_ops, most_ns / 1e9
-
-
-def list_edge_tears(calls: Sequence[Call], names: Names, invoked_at: Sequence[int]) -> Iterator[Crash]:
-    """Yield a tear in the first bytes of a record and one in its last, for each file to which most operations append.
-
-    An append tears only where a block ends. By chance, that is inside a header of 4 bytes for one record in 1,365.
-    """
-    by_file: defaultdict[str, list[Call]] = defaultdict(list)
-    for call in (call for call in calls if call.call == "write" and call.offset >= 0 and call.size > 0):
-        by_file[names.generalize(call.path)].append(call)
-    for path, writes in by_file.items():
-        operations = len({bisect_right(invoked_at, write.time) for write in writes})
-        jumps = sum(early.offset + early.size != late.offset for early, late in pairwise(writes))
-        sizes, alignment = {write.size for write in writes}, gcd(SECTOR, *(write.offset for write in writes))
-        is_log = operations >= MIN_SHARE * len(invoked_at) and jumps < operations / 2 and len(sizes) >= MIN_RECORD_SIZES
-        if is_log and alignment < min(SECTOR, *sizes):  # a write no longer than that never crosses a boundary
-            pattern, is_synchronous = CallPattern("write", path), bool(writes[-1].mode)
-            place = Crash(before=pattern, midway=True) if is_synchronous else Crash(after=pattern)
-            for edge, part in ((alignment, "start:-1"), (-alignment, "most:-1")):
-                yield replace(place, fault="torn", part=part, aim=Aim(edge=edge, temporary=names.families))
 
 
 class PointLearner:

@@ -6,14 +6,15 @@ gets one power cut that loses all of that data, and reports the states that ther
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from random import Random
 
 from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.sweep import Case, Sweep
-from splitbrain.harness.run.crashes.learning import MIN_SHARE, PASSIVE_CALLS, Gap, Planned, PointLearner, list_edge_tears, measure_wait
+from splitbrain.harness.run.crashes.coverage import MAX_NAMED_FILES
+from splitbrain.harness.run.crashes.learning import MIN_SHARE, PASSIVE_CALLS, Gap, Planned, PointLearner, measure_wait
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.recoveries import Recoveries
 from splitbrain.harness.run.crashes.runner import FEW_OPS
@@ -24,13 +25,13 @@ MAX_FIRST_START_POINTS = 30  # each case needs a new data folder, which takes se
 PATIENCE = 3  # a point is awaited this many times as long as it ever took while it was learned
 MIN_WAIT_S = 0.3
 MIN_WARM_UP = 40  # operations, after which a load with few keys overwrites them
-MAX_OPS_TO_EDGE = 40  # three usually suffice to put the end of a file at a chosen place
+MAX_OPS_TO_EDGE = 100  # three put the end of a single file at a chosen place; shards need more
 RANDOM_STATES = 2  # of each kind, at a point with several; they are optional
 COSTS = {"load": 0, "maintenance": 10, "recovery": 20, "start-up": 30, "shutdown": 30, "first start": 40}
 STATES_COST, FOLLOWING_COST = 1, 2  # added for the further states at a point, and for a point that only precedes another
 ERROR_COST = 50  # failed calls come after all plain crashes, whose findings are simpler
 TORN_PARTS = ("start", "most", "alone", "cut")
-NO_EDGE_TEARS = "a tear inside the header of a record comes only by chance, since the sweep cannot choose the size of values"
+FIRST_TEARS = ("start:-1", "most:-1", "end:-1")  # after each, the first write is torn too
 
 
 class Planner:
@@ -45,7 +46,7 @@ class Planner:
         self._cuts_power = any(FAULTS[name].kind == "power" for name in settings.needs)
         self._learner, self._rng = PointLearner(watch.names, self._cuts_power), Random(seed)
         self._recoveries = Recoveries(watch.names, "torn" if "torn" in settings.faults else "reordered")
-        self._planned: set[tuple[str, str, str, bool, bool, Crash | None]] = set()  # (point, fault, part, goes_on, retries, cause)
+        self._planned: set[tuple[str, str, str, int, bool, bool, Crash | None]] = set()  # the keys of `_add`
         self._with_states: dict[tuple[object, ...], str] = {}  # a gap -> the one kind of operation in which its states are required
         self._drops: dict[str, Crash] = {}  # point -> its failed sync that drops data
         self._frequent: set[str] = set()  # the points that many operations of the load pass
@@ -73,13 +74,14 @@ class Planner:
         self._add_gaps(activity, gaps, invoked_at, is_slow)
         return bool(gaps)
 
-    def add_edge_tears(self, role: Role, calls: Sequence[Call], invoked_at: Sequence[int], can_pad: bool) -> None:
-        """Add the tears in a record's header and trailer. They need a target that `can_pad` its values."""
-        tears = list(list_edge_tears(calls, self._watch.names, invoked_at)) if "torn" in self._settings.faults else []
-        for crash in tears if can_pad else ():
+    def add_edge_tears(self, role: Role, tears: Sequence[Crash], steerable: Collection[str]) -> None:
+        """Add the tears in the headers and trailers of records, for the files in which the load can place a record. Note the others."""
+        paths = [crash.point.pattern.path if crash.point else "" for crash in tears]
+        for crash in (crash for crash, path in zip(tears, paths, strict=True) if path in steerable):
             self._add(replace(crash, role=role, warm_up=MIN_WARM_UP, max_ops=MAX_OPS_TO_EDGE), COSTS["load"] + FOLLOWING_COST)
-        if tears and not can_pad and NO_EDGE_TEARS not in self.notes:
-            self.notes.append(NO_EDGE_TEARS)
+        if files := " and ".join(f"`{path.removeprefix('./')}`" for path in sorted({*paths} - {*steerable})[:MAX_NAMED_FILES]):
+            note = f"a tear inside a header in {files} comes only by chance, since the sweep cannot choose the size of those records"
+            self.notes += [] if note in self.notes else [note]
 
     def add_recovery(self, cause: Crash, outcome: CrashOutcome) -> None:
         """Add the cases for the recovery from a crash: at its new points, and at known ones where it may have more to lose than before."""
@@ -152,14 +154,15 @@ class Planner:
             self._add_all((replace(crash, fault=fault) for fault in ("torn", "reordered")), cost + 1 + number, optional=True)
 
     def _add_first_writes(self, crash: Crash, optional: bool) -> None:
-        """Repeat a crash that interrupts a write in the first operation after a restart, and after the recovery from the same tear.
+        """Repeat a crash that interrupts a write in the first operation after a restart, and after the recovery from a tear there.
 
         A node that has forgotten which of two copies is the newer one overwrites the only good one then.
         """
-        is_torn = crash.fault == "torn" and crash.part == "start:-1"
+        is_torn = crash.part in FIRST_TEARS and "torn" in self._settings.faults
         is_between = crash.fault == "kill" and all(side and side.call not in PASSIVE_CALLS for side in (crash.after, crash.before))
         if crash.aim is not None and (is_torn or (is_between and crash.aim.nth != 0)) and not crash.everywhere:
             first = replace(crash, restarted=True, aim=replace(crash.aim, kind=""))
+            first = replace(first, fault="torn", part=FIRST_TEARS[0]) if is_torn else first
             self._add(first, COSTS["start-up"], optional)
             if is_torn:
                 self._add(replace(first, cause=crash), COSTS["start-up"] + STATES_COST, optional)
@@ -176,7 +179,7 @@ class Planner:
             crash = replace(crash, fault="journal" if "journal" in faults else "kept" if has_states else "")
         elif crash.fault not in faults:
             crash = replace(crash, fault="kept" if crash.fault == "kill" and "kept" in faults else "")
-        key = crash.describe_point(), crash.fault, crash.part, crash.goes_on, crash.retries, crash.cause
+        key = crash.describe_point(), crash.fault, crash.part, crash.aim.edge if crash.aim else 0, crash.goes_on, crash.retries, crash.cause
         if not crash.fault or key in self._planned:
             return
         if crash.point is not None or crash.cause is None:  # each new kind of recovery gets its own power cut

@@ -32,7 +32,8 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.crashes.checks import check_session
 from splitbrain.harness.run.crashes.coverage import classify_op
-from splitbrain.harness.run.crashes.loads import load_one_write, load_until_delete, load_until_edge, load_until_point
+from splitbrain.harness.run.crashes.edges import Padder
+from splitbrain.harness.run.crashes.loads import load_one_write, load_until_delete, load_until_point
 from splitbrain.harness.run.crashes.needs import get_effect
 from splitbrain.harness.run.crashes.outcome import CrashOutcome, explain_miss, explain_other_state
 from splitbrain.harness.run.crashes.scene import archive_folder, describe_calls, describe_step, list_write_outcomes
@@ -89,6 +90,10 @@ class CrashRunner:
             self.setup, self.running, workload, path, self.events.now, lambda op: self.watch.mark(classify_op(self.target, op))
         )
         self._first_event, self.checking_s, self._maintained = len(self.events.seen), 0.0, set()
+
+    def make_padder(self) -> Padder:
+        """Return a load with values of chosen sizes."""
+        return Padder(self.session, self.watch, self.target, self.access(self.node), self.node)
 
     async def check_faults(self, faults: Iterable[str], required: Collection[str]) -> dict[str, Mechanism]:
         """Record the kinds of these keys of FAULTS, and return the mechanism of each. Raise SetupError if a required one does not work."""
@@ -275,8 +280,8 @@ class CrashRunner:
 
     async def _act(self, crash: Crash, outcome: CrashOutcome) -> str:
         """Make the node do the crash's activity. Return "", or what went wrong."""
-        if crash.during == "load" and crash.aim is not None and crash.aim.edge:
-            await load_until_edge(self.session, self.watch, crash, self.target, self.access(self.node), self.node)
+        if crash.during == "load" and crash.point is not None and crash.aim is not None and crash.aim.edge:
+            await self.make_padder().load_until_edge(crash)
             return ""
         if crash.during == "load":
             await self.session.load(crash.max_ops, crash.max_s)
