@@ -31,6 +31,7 @@ from splitbrain.harness.store.trials import Change, TrialLog, Value
 RowId = tuple[str, str, str]  # service, table, key
 NewIds = dict[tuple[str, str, str], set[str]]  # (service, column, value) -> the tables whose new rows were found to refer to it
 DISTINCTIVE = re.compile(r"(?i)sb[0-9a-f]{6}\d{4}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:[0-9a-f]{32}|[0-9a-f]{24}|\d{9,10})\b")
+SHORT_KEY = re.compile(r"[a-z]id")  # `nid` is the key of Drupal's `node`, and refers to it elsewhere
 REMOVED = ""  # in the place of a column
 MAX_ATTEMPTS, RETRY_S, MAX_SEARCHED_CHARS = 3, 0.3, 20_000
 
@@ -258,8 +259,10 @@ def list_new_ids(ledger: Ledger) -> NewIds:
     for (service, table, key), row in (each for each in ledger.rows.items() if each[1].before is None):
         words = table.lower().rpartition(".")[2].removeprefix("tbl").split("_")
         names = [f"{make_singular(''.join(words[start:]))}id" for start in range(len(words))]
+        values = row.after or {}
+        names += [name for name in values if "id" not in values and SHORT_KEY.fullmatch(name) and str(values[name]) == key][:1]
         # If `project_users` has a `user_id` besides its own id, that name means another table.
-        own = {column.lower().replace("_", "") for column in row.after or ()}
+        own = {column.lower().replace("_", "") for column in values}
         new_ids |= {(service, name, key): set() for name in names if name == names[0] or not {name, "id"} <= own}
     return new_ids
 

@@ -63,7 +63,7 @@ def test_a_change_that_awaits_approval_is_no_history(monkeypatch):
 
 def add_numbered(app, table, **values):
     key = count_rows(app, table) + 1
-    app.db.rows[table, key] = {"id": key, **values}
+    app.db.rows[table, key] = {"nid" if table == "node" else "id": key, **values}
     return key
 
 
@@ -74,6 +74,7 @@ def add_numbered(app, table, **values):
         ("mdl_course", "courseid", True),
         ("order_items", "orderitemid", True),
         ("tblinvoices", "invoiceid", True),
+        ("node", "nid", True),
         ("transactions", "amountpaid", False),
         ("approvals", "valid", False),
     ],
