@@ -118,6 +118,8 @@ class Campaign:
         await runner.sync_disks()
         # The first start leaves little data, so the others are learned with as much as each of their crashes can afford.
         actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in runner.target.maintenance()]
+        # After a restart, an action may replace files that it only created before.
+        actions += [replace(each, restarted=True) for each in actions if len(runner.serving) == 1]
         others = [replace(each, role=role) for role in roles for each in (*actions, Crash("shutdown"), Crash("start-up"))]
         recorded = []
         for activity in (Crash("first start"), *others):
