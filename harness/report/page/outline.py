@@ -21,7 +21,7 @@ def render_outline(outline: Outline, results: Results) -> str:
         verdict=results.label.lower(),
         headline=escape_line(outline.headline),
         alerts=escape_parts([*outline.alerts, ("warning", failed)]),
-        findings=[_prepare("finding", number, each) for number, each in enumerate(outline.findings, 1)],
+        findings=[_prepare("finding", number, each, len(outline.findings) == 1) for number, each in enumerate(outline.findings, 1)],
         warnings=[_prepare("warning", number, each) for number, each in enumerate(outline.warnings, 1)],
         coverage=escape_parts(outline.coverage),
         next_steps=escape_parts(outline.next_steps),
@@ -32,8 +32,8 @@ def render_outline(outline: Outline, results: Results) -> str:
     )
 
 
-def _prepare(label: str, number: int, entry: Entry) -> dict[str, Any]:
+def _prepare(label: str, number: int, entry: Entry, is_only: bool = False) -> dict[str, Any]:
     parts = dict(escape_parts([*entry.parts, *entry.details]))
-    cause = parts.pop("cause", "")  # it is shown above the picture
+    cause = parts.pop("cause", escape_line(entry.cause) * is_only)  # it is shown above the picture; an only finding's title is not
     values = {"anchor": f"{label}-{number}", "number": number, "title": escape_line(entry.title), "cause": cause}
     return values | {"picture": entry.draw(), "parts": list(parts.items())}
