@@ -31,6 +31,7 @@ PLANTED = {
     "TornTableHeader": ("torn", "power cut with a torn write in the middle of write of `log`, with a block boundary in its first bytes"),
     "TornTrailer": ("torn", "power cut with a torn write right after write of `log`, with a block boundary in its last bytes"),
     "ForgetsTurn": ("torn", "power cut with a torn write after write of `slots`, before fsync of `slots`, for the first time"),
+    "ForgetsSyncTurn": ("torn", "power cut with a torn write in the middle of write of `slots`, for the first time"),
     "TrustsTornVersion": ("torn", "power cut with a torn write after write of `slots`, before fsync of `slots`, for the first time"),
     "GrownHeader": ("torn", "power cut with a torn write right after write of `log`, with a block boundary in its first bytes"),
     "ShardedHeader": ("torn", "power cut with a torn write right after write of `shard-*.log`, with a block boundary in its first bytes"),

@@ -114,14 +114,14 @@ class ForgetsTurn:
     """Two copies of the whole table take turns. After a start, the first is overwritten, even if it is the newer one."""
 
     survives = "power"
-    size = 16 * SLOT
+    size, flags = 16 * SLOT, 0
 
     def __init__(self, folder):
         if not (path := Path(folder, "slots")).exists():
             write_synced(Path(folder, "new"), b" " * 2 * self.size)
             os.rename(Path(folder, "new"), path)
         sync_folder(folder)
-        self.fd = os.open(path, os.O_RDWR)
+        self.fd = os.open(path, os.O_RDWR | self.flags)
         self.copies = [os.pread(self.fd, self.size, turn * self.size).rstrip(b" ") for turn in (0, 1)]
         intact = [(int(copy[8:16]), turn) for turn, copy in enumerate(self.copies) if copy == seal(copy[8:-1].decode())]
         self.version, newest = max(intact, default=(0, 1))
@@ -136,7 +136,8 @@ class ForgetsTurn:
         copy = seal(f"{self.version:08}" + " ".join(map("=".join, self.table.items())))
         with exiting_on_errors():
             write_all(self.fd, copy.ljust(self.size), self.turn * self.size)
-            os.fsync(self.fd)
+            if not self.flags:
+                os.fsync(self.fd)
         self.turn = 1 - self.turn
 
     def get(self, key):
@@ -146,6 +147,14 @@ class ForgetsTurn:
 class ForgetsTurnFixed(ForgetsTurn):
     def choose_turn(self, newest):
         return 1 - newest
+
+
+class ForgetsSyncTurn(ForgetsTurn):
+    flags = os.O_DSYNC
+
+
+class ForgetsSyncTurnFixed(ForgetsTurnFixed):
+    flags = os.O_DSYNC
 
 
 class TrustsTornVersion(ForgetsTurn):

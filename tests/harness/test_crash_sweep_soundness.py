@@ -22,7 +22,7 @@ KINDS += ["UnsyncedUndoLog", "IgnoresShortWrite", "KeepsPartialRecord", "Repeats
 KINDS += ["SplitRecord", "NewestFirst", "NewestFirstUnderLoad", "DropsUndoLogFirst", "UnsyncedRollback"]
 KINDS += ["StaleTemporary", "StaleTemporaryUnderLoad", "MergesTornTail", "StaleDescriptor", "ForgetsDirty"]
 KINDS += ["TornHeader", "TornTableHeader", "TornTrailer", "ForgetsTurn", "TrustsTornVersion"]
-KINDS += ["GrownHeader", "ShardedHeader", "TrustsFooter", "ForgetsCheckpoint"]
+KINDS += ["GrownHeader", "ShardedHeader", "TrustsFooter", "ForgetsSyncTurn", "ForgetsCheckpoint"]
 RING = f"""{RENAMING}
 import ctypes
 ctypes.CDLL(None).syscall(425, 1, bytes(8) + bytes([2]) + bytes(111))
@@ -41,7 +41,7 @@ def test_planted_bug_is_found(tmp_path, name):
 @pytest.mark.parametrize("name", ["Lazy", "TemporaryName"])
 def test_unusual_store_is_valid(tmp_path, name):
     result = sweep(tmp_path, locate_store(name))
-    assert result["valid"] is True and result["coverage"]["points"] < 15
+    assert result["valid"] is True and sum("after a restart" not in point for point in result["points"]) < 15
 
 
 @needs_disks

@@ -49,7 +49,7 @@ class Planner:
         self._planned: set[tuple[str, str, str, int, bool, bool, Crash | None]] = set()  # the keys of `_add`
         self._with_states: dict[tuple[object, ...], str] = {}  # a gap -> the one kind of operation in which its states are required
         self._drops: dict[str, Crash] = {}  # point -> its failed sync that drops data
-        self._frequent: set[str] = set()  # the points that many operations of the load pass
+        self._frequent: dict[str, bool] = {}  # a point that many operations of the load pass -> whether both its calls are in one
         self.needs_new_data: set[str] = set()
         self.notes: list[str] = []
 
@@ -122,7 +122,8 @@ class Planner:
         # A point that ceased long before the load did, such as the creation of a key's file, will not come back on this data.
         is_early = len(times) == 1 or sum(time > times[-1] for time in invoked_at) > PATIENCE * (most_ops + 1)
         self.needs_new_data.update([crash.describe_point()] if is_early else [])
-        self._frequent.update([crash.describe_point()] if len(gap.steps) >= MIN_SHARE * len(invoked_at) > 0 and not is_early else [])
+        if len(gap.steps) >= MIN_SHARE * len(invoked_at) > 0 and not is_early:
+            self._frequent[crash.describe_point()] = any(step.nth for step in gap.steps)
         # Where it recurs, aim at a later occurrence: the second compaction replaces what the first one wrote.
         warm_up = 0 if len(times) <= 2 else first_ops + 1 if is_early else max(first_ops + 1, MIN_WARM_UP)
         return replace(crash, warm_up=warm_up, max_ops=PATIENCE * (most_ops + 1), max_s=round(MIN_WAIT_S + PATIENCE * most_s, 2))
@@ -160,8 +161,12 @@ class Planner:
         """
         is_torn = crash.part in FIRST_TEARS and "torn" in self._settings.faults
         is_between = crash.fault == "kill" and all(side and side.call not in PASSIVE_CALLS for side in (crash.after, crash.before))
-        if crash.aim is not None and (is_torn or (is_between and crash.aim.nth != 0)) and not crash.everywhere:
-            first = replace(crash, restarted=True, aim=replace(crash.aim, kind=""))
+        is_within = self._frequent[crash.describe_point()]
+        if crash.aim is not None and (is_torn or (is_between and is_within)) and not crash.everywhere:
+            aim = replace(crash.aim, kind="")
+            first = replace(crash, restarted=True, aim=aim)
+            if not is_within:  # only the side of the write itself belongs to the first operation
+                first = replace(first, aim=replace(aim, nth=None), **{"after" if crash.midway else "before": None})
             first = replace(first, fault="torn", part=FIRST_TEARS[0]) if is_torn else first
             self._add(first, COSTS["start-up"], optional)
             if is_torn:
