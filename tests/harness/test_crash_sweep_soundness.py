@@ -23,6 +23,7 @@ KINDS += ["SplitRecord", "NewestFirst", "NewestFirstUnderLoad", "DropsUndoLogFir
 KINDS += ["StaleTemporary", "StaleTemporaryUnderLoad", "MergesTornTail", "StaleDescriptor", "ForgetsDirty"]
 KINDS += ["TornHeader", "TornTableHeader", "TornTrailer", "ForgetsTurn", "TrustsTornVersion"]
 KINDS += ["GrownHeader", "ShardedHeader", "TrustsFooter", "ForgetsSyncTurn", "ForgetsCheckpoint"]
+RESTARTED = ", for the first time after a restart"
 RING = f"""{RENAMING}
 import ctypes
 ctypes.CDLL(None).syscall(425, 1, bytes(8) + bytes([2]) + bytes(111))
@@ -41,7 +42,9 @@ def test_planted_bug_is_found(tmp_path, name):
 @pytest.mark.parametrize("name", ["Lazy", "TemporaryName"])
 def test_unusual_store_is_valid(tmp_path, name):
     result = sweep(tmp_path, locate_store(name))
-    assert result["valid"] is True and sum("after a restart" not in point for point in result["points"]) < 15
+    repeats = [point.removesuffix(RESTARTED) for point in result["points"] if point.endswith(RESTARTED)]
+    assert result["valid"] is True and result["coverage"]["points"] - len(repeats) < 15
+    assert len(repeats) <= 2 and set(repeats) <= set(result["points"])
 
 
 @needs_disks
