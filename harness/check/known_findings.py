@@ -133,7 +133,8 @@ def _get_option_default(target: str, option: str) -> str:
         declared = get_declared_options(load_target_class(target))
     except SplitbrainError:  # a file that is no longer there
         return ""
-    return str(declared[option].default) if option in declared else ""
+    default = declared[option].default if option in declared else ""
+    return str(default).lower() if isinstance(default, bool) else str(default)
 
 
 def summarize_settings(plan: Plan) -> dict[str, Any]:

@@ -23,8 +23,8 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
     if example.failed:
         return "find out whether that failed write can have taken effect: if so, the client is wrong; if not, the system is"
     if results.known is not None:
-        settings = ", ".join(f"{name}={value}" for name, value in results.known.change.items())
-        return f"test again with {settings}: that was VALID in Splitbrain's reference test of this behavior"
+        settings = ", ".join(f"{name}={value}" if value else f"the default {name}" for name, value in results.known.change.items())
+        return f"test again with {settings}: that was VALID in Splitbrain's reference test"
     if example.type == "lost-write" and _lost_data_while_all_down(results):
         return _advise_on_durability(results)
     if results.tested.get("urls"):

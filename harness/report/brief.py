@@ -30,6 +30,7 @@ OPTIONAL = {
     "UNKNOWN": ("disk", "two primaries", *_WHAT_WAS_TRIED, "expected", "scope", "faults", "not exercised", "not tested", "note", "meaning"),
     "INVALID": ("expected", "two primaries", "same cause", "pattern", "note", "in all", "requests", "disk", "to accept"),
 }
+_ROW = re.compile(r"  |T\d+ \(")
 Parts = list[tuple[str, list[str]]]  # a label and its paragraphs
 
 
@@ -124,7 +125,7 @@ def _keep_first(lines: list[str], most: int) -> list[str]:
     total = len(lines) + (int(match[1]) - 1 if (match := re.fullmatch(r"and (\d+) more in --details", lines[-1])) else 0)
     if most == 1:
         more = f" (and {total - 1} more in --details)"
-        return [shorten_sentence(lines[0], ROW_CHARS - len(more)) + more]
+        return [shorten_sentence(lines[0], ROW_CHARS - len(more), is_listed=True) + more]
     return [*lines[: most - 1], f"and {total - most + 1} more in --details"]
 
 
@@ -138,12 +139,12 @@ def _keep_statements(text: str, limit: int) -> str:
 
 
 def _keep_last(lines: list[str], most: int) -> list[str]:
-    """Return the last `most` paragraphs. A table of operations, whose rows are indented, keeps all its rows or none."""
+    """Return the last `most` paragraphs. The rows of operations, which are indented, or of transactions are kept all or none."""
     if len(lines) <= most:
         return lines
     if most == len(lines) - 1 and lines[1].startswith("  "):  # the rows can be read without their heading
         return [line.strip() for line in lines[1:]]
-    return ["(only the end; --details shows all of it)", *(line for line in lines[-most:] if not line.startswith("  "))]
+    return ["(only the end; --details shows all of it)", *(line for line in lines[-most:] if not _ROW.match(line))]
 
 
 def _cut_middles(lines: list[str], limit: int) -> list[str]:

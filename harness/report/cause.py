@@ -106,8 +106,10 @@ def _describe_common_faults(moments: Sequence[Happened]) -> str:
     common_kinds = sorted(set.intersection(*({*happened.kinds} for happened in moments)))
     if common_kinds:
         return f"each loss coincided with {' and '.join(map(_name_fault, common_kinds))}"
-    without_fault_count = sum(not happened for happened in moments)
-    return f"{without_fault_count} of the {len(moments)} losses happened while no fault was active" if without_fault_count else ""
+    count = sum(not happened for happened in moments)
+    if count == len(moments):
+        return "no fault was active when the writes disappeared"
+    return f"no fault was active on {count:,} of the {len(moments):,} occasions when writes disappeared" if count else ""
 
 
 def _name_fault(kind: str) -> str:

@@ -30,7 +30,10 @@ LEGEND = (
     "point or the state did not occur again, or the fault failed. An empty cell: that fault was not planned there, or optional. lost to "
     "reordered are power cuts; eio to dropped are calls that fail. [without:-1] and the like name a crash state; -1 is the last write."
 )
-ADVICE = {"INVALID": "fix how the system writes or recovers its files there, run this crash again, and then the whole sweep"}
+ADVICE = {
+    "INVALID": "fix how the system writes or recovers its files there, run this crash again, and then the whole sweep",
+    "VALID": "this covers only the calls of this load: sweep again with other options (-o) or another --seed",
+}
 OUTCOME_STYLES = {"survived": "valid", "lost": "invalid", "torn": "invalid", "failed": "invalid"}
 
 

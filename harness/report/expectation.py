@@ -27,14 +27,18 @@ def describe_expected(results: Results) -> str:
 
 def describe_failure(results: Results) -> str:
     """Say what qualifies an invalid verdict: the model was more than the target promises, or the user must confirm something. Else ""."""
-    text = condition = ""
-    if results.tested.get("consistency") and (promised := results.tested.get("promised")) and _still_holds(promised, results):
-        text = f": it lacks the guarantee that --consistency asked for, but kept the one it promises ({promised})"
+    phrases = []
+    if results.tested.get("consistency") and (promised := results.tested.get("promised")):
+        if _still_holds(promised, results):
+            phrases.append(f"the system kept its promise ({promised}), but --consistency asked for more")
+        elif promised not in (results.expected, *results.not_):
+            phrases.append(f"--consistency asked for {results.expected}; the system promises {promised}")
     violations = [anomaly for anomaly in results.anomalies if not anomaly.allowed]
     if violations and all(anomaly.rests_on or anomaly.failed for anomaly in violations):
         has_assumption = all(anomaly.rests_on for anomaly in violations)
-        condition = f", if {'the assumption below holds' if has_assumption else 'the writes recorded as failed really failed'}"
-    return f"the system failed the test{text}{condition}" if text or condition else ""
+        condition = "the assumption below holds" if has_assumption else "the writes recorded as failed really failed"
+        phrases.append(f"this is a violation if {condition}")
+    return "; ".join(phrases)
 
 
 def _still_holds(model: str, results: Results) -> bool:

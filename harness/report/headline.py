@@ -29,10 +29,10 @@ def split_statements(text: str) -> list[str]:
     return [text[start + 2 : end] for start, end in zip([-2, *ends], [*ends, len(text)], strict=True)]
 
 
-def shorten_sentence(text: str, limit: int = MAX_HEADLINE_CHARS) -> str:
+def shorten_sentence(text: str, limit: int = MAX_HEADLINE_CHARS, is_listed: bool = False) -> str:
     """Return the most clauses that fit in `limit` characters and hold no list, or else the first words and an ellipsis.
 
-    An anomaly's name in parentheses at the end is kept.
+    An anomaly's name in parentheses at the end is kept. A short clause before the name is enough only for an item of a list.
     """
     text = _NAMES.sub(r" (\1)", text)
     masked = _mask_enclosed(text)
@@ -45,8 +45,9 @@ def shorten_sentence(text: str, limit: int = MAX_HEADLINE_CHARS) -> str:
     name = match[0] if (match := _TRAILING_NAME.search(text)) and len(match[0]) < limit // 3 else ""
     limit -= len(name)
     ends = (match.start() for match in _CLAUSE_END.finditer(masked) if not _CONDITION.match(text, match.end()))
-    end = max((each for each in ends if MIN_CLAUSE_CHARS <= each <= limit), default=0)
-    return (text[:end] if end > (limit // 2 if name else 0) else cut_words(text, limit)) + name
+    shortest = MIN_CLAUSE_CHARS if not name else 1 if is_listed else max(MIN_CLAUSE_CHARS, limit // 2 + 1)
+    end = max((each for each in ends if shortest <= each <= limit), default=0)
+    return (text[:end] if end else cut_words(text, limit)) + name
 
 
 def cut_words(text: str, limit: int) -> str:

@@ -119,6 +119,22 @@ def test_sweep_leads_with_lost_data_and_qualifies_its_warnings():
     assert "not confirmed: kill: 3 writes lost" in text and "not promised: kill: 4 writes lost" in text
 
 
+def test_valid_sweep_has_a_next_step():
+    text = make_report(convert_sweep(SweepResult("store", True, "", 3.0, Coverage(), [], {}, []), Path("store"))).format()
+    assert "  next step     this covers only the calls of this load" in text
+
+
+def test_other_finding_is_shortened_to_its_count_and_name():
+    found = "51 dependency cycles: a transaction missed a write of one that it depends on, so no snapshot explains it (G-single-item)"
+    assert "also found 51 dependency cycles (G-single-item) (and 2 more in --details)" in squash(("also found", f"{found}\nb\nc"), FULL)
+
+
+def test_transactions_of_an_example_are_shown_all_or_none():
+    example = "\n".join([f"T1 (process 1): {'read x; ' * 30}", "T2 (process 2): read x", "why this is wrong: both read x"])
+    shown = squash(("example", example), ("next step", "line\n" * 11 + "end"))
+    assert "all of it) why this is wrong: both read x" in shown
+
+
 def test_junit_has_the_whole_summary_because_its_reader_cannot_ask_for_details(tmp_path):
     write_junit(tmp_path / "junit.xml", [(check_trials(make_buggy_log(), "run"), 1.0)])
     text = ElementTree.parse(tmp_path / "junit.xml").find("*/*/failure").text

@@ -466,3 +466,5 @@ def test_sweep_that_cannot_choose_sizes_says_so():
     planner = Planner(sweep, SweepSettings(("torn",), 60), CallWatch(None, RUN_ID), 1, has_peers=False)
     planner.add_edge_tears("", list(list_edge_tears(record_appends([5001] * 20), Names(RUN_ID), range(20))), steerable=())
     assert not sweep.measure_coverage("").cases and "inside a header in `log`" in planner.notes[0]
+    planner.add_edge_tears("", list(list_edge_tears(record_appends([5001] * 20), Names(RUN_ID), range(20))), (), is_too_narrow=True)
+    assert ["-o value_size" in note for note in planner.notes] == [False, True]

@@ -23,6 +23,7 @@ def match_finding(target, counts, faults=(), workload="set", nodes=3, **options)
         (("redis", ["lost-write"], ["partition"]), {"wait": 1}, None),  # the safe setting is already used
         (("redis", ["duplicate-element"], ["partition"]), {}, None),
         (("etcd", ["lost-write"], []), {}, None),
+        (("postgres", ["lost-write"], ["power"]), {"fsync": "false"}, ("postgres/no-fsync", {"fsync": "true"})),
         (("my.py:Db", ["lost-write"], ["partition"]), {}, None),
     ],
 )

@@ -1,11 +1,12 @@
 """A verdict's lines agree with each other, and claim no more than was measured."""
 
 import json
+import os
 
 import pytest
 
 from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known, Loss
 from splitbrain.harness.report.expectation import describe_failure
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.report.text import format_run_verdict
@@ -23,9 +24,7 @@ def summarize(*anomalies, **fields):
 
 def test_invalid_is_qualified_only_if_it_rests_on_an_assumption():
     assert "result" not in summarize(Anomaly("G1c", "m"))
-    assert (
-        summarize(Anomaly("G1c", "m", rests_on=["assumes that x"]))["result"] == "the system failed the test, if the assumption below holds"
-    )
+    assert summarize(Anomaly("G1c", "m", rests_on=["assumes that x"]))["result"] == "this is a violation if the assumption below holds"
 
 
 def test_a_queues_loss_is_a_lower_bound_that_the_example_explains_once(tmp_path, capsys):
@@ -125,7 +124,7 @@ def test_known_behavior_says_what_matched_and_what_its_command_runs(tmp_path):
     assert summarize(Anomaly("G2-item", "m"), known=known)["likely cause"].startswith("known behavior with these settings: it allows")
     parts = summarize(Anomaly("lost-update", "m"), known=known)
     assert parts["likely cause"].startswith("known behavior with these settings (identified by the G2-item that was also found): ")
-    assert parts["next step"] == "test again with isolation=serializable: that was VALID in Splitbrain's reference test of this behavior"
+    assert parts["next step"] == "test again with isolation=serializable: that was VALID in Splitbrain's reference test"
     for in_full, labels in ((False, ["run again", "details"]), (True, ["run again", "full evidence"])):
         lines = format_run_verdict(tmp_path, Results(1, "x", False, seed=1), in_full).splitlines()
         assert [line[2:16].strip() for line in lines[-2:]] == labels
@@ -165,11 +164,47 @@ def test_a_fault_without_effect_says_what_was_seen_and_what_it_needs():
 def test_a_system_that_kept_its_promise_is_not_said_to_have_broken_it():
     results = Results(1, "run", False, expected="serializable", holds=["strong-snapshot-isolation"])
     results.tested = {"consistency": "serializable", "promised": "snapshot-isolation"}
-    assert describe_failure(results).endswith("--consistency asked for, but kept the one it promises (snapshot-isolation)")
-    results.holds = ["read-committed"]
+    assert describe_failure(results) == "the system kept its promise (snapshot-isolation), but --consistency asked for more"
+    results.holds, results.not_ = ["read-committed"], ["snapshot-isolation"]
+    assert describe_failure(results) == ""
+
+
+def test_a_promise_that_was_not_checked_is_said_to_be_neither_kept_nor_broken():
+    results = Results(1, "run", False, expected="linearizable", not_=["linearizable"])
+    results.tested = {"consistency": "linearizable", "promised": "eventual-consistency"}
+    assert describe_failure(results) == "--consistency asked for linearizable; the system promises eventual-consistency"
+    results.tested["promised"] = "linearizable"
     assert describe_failure(results) == ""
 
 
 def test_a_queue_checked_in_any_order_is_not_called_linearizable():
     results = Results(1, "run", True, expected="linearizable", checkers={"total-queue": {"valid": True}})
     assert 'no violation of the rule "every acknowledged element is dequeued, in any order"' in build_summary_parts(results)[0][1]
+
+
+def test_option_that_the_control_leaves_out_is_called_its_default():
+    known = Known("k", "it allows write skew", {"snapshots": "", "isolation": "serializable"})
+    advice = summarize(Anomaly("G2-item", "m"), known=known)["next step"]
+    assert advice.startswith("test again with the default snapshots, isolation=serializable: ")
+
+
+@pytest.mark.parametrize(
+    ("during_kill", "cause"),
+    [(0, "no fault was active when the writes disappeared"), (1, "no fault was active on 2 of the 3 occasions when writes disappeared")],
+)
+def test_occasions_of_loss_are_not_counted_like_lost_writes(during_kill, cause):
+    moments = [Happened(faults=["kill of n1"], kinds=["kill"]) if number < during_kill else Happened() for number in range(3)]
+    at_end = AtEnd("adds", 100, 30, nodes=["n1"], lost=[Loss(10, (1, 2), (3, 4), happened=each) for each in moments])
+    parts = summarize(Anomaly("lost-write", "m"), at_end=[at_end], example=Example("lost-write", (3, 4)), coverage={"faults": {}})
+    assert parts["likely cause"].splitlines()[0] == cause
+
+
+def test_run_that_may_still_be_running_is_not_just_said_to_be_killed(tmp_path, capsys):
+    script = RunBuilder("register").op(1, 0, "write", {"key": 1, "value": 1})
+    script.phases = {"healthy": 0}
+    folder = script.write(tmp_path / RUN)
+    assert "may still be running" in run_cli(capsys, "show", folder)[2]
+    for file in folder.iterdir():
+        os.utime(file, (0, 0))
+    _, verdict, errors = run_cli(capsys, "show", folder)
+    assert "killed" in verdict and not errors

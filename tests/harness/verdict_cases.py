@@ -51,7 +51,7 @@ def assert_brief(results, is_stored=True):
     assert brief.startswith(f"{results.label:<9}{results.path}:") and squeeze(headline) in squeeze(brief)
     assert len(headline) <= 120 and split_statements(headline) == [headline] and not headline.endswith("…"), headline
     assert count_rows(brief.splitlines()) + (not is_stored) <= 16, brief  # `check` adds a line
-    assert "failed the test: it violated" not in details
+    assert "the system failed the test" not in details
     for label, text in report.list_parts():
         assert squeeze(text) in squeeze(details), label
         if (results.valid is True and label in CAVEATS) or label in ("cut short", "warning", "left behind", "blocked"):

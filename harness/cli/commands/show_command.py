@@ -45,10 +45,13 @@ def load_or_check_results(folder: Path, allow_code: bool = False) -> Results:
         return stored
     from splitbrain.harness.check.case import CheckRequest
     from splitbrain.harness.check.checking import check_run
+    from splitbrain.harness.cli.web.listing import is_running
     from splitbrain.harness.report.failures import isolate_failure
 
     try:
         case, results = check_run(folder, CheckRequest(allow_code=allow_code))
+        if is_running(folder):
+            print("note: this run may still be running; until it ends, its verdict reads as if it had been killed", file=sys.stderr)
     except OSError as error:
         raise UsageError(f"{folder} cannot be read: {error.strerror}", way_out="give the folder of a complete run") from error
     if case is not None and case.complete:

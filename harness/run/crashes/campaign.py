@@ -114,7 +114,8 @@ class Campaign:
         if self._is_spoiled:
             return False
         self._log.silent = not any(loaded.calls.values())
-        steerable = await runner.make_padder().list_steerable() if "torn" in self._settings.faults else set()
+        padder = runner.make_padder()
+        steerable = await padder.list_steerable() if "torn" in self._settings.faults else set()
         await runner.sync_disks()
         # The first start leaves little data, so the others are learned with as much as each of their crashes can afford.
         actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in runner.target.maintenance()]
@@ -136,7 +137,7 @@ class Campaign:
             planner.add_idle(replace(load, role=role))
             planner.add_points(replace(load, role=role), loaded.calls[node], loaded, invoked_at)
             tears = list(list_edge_tears(loaded.calls[node], runner.watch.names, invoked_at)) if "torn" in self._settings.faults else []
-            planner.add_edge_tears(role, tears, steerable)
+            planner.add_edge_tears(role, tears, steerable, padder.is_too_narrow)
         for activity, calls, outcome in sorted(recorded, key=lambda each: COSTS[each[0].during]):
             if planner.add_points(activity, calls, outcome) and activity.during != "shutdown":
                 planner.add_idle(activity)

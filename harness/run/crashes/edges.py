@@ -102,9 +102,14 @@ class Padder(NamedTuple):
     access: Access
     node: str
 
+    @property
+    def is_too_narrow(self) -> bool:
+        """Whether the load could choose its values' sizes, but from too few to reach every place in a block."""
+        return isinstance(self.target, PadsValues) and self.target.count_spare_bytes() < BLOCK - 1
+
     async def list_steerable(self) -> set[str]:
         """Return the globs of the files whose records grow by as much as a value does. Compression or base64 prevents that."""
-        if not isinstance(self.target, PadsValues) or self.target.count_spare_bytes() < BLOCK - 1:
+        if not isinstance(self.target, PadsValues) or self.is_too_narrow:
             return set()
         sizes = defaultdict[str, tuple[list[int], list[int]]](lambda: ([], []))  # less the padding; without any, and with it
         for is_padded in (False, True) * (PROBE_OPS // 2):

@@ -19,7 +19,7 @@ from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.recoveries import Recoveries
 from splitbrain.harness.run.crashes.runner import FEW_OPS
 from splitbrain.harness.run.crashes.watch import CallWatch
-from splitbrain.harness.store.crashes import FAULTS, Aim, Crash, Role, SweepSettings
+from splitbrain.harness.store.crashes import BLOCK, FAULTS, Aim, Crash, Role, SweepSettings
 
 MAX_FIRST_START_POINTS = 30  # each case needs a new data folder, which takes seconds for a system with more points than this
 PATIENCE = 3  # a point is awaited this many times as long as it ever took while it was learned
@@ -74,13 +74,14 @@ class Planner:
         self._add_gaps(activity, gaps, invoked_at, is_slow)
         return bool(gaps)
 
-    def add_edge_tears(self, role: Role, tears: Sequence[Crash], steerable: Collection[str]) -> None:
+    def add_edge_tears(self, role: Role, tears: Sequence[Crash], steerable: Collection[str], is_too_narrow: bool = False) -> None:
         """Add the tears in the headers and trailers of records, for the files in which the load can place a record. Note the others."""
         paths = [crash.point.pattern.path if crash.point else "" for crash in tears]
         for crash in (crash for crash, path in zip(tears, paths, strict=True) if path in steerable):
             self._add(replace(crash, role=role, warm_up=MIN_WARM_UP, max_ops=MAX_OPS_TO_EDGE), COSTS["load"] + FOLLOWING_COST)
         if files := " and ".join(f"`{path.removeprefix('./')}`" for path in sorted({*paths} - {*steerable})[:MAX_NAMED_FILES]):
             note = f"a tear inside a header in {files} comes only by chance, since the sweep cannot choose the size of those records"
+            note += f"; give -o value_size a range that is at least {BLOCK:,} bytes wide" if is_too_narrow else ""
             self.notes += [] if note in self.notes else [note]
 
     def add_recovery(self, cause: Crash, outcome: CrashOutcome) -> None:
