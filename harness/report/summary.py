@@ -36,7 +36,7 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.headline import split_headline, split_statements
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, describe_model, format_anomaly_count, name_guarantee
-from splitbrain.harness.report.panels.commands import summarize_commands
+from splitbrain.harness.report.panels.commands import condense_commands
 from splitbrain.harness.report.statements import SQL_LABEL, count_statements, summarize_sql
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
 
@@ -134,7 +134,7 @@ def _describe_run(results: Results) -> Iterator[Part]:
     yield "left behind", _describe_leftovers(results)
     yield "two primaries", describe_multiple_primaries(results.several_primaries)
     yield "final wait", "; ".join(describe_final_wait(results.final_reads)) if get_expired_limit_s(results.final_reads) is not None else ""
-    yield "commands", "; ".join(summarize_commands(results.coverage.get("commands") or ()))
+    yield "commands", "; ".join(condense_commands(results.coverage.get("commands") or ()))
 
 
 def _describe_url_scope(results: Results) -> str:

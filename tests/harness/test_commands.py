@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
-from splitbrain.harness.report.panels.commands import format_command_output, summarize_commands
+from splitbrain.harness.report.panels.commands import condense_commands, format_command_output, summarize_commands
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
 from splitbrain.nemeses.agent.processes.process import identify_process
@@ -97,6 +97,10 @@ def test_command_output_is_escaped_in_reports():
     short = "the command go at 3 s, in n2: exit code 0; last output: \\x1b[2J| *last*"
     assert [*summarize_commands([command])] == [short]
     assert ("commands", short) in build_summary_parts(Results(1, "run", True, coverage={"commands": [command]}))
+    repeats = [{**command, "at_s": at} for at in (3, 6, 9)]
+    assert [*condense_commands(repeats)] == ["the command go 3 times, from 3 to 9 s: exit code 0"]
+    for odd in ({"n2": {**said, "code": 1}}, {"n2": {**said, "err": "slow"}}, {}):
+        assert len([*condense_commands([*repeats, {**command, "nodes": odd}])]) == 4
     assert [*format_command_output([command], {"n2": "db-1"})] == [
         "3.0 s  the command go",
         "    $ a",

@@ -14,6 +14,7 @@ from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.harness.report.panel import Panel, RunData
 
 MAX_LINE_CHARS = 200
+MIN_REPEATS = 3  # a command that had one outcome this often is counted instead of listed
 
 
 def panel(run: RunData) -> Iterable[Panel]:
@@ -38,6 +39,19 @@ def summarize_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
             yield f"{heading}, {_format_location(command)} {node}: exit code {outcome['code']}" + (
                 f"; {LAST_OUTPUT_MARKER}{last}" if last else ""
             )
+
+
+def condense_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the same lines, but only one for all the runs of a command that succeeded each time and wrote nothing to stderr."""
+    groups: dict[str, list[Mapping[str, Any]]] = {}
+    for command in commands:
+        groups.setdefault(format_command_name(command), []).append(command)
+    for name, runs in groups.items():
+        is_quiet = all(run["nodes"] and not any(each["code"] or each["err"] for each in run["nodes"].values()) for run in runs)
+        if is_quiet and len(runs) >= MIN_REPEATS:
+            yield f"{name} {len(runs)} times, from {runs[0]['at_s']:g} to {runs[-1]['at_s']:g} s: exit code 0"
+        else:
+            yield from summarize_commands(runs)
 
 
 def format_command_output(commands: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[str]:
