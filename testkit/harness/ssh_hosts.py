@@ -6,6 +6,7 @@ and config of the user who runs the tests are never read.
 
 import contextlib
 import os
+import sys
 import time
 from pathlib import Path
 from typing import ClassVar
@@ -79,7 +80,7 @@ def prepare():
     tag = recipe_tag(target, target.recipe())
     try:
         if not engine.image_id(tag):
-            ensure_images(engine, target, False, print)
+            ensure_images(engine, target, False, lambda words: print(words, file=sys.stderr))
     finally:
         engine.close()
     return tag
