@@ -37,12 +37,18 @@ def format_track() -> Iterator[str]:
     for title, own in (("Other projects' systems", False), ("Splitbrain's own examples", True)):
         yield f"**{title}:** {summarize_track_runs([each for each in findings if (each.system in OWN_SYSTEMS) is own], results)}"
         yield ""
+    newest = {(row.finding, row.side): row for row in results if row.finding.partition("/")[0] not in OWN_SYSTEMS}.values()
+    found, valid = ([row.right for row in newest if (row.side == RISKY) is is_risky] for is_risky in (True, False))
+    shown = f"{sum(found)} of {len(found)} findings on other projects' systems showed"
+    yield f"In their newest runs, {shown}, and {sum(valid)} of {len(valid)} controls were valid."
+    yield ""
     risky = {each.name: [row.right for row in results if (row.finding, row.side) == (each.name, RISKY)] for each in findings}
     lines = []
     for system in dict.fromkeys(each.system for each in findings if each.system not in OWN_SYSTEMS):
         names = [each.name for each in findings if each.system == system]
         runs = [right for name in names for right in risky[name]]
         versions = sorted({version for row in results if row.finding in names for version in row.versions})
+        versions = [each for each in versions if not any(other.startswith(f"{each} (") for other in versions)]  # older rows name no fork
         link = f'<a id="{system}"></a>[{system}](../../targets/track/{system}.toml)'
         lines.append((link, ", ".join(versions), format_names(name.partition("/")[2] for name in names), f"{sum(runs)} of {len(runs)}"))
     yield from format_table("system | versions | findings | runs that showed them", lines)
