@@ -99,7 +99,7 @@ def _format_message(history: History, set_ops: SetOperations, finding: Finding, 
         return f"{removed}, but is in {_name_read(reads[0])}, which began later"
     known = _describe_known(history, adds, finding, name)
     if finding.type == NEVER_READ:
-        return f"{known}, and no read began after that"
+        return f"{known}, and no successful read began after that"
     missing_reads = ", ".join(_name_read(read) for read in reads)
     if finding.type != LOST:
         misses = (

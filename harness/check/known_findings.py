@@ -53,7 +53,9 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
         if about and safer_options and (best is None or len(risky.options) > best[0]):
             replay = _build_replay_args(finding, safer_options) if _is_same_test(plan, results, finding) else []
             control = _build_control_args(plan, finding)
-            best = len(risky.options), Known(finding.name, about, safer_options, finding.source, replay, control, list(finding.finds))
+            known = Known(finding.name, about, safer_options, finding.source, replay, control, list(finding.finds))
+            known.besides = _list_other_differences(finding)
+            best = len(risky.options), known
     return best[1] if best is not None else None
 
 
@@ -103,8 +105,14 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
 
 def _build_replay_args(finding: Finding, safer_options: Mapping[str, str]) -> list[str]:
     """Return the arguments in which the control differs from the finding's test."""
+    words = [word for name, value in safer_options.items() for word in ("-o", f"{name}={value}")]
+    return [*words, *shlex.split(finding.steady), *_list_other_differences(finding)]
+
+
+def _list_other_differences(finding: Finding) -> list[str]:
+    """Return the control's --nodes and --consistency, where they differ from those of the finding's test."""
     risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
-    words = [word for name, value in safer_options.items() for word in ("-o", f"{name}={value}")] + shlex.split(finding.steady)
+    words: list[str] = []
     for option, value in (("--nodes", safe.get_value("--nodes")), ("--consistency", safe.get_value("--consistency") or finding.held_to)):
         words += [option, value] if value and value != risky.get_value(option) else []
     return words

@@ -151,6 +151,7 @@ class Known(msgspec.Struct):
     replay   if the run is the finding's own test: the arguments that turn a replay of it into the control
     control  the arguments of `splitbrain` that run the control itself
     finds    the anomaly types by which it was matched
+    besides  the control's --nodes and --consistency, where they differ from the finding's
     """
 
     name: str
@@ -160,6 +161,7 @@ class Known(msgspec.Struct):
     replay: list[str] = []
     control: list[str] = []
     finds: list[str] = []
+    besides: list[str] = []
 
 
 class AtEnd(msgspec.Struct):

@@ -24,6 +24,7 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         return "find out whether that failed write can have taken effect: if so, the client is wrong; if not, the system is"
     if results.known is not None:
         settings = ", ".join(f"{name}={value}" if value else f"the default {name}" for name, value in results.known.change.items())
+        settings += f" and {' '.join(results.known.besides)}" if results.known.besides else ""
         return f"test again with {settings}: that was VALID in Splitbrain's reference test"
     if example.type == "lost-write" and _lost_data_while_all_down(results):
         return _advise_on_durability(results)

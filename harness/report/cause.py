@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Any
 
+from splitbrain.harness.check.circumstances import MAX_MERGED_SHRINKS
 from splitbrain.harness.check.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.util.formatting import format_count
@@ -81,7 +82,9 @@ def _describe_loss_events(loss: Loss) -> list[str]:
     """Describe the faults during which the lost writes were acknowledged, and what happened when they disappeared."""
     mentioned, subject = loss.during[:1] or loss.since[:1], "the write" if loss.count == 1 else "the writes"
     events = _describe_events(loss.happened, told=mentioned, held=not loss.shrank)
-    lines = [f"around the time {subject} disappeared: {events}"] if events else []
+    is_one_of_many = len(loss.shrank) > MAX_MERGED_SHRINKS  # a fault may have been active at the others
+    when = f"the largest of {len(loss.shrank)} drops in entries" if is_one_of_many else f"the time {subject} disappeared"
+    lines = [f"around {when}: {events}"] if events else []
     lines += _describe_preceding(loss, [*mentioned, *(fault for fault in loss.after if fault in events)])
     if loss.during:
         return [f"{subject} were all acknowledged during the {loss.during[0]}", *lines]

@@ -32,7 +32,7 @@ def describe_failure(results: Results) -> str:
         if _still_holds(promised, results):
             phrases.append(f"the system kept its promise ({promised}), but --consistency asked for more")
         elif promised not in (results.expected, *results.not_):
-            phrases.append(f"--consistency asked for {results.expected}; the system promises {promised}")
+            phrases.append(f"checked against {results.expected} (--consistency), not against the promised {promised}")
     violations = [anomaly for anomaly in results.anomalies if not anomaly.allowed]
     if violations and all(anomaly.rests_on or anomaly.failed for anomaly in violations):
         has_assumption = all(anomaly.rests_on for anomaly in violations)

@@ -55,6 +55,8 @@ def cut_words(text: str, limit: int) -> str:
     if len(text) <= limit:
         return text
     words = text[: limit - 1].rpartition(" ")[0]
+    if words.count("(") > words.count(")"):  # half a list would say less than none
+        words = words.rpartition(" (")[0]
     return f"{words.rstrip(',;:')} …" if len(words) > limit // 2 else f"{text[: limit - 1]}…"
 
 

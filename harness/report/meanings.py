@@ -42,6 +42,7 @@ WORKLOAD_RULES: dict[str, str] = {  # what these workloads require when their mo
     "counter": "a read includes every increment that was acknowledged before the read began",
     "queue": "elements are dequeued once each, in the order they were enqueued",
     "unique-ids": "no id is issued twice",
+    "watch": "a watcher gets every write once and in order, also after it resumes",
 }
 CYCLE_MEANINGS: dict[str, str] = {
     "G0": "transactions overwrote each other's writes in conflicting orders",

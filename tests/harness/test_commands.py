@@ -98,8 +98,8 @@ def test_command_output_is_escaped_in_reports():
     assert [*summarize_commands([command])] == [short]
     assert ("commands", short) in build_summary_parts(Results(1, "run", True, coverage={"commands": [command]}))
     repeats = [{**command, "at_s": at} for at in (3, 6, 9)]
-    assert [*condense_commands(repeats)] == ["the command go 3 times, from 3 to 9 s: exit code 0"]
-    for odd in ({"n2": {**said, "code": 1}}, {"n2": {**said, "err": "slow"}}, {}):
+    assert [*condense_commands(repeats)] == [short.replace("at 3 s, in n2", "3 times, from 3 to 9 s")]
+    for odd in ({"n2": {**said, "code": 1}}, {"n2": {**said, "out": "ERR unknown command"}}, {}):
         assert len([*condense_commands([*repeats, {**command, "nodes": odd}])]) == 4
     assert [*format_command_output([command], {"n2": "db-1"})] == [
         "3.0 s  the command go",

@@ -3,6 +3,8 @@
 import pytest
 
 from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.advice import advise_on_violation
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
@@ -56,3 +58,10 @@ def test_finding_does_not_match_if_its_operations_were_disabled(options, deletes
     plan = Plan("etcd", workload="watch", target_options={"compaction": 1, **options}, workload_options={"deletes": deletes})
     fitting = match_known_finding(plan, Results(1, "x", False, counts={"watch-resume": 3}))
     assert (fitting and fitting.name) == found
+
+
+def test_advice_says_if_the_control_has_fewer_nodes():
+    plan = Plan("mariadb", workload="list-append", target_options={"topology": "galera", "isolation": "serializable"})
+    results = Results(1, "x", False, counts={"G2-item": 3}, coverage={"faults": {}})
+    results.known = match_known_finding(plan, results)
+    assert advise_on_violation(results, Anomaly("G2-item", "m")).startswith("test again with topology=replica and --nodes 1: ")

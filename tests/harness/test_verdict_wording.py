@@ -6,8 +6,9 @@ import os
 import pytest
 
 from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known, Loss
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known, Loss, Shrank
 from splitbrain.harness.report.expectation import describe_failure
+from splitbrain.harness.report.headline import shorten_sentence
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.report.text import format_run_verdict
 from splitbrain.harness.store.results import Results
@@ -172,7 +173,7 @@ def test_a_system_that_kept_its_promise_is_not_said_to_have_broken_it():
 def test_a_promise_that_was_not_checked_is_said_to_be_neither_kept_nor_broken():
     results = Results(1, "run", False, expected="linearizable", not_=["linearizable"])
     results.tested = {"consistency": "linearizable", "promised": "eventual-consistency"}
-    assert describe_failure(results) == "--consistency asked for linearizable; the system promises eventual-consistency"
+    assert describe_failure(results) == "checked against linearizable (--consistency), not against the promised eventual-consistency"
     results.tested["promised"] = "linearizable"
     assert describe_failure(results) == ""
 
@@ -208,3 +209,16 @@ def test_run_that_may_still_be_running_is_not_just_said_to_be_killed(tmp_path, c
         os.utime(file, (0, 0))
     _, verdict, errors = run_cli(capsys, "show", folder)
     assert "killed" in verdict and not errors
+
+
+def test_cause_of_one_drop_is_not_given_for_all():
+    drops = [Shrank((second, second + 1), {"n1": (9, 0)}) for second in range(4)]
+    loss = Loss(30, (1, 2), (3, 4), shrank=drops, happened=Happened(earlier="restart of n1"))
+    parts = summarize(Anomaly("lost-write", "m"), at_end=[AtEnd("adds", 100, 30, nodes=["n1"], lost=[loss])], coverage={"faults": {}})
+    assert parts["likely cause"].startswith("around the largest of 4 drops in entries: no fault was active")
+
+
+def test_headline_has_no_half_list():
+    lists = "(n1 lacks 3,751, n2 lacks 4,143, n3 lacks 5,000) (lost-write)"
+    start = "6,609 of 7,040 acknowledged adds (94 %) are missing from some nodes"
+    assert shorten_sentence(f"{start} {lists}") == f"{start} … (lost-write)"

@@ -34,22 +34,18 @@ def summarize_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
         if not command["nodes"]:
             yield f"{heading} has no exit code: {escape_file_name(command['why'])[:MAX_LINE_CHARS]}"
         for node, outcome in command["nodes"].items():
-            preferred_stream, other_stream = ("err", "out") if outcome["code"] else ("out", "err")
-            last = _get_last_line(outcome[preferred_stream]) or _get_last_line(outcome[other_stream])
-            yield f"{heading}, {_format_location(command)} {node}: exit code {outcome['code']}" + (
-                f"; {LAST_OUTPUT_MARKER}{last}" if last else ""
-            )
+            yield f"{heading}, {_format_location(command)} {node}: {_describe_outcome(outcome)}"
 
 
 def condense_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield the same lines, but only one for all the runs of a command that succeeded each time and wrote nothing to stderr."""
+    """Yield the same lines, but only one for all the runs of a command that had the same outcome each time."""
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for command in commands:
         groups.setdefault(format_command_name(command), []).append(command)
     for name, runs in groups.items():
-        is_quiet = all(run["nodes"] and not any(each["code"] or each["err"] for each in run["nodes"].values()) for run in runs)
-        if is_quiet and len(runs) >= MIN_REPEATS:
-            yield f"{name} {len(runs)} times, from {runs[0]['at_s']:g} to {runs[-1]['at_s']:g} s: exit code 0"
+        outcomes = {_describe_outcome(each) for run in runs for each in run["nodes"].values()}
+        if len(runs) >= MIN_REPEATS and len(outcomes) == 1 and all(run["nodes"] for run in runs):
+            yield f"{name} {len(runs)} times, from {runs[0]['at_s']:g} to {runs[-1]['at_s']:g} s: {outcomes.pop()}"
         else:
             yield from summarize_commands(runs)
 
@@ -67,6 +63,12 @@ def format_command_output(commands: Sequence[Mapping[str, Any]], names: Mapping[
             yield f"    {_format_location(command)} {names.get(node, node)}: exit code {outcome['code']}"
             for stream in ("out", "err"):
                 yield from (f"      {stream}  {escape_file_name(line)}" for line in str(outcome[stream] or "").splitlines())
+
+
+def _describe_outcome(outcome: Mapping[str, Any]) -> str:
+    preferred_stream, other_stream = ("err", "out") if outcome["code"] else ("out", "err")
+    last = _get_last_line(outcome[preferred_stream]) or _get_last_line(outcome[other_stream])
+    return f"exit code {outcome['code']}" + (f"; {LAST_OUTPUT_MARKER}{last}" if last else "")
 
 
 def _format_location(command: Mapping[str, Any]) -> str:
