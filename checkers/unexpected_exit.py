@@ -2,7 +2,8 @@
 
 Each such exit (a panic, a failed assertion, an out-of-memory kill) is reported as `unexpected-exit`, which rules out no consistency model.
 A process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
-while its disk was dead or full, or after its files were damaged, because a careful service stops then. The verdict is never `unknown`.
+while its disk was dead or full, or after its files were damaged, because a careful service stops then. One that outlasted a full disk or a
+resource limit may have begun to stop, and gets 2 s to finish. The verdict is never `unknown`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load", "directed"})
+STOPPING_NS = 2_000_000_000
 
 
 class UnexpectedExit:
@@ -56,10 +58,16 @@ def _describe_exit(event: Mapping[str, Any]) -> str:
 def _find_unexcused_exits(events: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     """Yield the exit events that no fault excuses."""
     excuses: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
+    stopping: dict[str, int] = {}  # node -> the time until which it may still exit from an error that a fault caused
     for event in events:
         if event.get("event") == "may-exit":
             excuses[event["token"]] = frozenset(event["nodes"]), bool(event["for_good"])
         elif event.get("event") == "may-exit-no-more" and not excuses.get(event["token"], (frozenset(), False))[1]:
             excuses.pop(event["token"], None)
-        elif event.get("event") == "unexpected-exit" and not any(event.get("node") in nodes for nodes, _ in excuses.values()):
-            yield event
+            for node in event.get("running", ()):
+                stopping[node] = event["time"] + STOPPING_NS
+        elif event.get("event") == "unexpected-exit":
+            node = event.get("node", "")
+            was_stopping = node in stopping and event["time"] <= stopping.pop(node)
+            if not was_stopping and not any(node in nodes for nodes, _ in excuses.values()):
+                yield event

@@ -12,8 +12,8 @@ def may_exit(token, node, for_good=False):
     return {"event": "may-exit", "token": token, "nodes": [node], "why": "its disk is dead", "for_good": for_good}
 
 
-def may_exit_no_more(token, node):
-    return {"event": "may-exit-no-more", "token": token, "nodes": [node]}
+def may_exit_no_more(token, node, **fields):
+    return {"event": "may-exit-no-more", "token": token, "nodes": [node], **fields}
 
 
 def exit_event(node):
@@ -32,6 +32,10 @@ def exit_event(node):
             0,
         ),  # two at once
         ([may_exit("1", "n1", for_good=True), may_exit_no_more("1", "n1"), exit_event("n1")], 0),  # damage stays
+        ([may_exit("1", "n1"), may_exit_no_more("1", "n1", running=["n1"], time=0), exit_event("n1")], 0),  # it was already stopping
+        ([may_exit("1", "n1"), may_exit_no_more("1", "n1", running=["n1"], time=0), exit_event("n1"), exit_event("n1")], 1),
+        ([may_exit("1", "n1"), may_exit_no_more("1", "n1", running=["n1"], time=-(2 * 10**9)), exit_event("n1")], 1),  # too late
+        ([may_exit("1", "n1"), may_exit_no_more("1", "n1", running=[], time=0), exit_event("n1")], 1),  # after its restart
     ],
 )
 def test_an_exit_counts_unless_its_disk_explains_it(events, findings):

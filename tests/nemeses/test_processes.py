@@ -9,6 +9,7 @@ from random import Random
 import pytest
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
+from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.agent.processes.process import is_stopped
@@ -142,7 +143,7 @@ async def test_exit_under_a_limit_is_expected_and_the_node_is_restarted(lab, pla
     healed = await Memory().heal(plane, "1")
     assert healed.result == "healed" and healed.evidence["started_again"] == ["n1"] and healed.evidence["exercised"]
     assert lab.services["n1"].poll() is None
-    assert ("may-exit-no-more", {"token": "1", "nodes": ["n1"]}) in plane.events
+    assert ("may-exit-no-more", {"token": "1", "nodes": ["n1"], "running": []}) in plane.events
     assert plane.n1_was_up["may-exit-no-more"]  # it was already restarted, so a late report of its exit is not an anomaly
 
 
@@ -159,3 +160,13 @@ async def test_final_heal_runs_pending_undo_actions_once(lab, plane):
     assert evidence["healed"] and evidence["tokens"]["7"]["exercised"] and len(undo_calls) == 1
     await plane.heal()
     assert len(undo_calls) == 1
+
+
+def test_only_a_survivor_of_a_limit_may_still_be_stopping():
+    running = []
+    pending = PendingUndo(lambda kind, fields: running.extend(fields.get("running", ())))
+    pending.allow_exits_for("1", "limit:fds", ["n1", "n2"])
+    pending.register("2", None, leaving=["n3"])
+    pending.forget("1", down=["n2"])
+    pending.forget("2")
+    assert running == ["n1"]

@@ -153,7 +153,7 @@ class AgentBackend(AgentSession):
         held = self.held_down()
         exited = [node for node in self._pending_undo.allowed_to_exit(token) if node not in held and await has_exited(self.host, node)]
         started = await self._start(exited) if exited else None
-        self._pending_undo.forget(token)
+        self._pending_undo.forget(token, [*held, *exited])
         return [{"exercised": True, "in_place": started["in_place"], "started_again": sorted(started["nodes"])}] if started else []
 
     async def start(self, nodes: Sequence[str]) -> Evidence:

@@ -300,7 +300,8 @@ class DiskFaults:
         nodes, name = self._allowed_exits.pop(token)
         exited = [node for node in nodes if not (await self._backend.host.status(node)).running]
         started = await self._backend.start_again(exited)
-        self._backend.emit("may-exit-no-more", {"token": token, "nodes": nodes})
+        running = [node for node in nodes if name == "full" and node not in exited]  # after the other effects, they were restarted
+        self._backend.emit("may-exit-no-more", {"token": token, "nodes": nodes, "running": running})
         evidence: UndoEvidence = {"exercised": name == "damage", "in_place": started["in_place"]}
         return [{**evidence, "ended_by_themselves": sorted(started["nodes"])} if started["nodes"] else evidence]
 

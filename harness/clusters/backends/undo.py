@@ -9,7 +9,7 @@ which an exit is allowed.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import SplitbrainError
@@ -26,6 +26,7 @@ class PendingUndo:
         self._emit = emit
         self._undo: dict[str, Undo] = {}
         self._allowed_exits: dict[str, list[str]] = {}  # fault id -> nodes whose services may exit on their own
+        self._limits: set[str] = set()  # the ids of those that are resource limits, whose undo restarts nothing
 
     def register(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
         """Register `undo` for this fault. Until it is undone, services on the `leaving` nodes may exit on their own."""
@@ -61,6 +62,7 @@ class PendingUndo:
     def allow_exits_for(self, token: str, effect: str, nodes: list[str]) -> None:
         """Allow these nodes' services to exit during the fault, if its effect can cause that."""
         if effect in EXIT_REASONS:
+            self._limits.add(token)
             self._allow_exits(token, nodes, EXIT_REASONS[effect])
 
     def _allow_exits(self, token: str, nodes: list[str], why: str) -> None:
@@ -71,7 +73,8 @@ class PendingUndo:
         """Return the nodes whose services were allowed to exit during this fault."""
         return self._allowed_exits.get(token, ())
 
-    def forget(self, token: str) -> None:
-        """End the fault's allowance, so that later exits are findings."""
+    def forget(self, token: str, down: Collection[str] = ()) -> None:
+        """End the fault's allowance, so that later exits are findings. `down` has the nodes that were not running when it ended."""
         if nodes := self._allowed_exits.pop(token, []):
-            self._emit("may-exit-no-more", {"token": token, "nodes": nodes})
+            running = [node for node in nodes if token in self._limits and node not in down]
+            self._emit("may-exit-no-more", {"token": token, "nodes": nodes, "running": running})
