@@ -26,7 +26,7 @@ from splitbrain.harness.core.masking import mask_bytes
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
-from splitbrain.harness.core.util.procfs import descendants, read_processes
+from splitbrain.harness.core.util.procfs import descendants, read_command, read_processes
 
 KILL_LIMIT_S = 10.0
 LAST_LINES = 3
@@ -162,8 +162,16 @@ def node_processes(pid: int, netns: str) -> list[int]:
     processes = {each: stat for each, stat in read_processes().items() if stat.is_alive}
     if netns:
         inode = os.stat(netns).st_ino
-        return [each for each in processes if _namespace(each) == inode]
+        return [each for each in processes if _namespace(each) == inode and not _is_agent(each)]
     return sorted(descendants([pid], processes))
+
+
+def _is_agent(pid: int) -> bool:
+    """Return whether this is a fault agent, which enters a node's network namespace for moments to send probes."""
+    try:
+        return any(word.endswith("/nemeses/agent") for word in read_command(pid))
+    except OSError:
+        return False
 
 
 def _namespace(pid: int) -> int:

@@ -2,10 +2,13 @@
 
 import asyncio
 import os
+import subprocess
+import sys
 
 import pytest
 
-from splitbrain.harness.clusters.service_process import ServiceProcess
+from splitbrain.harness.clusters.local.cluster import _agent_program
+from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns, node_processes
 
 pytestmark = pytest.mark.cluster
 
@@ -28,3 +31,15 @@ def test_exit_just_before_a_kill_counts_as_unexpected(tmp_path, script, ours, co
 
     assert asyncio.run(whole()) is ours
     assert seen == [code]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a network namespace")
+def test_agent_in_a_nodes_network_namespace_is_not_one_of_its_processes():
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
+    with subprocess.Popen(["unshare", "--net", sys.executable, "-uc", "print(); input()"], **pipes) as node:
+        node.stdout.readline()
+        netns = f"/proc/{node.pid}/ns/net"
+        with subprocess.Popen([*_agent_program(), "of", "visitor"], preexec_fn=lambda: enter_netns(netns), **pipes) as agent:
+            agent.stdin.write(b'{"id": 1, "do": "traces"}\n')
+            agent.stdin.flush()
+            assert agent.stdout.readline() and node_processes(node.pid, netns) == [node.pid]
