@@ -16,6 +16,7 @@ from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.agent.disks import loops, volumes
 from splitbrain.nemeses.agent.disks.shutdown import shut_down
+from splitbrain.nemeses.agent.disks.slow import MAX_PROBE_S, DiskThrottler
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.chunks import Chunks
 from splitbrain.nemeses.disk_eio import DiskEio
@@ -177,6 +178,13 @@ async def test_a_slow_disk_is_measured_by_the_node_itself(tmp_path):
         done = disk_lab.writers["n1"].done()
         await until(lambda: disk_lab.writers["n1"].done() > done + 20, 5)
         assert sum(disk_lab.writers["n1"].took_ms(done + 1)) / 19 < sum(slow) / len(slow) / 3
+
+
+def test_probe_of_a_congested_disk_ends_before_the_watchdog_acts(monkeypatch):
+    throttle = object.__new__(DiskThrottler)
+    throttle.bytes_per_s, throttle.per_s = 100, 5
+    monkeypatch.setattr(DiskThrottler, "_time_synced_writes", lambda *_: signal.pause())
+    assert throttle.measure() == (MAX_PROBE_S, MAX_PROBE_S)
 
 
 async def test_a_flipped_bit_is_read_back_and_replays_exactly(tmp_path):

@@ -178,6 +178,7 @@ class Disks:
                 throttle = by_node[node] = DiskThrottler(
                     self._groups, self._ledger.claims, node, place, int(parameters["bytes_per_s"]), int(parameters["per_s"])
                 )
+                self._ledger.send_heartbeat()  # the probes of many nodes may take longer than a lease
                 throttle.enter()
                 unthrottled_s, _ = throttle.measure()
                 throttle.apply(self._throttles_of(node))

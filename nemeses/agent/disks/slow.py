@@ -24,6 +24,7 @@ from . import loops
 from .files import opened_folder
 
 PROBE_S, MAX_PROBE_BYTES = 0.25, 1 << 20
+MAX_PROBE_S = 1.0  # the probe queues behind the node's own writes, and the watchdog kills an agent that waits for all of them
 SECTOR = 512
 BURST = 2  # operations that Linux lets through without delay
 
@@ -122,16 +123,18 @@ class DiskThrottler:
         self._last_count = count
 
     def measure(self) -> tuple[float, float]:
-        """Time synced writes in the node's group. Return (the seconds taken, the minimum expected with the throttle in force)."""
+        """Time synced writes in the node's group. Return (the seconds taken, up to MAX_PROBE_S, and the least that the throttle allows)."""
         # Choose the number and size of the writes so that they take about PROBE_S under the throttle.
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
         size = min(MAX_PROBE_BYTES, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
         try:
-            took = call_in_child(lambda: self._time_synced_writes(size, writes))
+            took = call_in_child(lambda: self._time_synced_writes(size, writes), MAX_PROBE_S)
+        except TimeoutError:
+            took = MAX_PROBE_S
         except OSError:
             raise OSError(errno.EIO, "a test write in its cgroup failed") from None
         expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
-        return float(took), expected / 2  # half, as a tolerance
+        return float(took), min(expected / 2, MAX_PROBE_S)  # half, as a tolerance
 
     def _time_synced_writes(self, size: int, writes: int) -> float:
         self._groups.join(self.node)  # the limit applies to the group, so the writer, a child process, must be a member

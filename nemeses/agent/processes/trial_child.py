@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+import select
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -39,8 +40,11 @@ def sleeping_child(prepare: Callable[[], object] = lambda: None) -> Iterator[int
         os.waitpid(pid, 0)
 
 
-def call_in_child(function: Callable[[], Any]) -> Any:
-    """Return the result of a call in a child, which JSON must be able to hold. Raise its OSError, or one for any other failure."""
+def call_in_child(function: Callable[[], Any], limit_s: float | None = None) -> Any:
+    """Return the result of a call in a child, which JSON must be able to hold. Raise its OSError, or one for any other failure.
+
+    After `limit_s`, kill the child and raise TimeoutError.
+    """
     read_end, write_end = os.pipe()
     if (pid := os.fork()) == 0:
         try:
@@ -52,6 +56,10 @@ def call_in_child(function: Callable[[], Any]) -> Any:
         finally:
             os._exit(0)
     os.close(write_end)
+    if limit_s is not None and not select.select([read_end], [], [], limit_s)[0]:
+        os.close(read_end)
+        os.kill(pid, signal.SIGKILL)
+        raise TimeoutError  # without waiting for it: a process dies only once its disk has answered
     try:
         with open(read_end, "rb") as pipe:
             outcome = json.loads(pipe.read() or "{}")

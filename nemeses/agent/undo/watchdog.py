@@ -62,10 +62,12 @@ def watch(pipe: int, agent: int) -> int:
         for record in records.read():
             if "note" in record:  # otherwise a heartbeat
                 ledger.apply_record(record)
+    why = f"it hung for {ledger.lease_s:g} s, so its watchdog killed it"
     if status is None:
         status = os.waitpid(agent, 0)[1]
+        why = f"it was killed by signal {os.WTERMSIG(status)}"
     # This also runs after a clean exit, which is harmless because undoing is idempotent.
-    for failure in ledger.undo():
+    for failure in [*([why] if os.WIFSIGNALED(status) else []), *ledger.undo()]:
         with contextlib.suppress(OSError):  # the harness, which reads stderr, may be dead
             os.write(2, f"{failure}\n".encode(errors="replace"))
     return 0 if status == 0 else 3
