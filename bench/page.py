@@ -28,7 +28,7 @@ CHECKER_VALIDATIONS = (
 )  # fmt: skip
 # `./dev prove findings` is not listed: its runs are counted in the track record.
 RUN_VALIDATIONS = {
-    "safe": "the example systems with every pattern on are valid under random faults",
+    "safe": "the example systems with every pattern on are never INVALID under random faults",
     "random": "random schedules cause no false alarm, leftover fault or hang",
     "busy": "attached runs at a load average above 20 have no wrong verdict, crash or leftover",
     "kill9": "no fault remains if the harness or its agent is killed at any moment",

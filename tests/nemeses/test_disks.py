@@ -180,7 +180,7 @@ async def test_a_slow_disk_is_measured_by_the_node_itself(tmp_path):
         assert sum(disk_lab.writers["n1"].took_ms(done + 1)) / 19 < sum(slow) / len(slow) / 3
 
 
-def test_probe_of_a_congested_disk_ends_before_the_watchdog_acts(monkeypatch):
+async def test_probe_of_a_congested_disk_ends_before_the_watchdog_acts(monkeypatch):
     throttle = object.__new__(DiskThrottler)
     throttle.bytes_per_s, throttle.per_s = 100, 5
     monkeypatch.setattr(DiskThrottler, "_time_synced_writes", lambda *_: signal.pause())
