@@ -79,7 +79,7 @@ def _find_failover_gaps(
         text = (
             f"no failover happened{during}"
             if is_primary_observable
-            else f"{longest}, which may be too short for a failover, which takes {failover_s:g} s or more"
+            else f"{longest}, which may be too short, since a failover takes {failover_s:g} s or more"
         )
         own_hint = next((goals[kind].hint for kind in kinds if goals[kind].hint), "")
         yield describe_gap(text, own_hint or hint, any(goals[kind].essential for kind in kinds))

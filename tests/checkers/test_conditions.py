@@ -154,7 +154,7 @@ def test_missing_failover_is_reported_and_unknown_only_if_essential():
 
 def test_fault_duration_counts_when_no_primary_is_observable():
     events = [T, declare(faults={"partition": [Failover(own=True)]}, elections=True)]
-    short = "the longest partition lasted 2.0 s, which may be too short for a failover, which takes 1.5 s or more"
+    short = "the longest partition lasted 2.0 s, which may be too short, since a failover takes 1.5 s or more"
     assert gaps(log_with_enough_ops().fault("partition", 11 * S, 13 * S), events=events) == [short]
     assert gaps(log_with_enough_ops().fault("partition", 11 * S, 14 * S), events=events) == []
 
