@@ -30,9 +30,14 @@ async def lab(tmp_path):
     programs = {name: shutil.which(name) for name in ("redis-server", "redis-cli")}
     made = Lab(Redis, LoopbackSite(tmp_path, 2, programs), topology="replicas")
     made.start()
-    await made.ready()
-    yield made
-    made.kill()
+    try:
+        await made.ready()
+        async with asyncio.timeout(20):  # the replica reports the end of its first resync before the primary does
+            while "state=online" not in await ask(made.access("n1"), "INFO", "replication"):
+                await asyncio.sleep(0.01)
+        yield made
+    finally:
+        made.kill()
 
 
 async def test_registers_sets_queues_and_transactions(lab):
