@@ -72,7 +72,8 @@ def find_agent_pids(run: str, harness: int) -> list[int]:
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             group, command = (folder / "cgroup").read_text(), (folder / "cmdline").read_bytes()
-            if any(each in group for each in helpers) or (int(folder.name) in below and b"nemeses/agent" in command):
+            is_local = b"nemeses/agent" in command and b"heartbeat.py" not in command  # that process has the agent's command as arguments
+            if any(each in group for each in helpers) or (int(folder.name) in below and is_local):
                 found.append(int(folder.name))
     return sorted(found)
 

@@ -3,7 +3,7 @@
     ./dev prove kill9 [local|docker] [harness|helper|both|engine] [NUMBERS]
 
 harness  kills the harness at 25 random moments on each cluster, with several faults active, every kind in turn
-helper   kills the agent
+helper   kills the agent, or its watchdog
 both     kills the agent and its watchdog together
 engine   loses the Docker API, by closing a proxy socket in front of it
 """
@@ -209,16 +209,18 @@ def wait_for_end(run: Run) -> dict[str, Any]:
     return {"exit": code, "said": lines[-3:], "clear": code in (0, 2) and "Traceback" not in run.output}
 
 
-def kill_agent(cluster: str) -> dict[str, Any]:
-    """Kill the agent. Its watchdog must heal, and the harness must notice and either continue with a new agent or end as failed."""
+def kill_agent(cluster: str, victim: str) -> dict[str, Any]:
+    """Kill the agent or its watchdog. The other must heal, and the harness must notice and continue with a new agent or end as failed."""
     run, active = start_faulty_run(cluster, 40)
     if run.folder is None:
         return run.abort()
     injected = run.list_injected()
-    _, agent, before = find_agent_tree(run)
-    os.kill(agent, signal.SIGKILL)
+    watchdog, agent, before = find_agent_tree(run)
+    os.kill(agent if victim == "agent" else watchdog, signal.SIGKILL)
+    deadline = time.monotonic() + LIMIT_S
     left, gone_s = wait_until_healed(run, {"helper"})
-    noticed = '"agent-lost"' in (run.folder / "events.jsonl").read_text()
+    while not (noticed := '"agent-lost"' in (run.folder / "events.jsonl").read_text()) and time.monotonic() < deadline:
+        time.sleep(0.1)  # the survivor heals before it exits, and only its exit is noticed
     restored = bool(set(run.list_agent_pids()) - set(before))
     end = wait_for_end(run)
     after = run_heal(run)
@@ -333,7 +335,8 @@ def main() -> int:
     parts = [name for name in ("helper", "both", "engine", "harness") if name in words] or ["helper", "both", "engine", "harness"]
     for cluster in [name for name in ("local", "docker") if name in words] or ["local", "docker"]:
         if "helper" in parts:
-            validation.run_case(f"{cluster}: agent killed", lambda c=cluster: kill_agent(c))
+            validation.run_case(f"{cluster}: agent killed", lambda c=cluster: kill_agent(c, "agent"))
+            validation.run_case(f"{cluster}: watchdog killed", lambda c=cluster: kill_agent(c, "watchdog"))
         if "both" in parts:
             validation.run_case(f"{cluster}: agent and watchdog killed", lambda c=cluster: kill_agent_and_watchdog(c, False))
             validation.run_case(f"{cluster}: agent, watchdog and harness killed", lambda c=cluster: kill_agent_and_watchdog(c, True))
