@@ -229,8 +229,11 @@ def _explain_untested_faults(
     """Yield a reason for each requested fault that the run did not test."""
     nodes = next((event["nodes"] for event in context.events if event.get("event") == "nodes"), ())
     explained: set[str] = set()
+    for why, kinds in _group_unverified_faults(faults).items():
+        explained.update(kinds)
+        yield f"{len(kinds)} kinds of fault were never verified to be in effect ({why}): the run did not test {', '.join(kinds)}"
     for kind, facts in faults.items():
-        if kind == COMMAND and facts["possible"]:
+        if kind in explained or (kind == COMMAND and facts["possible"]):
             continue  # each command is checked separately
         if not facts["possible"]:
             if context.require_faults:
@@ -251,6 +254,16 @@ def _explain_untested_faults(
             yield f"{_describe_untested_fault(kind, facts)}: the run did not test {kind}{hint}"
     if faults.keys() - explained and not _find_killed_phase(context) and not any(facts["exercised"] for facts in faults.values()):
         yield f"none of the requested faults ({', '.join(faults)}) is known to have affected the system"
+
+
+def _group_unverified_faults(faults: dict[str, dict[str, Any]]) -> dict[str, list[str]]:
+    """Return each reason that kept several kinds of fault from being verified, such as a lost agent, with these kinds."""
+    groups: dict[str, list[str]] = {}
+    for kind, facts in faults.items():
+        is_unverified = facts["possible"] and facts["asked"] and not (facts["in_place"] or facts["exercised"] or facts["drawn"])
+        if kind != COMMAND and is_unverified and facts["why"]:
+            groups.setdefault(facts["why"], []).append(kind)
+    return {why: kinds for why, kinds in groups.items() if len(kinds) > 1}
 
 
 def _describe_untested_fault(kind: str, facts: dict[str, Any]) -> str:

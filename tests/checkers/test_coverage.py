@@ -47,6 +47,18 @@ def test_in_place_and_exercised_must_be_the_same_injection():
     assert "no pid" in verdict.reason
 
 
+def test_faults_that_failed_for_one_reason_share_one_statement():
+    log, reasons = log_with_enough_ops(), {"kill": "the agent was lost", "clock": "no vDSO", "pause": "the agent was lost"}
+    for line, (kind, why) in enumerate(reasons.items()):
+        log.fault(kind, 11 * S, 12 * S, in_place=False, exercised=False, why=why, line=line)
+    verdict = check_coverage(log, faults={kind: {"possible": True} for kind in reasons})
+    assert verdict.valid == "unknown"
+    assert verdict.reason.split("; ") == [
+        "2 kinds of fault were never verified to be in effect (the agent was lost): the run did not test kill, pause",
+        "clock was attempted once, but never verified to be in effect (no vDSO): the run did not test clock",
+    ]
+
+
 def test_unsupported_fault_is_reported_and_unknown_only_if_required():
     log = log_with_enough_ops().fault("kill", 11 * S, 12 * S)
     faults = {"kill": {"possible": True}, "clock": {"possible": False, "why": "ptrace is forbidden"}}
