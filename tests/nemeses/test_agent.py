@@ -102,7 +102,14 @@ os.close(1), os.close(2), time.sleep(60)
 def test_silent_agent_is_killed_even_if_its_child_holds_the_pipe():
     done = subprocess.run([sys.executable, "-c", SILENT_AGENT, str(AGENT.parent.parent)], capture_output=True, text=True, timeout=20)
     os.kill(int(done.stdout), signal.SIGKILL)
-    assert done.returncode == 3, done
+    assert done.returncode == 3 and done.stderr == "it hung for 0.2 s, so its watchdog killed it\n", done
+
+
+@pytest.mark.parametrize(("end", "code", "says"), [("os.kill(os.getpid(), 9)", 3, "it was killed by signal 9\n"), ("os._exit(0)", 0, "")])
+def test_watchdog_says_only_if_a_signal_ended_the_agent(end, code, says):
+    program = SILENT_AGENT.partition("Ledger(pipe)")[0] + end
+    done = subprocess.run([sys.executable, "-c", program, str(AGENT.parent.parent)], capture_output=True, text=True, timeout=20)
+    assert (done.returncode, done.stderr) == (code, says)
 
 
 @needs_lab
