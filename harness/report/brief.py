@@ -144,7 +144,9 @@ def _keep_last(lines: list[str], most: int) -> list[str]:
         return lines
     if most == len(lines) - 1 and lines[1].startswith("  "):  # the rows can be read without their heading
         return [line.strip() for line in lines[1:]]
-    return ["(only the end; --details shows all of it)", *(line for line in lines[-most:] if not _ROW.match(line))]
+    kept = [line for line in lines[-most:] if not _ROW.match(line)]
+    legend = "; T1, T2, … are transactions" if any(re.search(r"\bT\d+\b", line) for line in kept) and _ROW.match(lines[0]) else ""
+    return [f"(only the end; --details shows all of it{legend})", *kept]
 
 
 def _cut_middles(lines: list[str], limit: int) -> list[str]:

@@ -194,7 +194,10 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
     yield "expected", "" if types and only_user_rules else describe_expected(results)
     yield "still holds", "; ".join(map(format_model, results.holds))
     example = choose_headline_anomaly(results)
-    yield "example", describe_example(example, results) if example is not None else ""
+    lines = describe_example(example, results) if example is not None else []
+    if example is not None and lost and example.type not in covered_types:  # it would be read as an example of the headline
+        lines[-1] += f" (an example of {_get_name(results, example.type)})"
+    yield "example", lines
     yield SQL_LABEL, summarize_sql(example)
     yield from () if defect else describe_cause(results, example)
     # If the example holds whatever is assumed, so does the verdict. The assumptions of other findings are then left to --details.

@@ -103,6 +103,12 @@ def test_cause_and_example_say_that_they_were_cut():
     assert "example (only the end; --details shows all of it) step " in shown and "step 13" in shown and "step 0" not in shown
 
 
+def test_example_without_its_transactions_says_what_their_names_are():
+    rows = [f"T{number} (process 0, committed): read x = 1" for number in range(1, 20)]
+    shown = squash(("example", "\n".join([*rows, "why this is wrong: T1 would have to come before itself"])))
+    assert "T1, T2, … are transactions) why this is wrong: T1 would" in shown and "committed" not in shown
+
+
 def test_command_for_the_details_can_be_pasted():
     assert shlex.split(brief.point_to_details("my store/it's a run")[1]) == ["splitbrain", "show", "my store/it's a run", "--details"]
 
