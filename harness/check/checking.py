@@ -190,10 +190,6 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         results.notes += [
             f"the run stopped at its first violation: {event['type']}" for event in context.events if event["event"] == "proved"
         ]
-        add_run_facts(results, context.events, folder)
-    if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
-        results.valid, results.holds = "unknown", []
-        results.reason = f"the run was cut short: {results.cut_short}; what was recorded shows no violation"
     with _note_if_fails("the search for causes", results.notes):
         annotate_causes(case.history, context.events, context.nodes, results, folder / "logs")
     with _note_if_fails("the comparison with known findings", results.notes):
@@ -215,6 +211,11 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         if 0 < fault_phase_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
             results.tested["seconds"] = round(fault_phase_s, 1)
         results.known = match_known_finding(plan, results) if results.valid is False else None
+    with _note_if_fails("the summary of the events", results.notes):
+        add_run_facts(results, context.events, folder)  # reads `example`, and adds to `tested`
+    if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
+        results.valid, results.holds = "unknown", []
+        results.reason = f"the run was cut short: {results.cut_short}; what was recorded shows no violation"
     with _note_if_fails("the search for SQL statements", results.notes):
         annotate_statements(case.history, context.events, results)
 

@@ -41,5 +41,5 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
         emit("overwrites", {})
     lossy = [row for row in setup.target.promises if row.loses_writes and row.applies(setup.target.settings())]
     rows = [get_promise(setup.target, setup.workload, setup.options), *lossy]
-    for says in dict.fromkeys(row.says for row in rows if row is not None and row.waived):
-        emit("waived", {"says": says})
+    for says, loses_writes in {row.says: row.loses_writes for row in rows if row is not None and row.waived}.items():
+        emit("waived", {"says": says, "loses_writes": loses_writes})

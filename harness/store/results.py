@@ -37,7 +37,7 @@ class Results(msgspec.Struct):
     known              if invalid: a known finding with the same settings, faults and anomalies
     tested             "target", "workload", "nodes" (how many), the target's given "options", "seconds" with faults,
                        "serving": how many nodes have clients, if not all do, and "overrides": an attached system's replaced settings;
-                       "own": the settings that the run took from it
+                       "own": the settings that the run took from it; "defect": a defect that the target saw, which explains the violations
     convergence        if the nodes can dump their data: how the replicas converged
     final_reads        if the final reads waited for replicas: how long, and the outcome
     nodes              on attached containers or hosts: node -> its name there
