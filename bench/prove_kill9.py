@@ -10,6 +10,7 @@ engine   loses the Docker API, by closing a proxy socket in front of it
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import random
@@ -210,7 +211,7 @@ def wait_for_end(run: Run) -> dict[str, Any]:
 
 
 def kill_agent(cluster: str, victim: str) -> dict[str, Any]:
-    """Kill the agent or its watchdog. The other must heal, and the harness must notice and continue with a new agent or end as failed."""
+    """Kill the agent or its watchdog. The faults must end, and the harness must notice and continue with a new agent or fail."""
     run, active = start_faulty_run(cluster, 40)
     if run.folder is None:
         return run.abort()
@@ -239,8 +240,10 @@ def kill_agent_and_watchdog(cluster: str, with_harness: bool) -> dict[str, Any]:
         return run.abort()
     injected = run.list_injected()
     _, _, pids = find_agent_tree(run)
-    for pid in [*pids, *([run.process.pid] if with_harness else [])]:
-        os.kill(pid, signal.SIGKILL)
+    for number in (signal.SIGSTOP, signal.SIGKILL):  # all stop first, so that none begins to heal when another dies
+        for pid in [*pids, *([run.process.pid] if with_harness else [])]:
+            with contextlib.suppress(ProcessLookupError):  # a short-lived child
+                os.kill(pid, number)
     left, gone_s = wait_until_healed(run, NEED_HEAL | (set() if with_harness else {"helper"}))
     time.sleep(max(0.0, LIMIT_S - gone_s))
     rest = extract_kinds(find_traces(run.id)) - {"helper"}
