@@ -35,6 +35,7 @@ from splitbrain.harness.check.operator_commands import COMMAND, explain_untested
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
 from splitbrain.harness.core.util.formatting import format_times
@@ -231,7 +232,7 @@ def _explain_untested_faults(
     explained: set[str] = set()
     for why, kinds in _group_unverified_faults(faults).items():
         explained.update(kinds)
-        yield f"{len(kinds)} kinds of fault were never verified to be in effect ({why}): the run did not test {', '.join(kinds)}"
+        yield f"{format_name_list(kinds)} were never verified to be in effect ({why}): the run did not test {', '.join(kinds)}"
     for kind, facts in faults.items():
         if kind in explained or (kind == COMMAND and facts["possible"]):
             continue  # each command is checked separately

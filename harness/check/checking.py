@@ -212,7 +212,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
             results.tested["seconds"] = round(fault_phase_s, 1)
         results.known = match_known_finding(plan, results) if results.valid is False else None
     with _note_if_fails("the summary of the events", results.notes):
-        add_run_facts(results, context.events, folder)  # reads `example`, and adds to `tested`
+        add_run_facts(results, context.events, folder)  # reads `example`, and extends `tested`
     if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
         results.valid, results.holds = "unknown", []
         results.reason = f"the run was cut short: {results.cut_short}; what was recorded shows no violation"

@@ -29,22 +29,22 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
     results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads
-        waivers = [event for event in events if event["event"] == "waived"]
-        results.warnings += _collect_messages(
-            [each for each in waivers if not each.get("loses_writes") or _may_follow_crash(results)], "waived"
-        )
+        is_undisturbed = _is_undisturbed(results, events)  # then a warning about durability would excuse another defect
+        results.warnings += _collect_messages([each for each in events if not (each.get("loses_writes") and is_undisturbed)], "waived")
         for event in (event for event in figures if event["figures"].get("explains")):
             results.tested["defect"] = {"says": f"{event['node']} {event['figures']['warning']}", "hint": event["figures"]["explains"]}
             results.warnings.remove(results.tested["defect"]["says"])
 
 
-def _may_follow_crash(results: Results) -> bool:
-    """Return whether a crash or a failover may explain a violation. If not, a warning about durability would excuse another defect."""
-    example = results.example
-    if example is None or example.before < example.of or example.happened:
-        return True
-    # Servers that a run did not start may have restarted unseen.
-    return bool(results.tested.get("urls")) or "overrides" in results.tested or any(counts.on_no_node for counts in results.at_end)
+def _is_undisturbed(results: Results, events: Events) -> bool:
+    """Return whether no fault, exit of a node or failover can explain the violations."""
+    if results.coverage.get("faults") != {} or results.tested.get("urls"):
+        return False
+    if results.example is not None and results.example.before < results.example.of:  # a script's faults are not in the coverage
+        return False
+    # Only attached systems have `overrides`. Like servers reached by URL, they may have restarted unseen.
+    kinds = ("unexpected-exit", "exit-by-others", "overrides")
+    return not any(event["event"] in kinds or (event["event"] == "primary-changed" and event.get("before")) for event in events)
 
 
 def _collect_messages(events: Events, *kinds: str) -> list[str]:

@@ -30,6 +30,7 @@ OPTIONAL = {
     "UNKNOWN": ("disk", "two primaries", *_WHAT_WAS_TRIED, "expected", "scope", "faults", "not exercised", "not tested", "note", "meaning"),
     "INVALID": ("expected", "two primaries", "same cause", "pattern", "note", "in all", "requests", "disk", "to accept"),
 }
+_TRANSACTION = re.compile(r"T\d+ (?:\(|must precede )")  # how an example about transactions begins
 _ROW = re.compile(r"  |T\d+ \(")
 Parts = list[tuple[str, list[str]]]  # a label and its paragraphs
 
@@ -145,7 +146,7 @@ def _keep_last(lines: list[str], most: int) -> list[str]:
     if most == len(lines) - 1 and lines[1].startswith("  "):  # the rows can be read without their heading
         return [line.strip() for line in lines[1:]]
     kept = [line for line in lines[-most:] if not _ROW.match(line)]
-    legend = "; T1, T2, … are transactions" if any(re.search(r"\bT\d+\b", line) for line in kept) and _ROW.match(lines[0]) else ""
+    legend = "; T1, T2, … are transactions" if _TRANSACTION.match(lines[0]) else ""
     return [f"(only the end; --details shows all of it{legend})", *kept]
 
 

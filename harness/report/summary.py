@@ -196,7 +196,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
     example = choose_headline_anomaly(results)
     lines = describe_example(example, results) if example is not None else []
     if example is not None and lost and example.type not in covered_types:  # it would be read as an example of the headline
-        lines[-1] += f" (an example of {_get_name(results, example.type)})"
+        lines[-1] += f" (an example of {example.type})"
     yield "example", lines
     yield SQL_LABEL, summarize_sql(example)
     yield from () if defect else describe_cause(results, example)

@@ -54,9 +54,19 @@ def test_faults_that_failed_for_one_reason_share_one_statement():
     verdict = check_coverage(log, faults={kind: {"possible": True} for kind in reasons})
     assert verdict.valid == "unknown"
     assert verdict.reason.split("; ") == [
-        "2 kinds of fault were never verified to be in effect (the agent was lost): the run did not test kill, pause",
+        "kill, pause were never verified to be in effect (the agent was lost): the run did not test kill, pause",
         "clock was attempted once, but never verified to be in effect (no vDSO): the run did not test clock",
     ]
+
+
+@pytest.mark.parametrize(("request_", "in_place", "valid"), [({"drawn": True}, False, True), ({}, True, "unknown")])
+def test_faults_that_were_drawn_or_verified_are_not_grouped_as_unverified(request_, in_place, valid):
+    log = log_with_enough_ops().fault("clock", 11 * S, 12 * S)
+    for kind in ("kill", "pause"):
+        log.fault(kind, 11 * S, 12 * S, in_place=False, exercised=False, why="no pid")
+        log.fault(kind, 13 * S, 14 * S, in_place=in_place, exercised=False, why="no pid")
+    verdict = check_coverage(log, faults={kind: {"possible": True, **request_} for kind in ("clock", "kill", "pause")})
+    assert verdict.valid == valid and "were never verified" not in (verdict.reason or "")
 
 
 def test_unsupported_fault_is_reported_and_unknown_only_if_required():

@@ -107,6 +107,8 @@ def test_example_without_its_transactions_says_what_their_names_are():
     rows = [f"T{number} (process 0, committed): read x = 1" for number in range(1, 20)]
     shown = squash(("example", "\n".join([*rows, "why this is wrong: T1 would have to come before itself"])))
     assert "T1, T2, … are transactions) why this is wrong: T1 would" in shown and "committed" not in shown
+    assert "are transactions" in squash(("example", "T1 must precede T2\n" * 20 + "why"))
+    assert "are transactions" not in squash(("example", "the tank T1 is empty\n" * 20 + "why"))
 
 
 def test_command_for_the_details_can_be_pasted():
@@ -138,7 +140,7 @@ def test_other_finding_is_shortened_to_its_count_and_name():
 def test_transactions_of_an_example_are_shown_all_or_none():
     example = "\n".join([f"T1 (process 1): {'read x; ' * 30}", "T2 (process 2): read x", "why this is wrong: both read x"])
     shown = squash(("example", example), ("next step", "line\n" * 11 + "end"))
-    assert "all of it) why this is wrong: both read x" in shown
+    assert "are transactions) why this is wrong: both read x" in shown
 
 
 def test_junit_has_the_whole_summary_because_its_reader_cannot_ask_for_details(tmp_path):

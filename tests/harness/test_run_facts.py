@@ -6,15 +6,18 @@ import pytest
 
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_run
-from splitbrain.harness.core.verdict import Anomaly, AtEnd
+from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example
 from splitbrain.harness.report.summary import build_summary_parts
+from splitbrain.harness.run.promised import update_promise
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from testkit.harness.stored_runs import write_stored_run
 
 
-def check_with_events(folder, *events, over_s=28):
-    """Check a run whose stale read comes after half of `over_s`. Its partition begins after 5 s."""
-    write_stored_run(folder, 1002, over_s)
+def check_with_events(folder, *events):
+    write_stored_run(folder, 1002)
     with (folder / "events.jsonl").open("a") as file:
         file.writelines(json.dumps({"time": 0, **event}) + "\n" for event in events)
     results = check_run(folder, CheckRequest())[1]
@@ -29,19 +32,31 @@ def test_defect_that_the_target_saw_is_in_the_results(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("over_s", "loses_writes", "is_attached", "warned"),
-    [(28, True, False, True), (6, True, False, False), (6, False, False, True), (6, True, True, True)],
-    ids=["during a fault", "before any fault", "not about durability", "servers that may restart unseen"],
+    ("fields", "event", "warned"),
+    [
+        ({}, {"event": "primary-changed", "before": [], "primaries": ["n1"]}, False),
+        ({}, {"event": "primary-changed", "before": ["n2"], "primaries": ["n1"]}, True),
+        ({}, {"event": "unexpected-exit"}, True),
+        ({}, {"event": "exit-by-others"}, True),
+        ({}, {"event": "overrides"}, True),
+        ({"tested": {"urls": ["postgres://db"]}}, {"event": "start"}, True),
+        ({"coverage": {"faults": {"kill": {}}}}, {"event": "start"}, True),
+        ({"example": Example("G2", (1, 2), of=2, before=1)}, {"event": "start"}, True),
+        ({"example": Example("G2", (1, 2), of=2, before=2)}, {"event": "start"}, False),
+        ({"coverage": {}}, {"event": "start"}, True),
+    ],
 )
-def test_waived_durability_does_not_excuse_a_violation_that_needed_no_fault(tmp_path, over_s, loses_writes, is_attached, warned):
-    events = [{"event": "waived", "says": "a crash loses commits", "loses_writes": loses_writes}]
-    events += [{"event": "overrides", "settings": []}] if is_attached else []
-    assert check_with_events(tmp_path / "run", *events, over_s=over_s).warnings == ["a crash loses commits"] * warned
+async def test_waived_durability_is_no_excuse_in_an_undisturbed_run(tmp_path, fields, event, warned):
+    events, results = [{"time": 0, **event}], Results(1, "x", False, **{"coverage": {"faults": {}}, **fields})
+    setup = set_up(Plan("opensearch", workload="register", target_options={"durability": "async"}))
+    await update_promise(setup, None, lambda kind, fields: events.append({"event": kind, "time": 0, **fields}))
+    add_run_facts(results, events, tmp_path)
+    assert ["-o durability=request" in text for text in results.warnings] == [True] * warned
 
 
 @pytest.mark.parametrize(("type_", "suffix"), [("lost-update", " (an example of lost-update)"), ("lost-write", "")])
 def test_example_of_another_anomaly_than_the_lost_data_is_named(type_, suffix):
-    results = Results(1, "x", False, counts={type_: 1}, anomalies=[Anomaly(type_, "it went wrong")])
+    results = Results(1, "x", False, counts={type_: 1}, anomalies=[Anomaly(type_, "why")])
     results.at_end = [AtEnd("appends", acknowledged=10, on_no_node=2)]
     parts = dict(build_summary_parts(results))
-    assert "2 of 10" in parts["INVALID"] and parts["example"] == f"it went wrong{suffix}"
+    assert "2 of 10" in parts["INVALID"] and parts["example"] == f"why{suffix}"

@@ -24,7 +24,7 @@ class Promise(NamedTuple):
     waived  True if these options deliberately give up the model, but runs still expect it; an invalid verdict then repeats `says`
 
     `overwrites` is for list-append: True if clients append by reading a list and writing it back, and these options allow lost updates.
-    `loses_writes` is True if a waived row's options give up durability, which affects every workload and not only those in `of`.
+    `loses_writes` is True if a waived row's options give up durability, which affects every workload, unless nothing disturbed the run.
     """
 
     of: str | tuple[str, ...]
