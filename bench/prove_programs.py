@@ -40,8 +40,9 @@ def install_programs() -> dict[str, str]:
         run_checked([sys.executable, "-m", "venv", "--clear", str(PYTHON.parents[1])], TOP, {})
         run_checked([str(PYTHON), "-m", "pip", "install", "--no-compile", "--only-binary", ":all:", "-r", "requirements.txt"], ADAPTERS, {})
         PYTHON.with_name("weed").symlink_to(WEED)
-        for adapter in ADAPTERS.glob("*_store.py"):  # compiles what it imports, which a node does not keep
-            run_checked([str(PYTHON), str(adapter)], TOP, {"PYTHONDONTWRITEBYTECODE": ""})
+        for program in (PROGRAMS | CONTROLS).values():
+            if (TOP / program.store).parent == ADAPTERS:  # compiles what the adapter imports, which a node does not keep
+                run_checked([str(PYTHON), program.store], TOP, {"PYTHONDONTWRITEBYTECODE": ""})
         stamp.write_text(pins)
     return dict(line.split("==") for line in pins.splitlines()) | {"SeaweedFS": SEAWEEDFS_VERSION, "SQLite": sqlite3.sqlite_version}
 
