@@ -4,7 +4,7 @@
 
 It needs root, Docker and micromamba, and installs the programs into build/programs. The adapters of the stores are in bench/programs. The
 table formats are compose projects in bench/applications, and their points are the requests to S3. A sweep passes if it finds what is
-listed here; one without a listed finding must be valid.
+listed here; one without a listed finding must be valid. `--seconds` sets `--for`, which also adds optional crashes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,6 @@ from validation import TOP, Validation, read_int_option, run_splitbrain, select_
 ADAPTERS, INSTALLED = TOP / "bench" / "programs", TOP / "build" / "programs"
 PYTHON, WEED, STORE = INSTALLED / "venv" / "bin" / "python", INSTALLED / "seaweedfs" / "bin" / "weed", INSTALLED / "store"
 SEAWEEDFS_VERSION = "4.18"
-SWEEP_LIMIT_S = 3600  # --seconds=N shortens it
 REPEATS = 3
 VERDICTS = {True: "valid", False: "invalid"}
 
@@ -55,9 +54,9 @@ def list_arguments(program: Program) -> list[str]:
 
 def sweep_store(program: Program, version: str) -> dict[str, Any]:
     """Sweep a store's crash points, and return the figures."""
-    limit_s = read_int_option("seconds", SWEEP_LIMIT_S)
+    limit_s = read_int_option("seconds", 1) if any(word.startswith("--seconds=") for word in sys.argv) else None
     command = [sys.executable, "-P", "-m", "splitbrain", "search", *list_arguments(program), "--crash-points", "--json"]
-    done = subprocess.run([*command, "--for", f"{limit_s}s"], cwd=TOP, stdout=subprocess.PIPE, text=True)
+    done = subprocess.run([*command, "--for", f"{limit_s}s"] if limit_s else command, cwd=TOP, stdout=subprocess.PIPE, text=True)
     if done.returncode not in (0, 1, 2):
         return {"passed": False, "exit": done.returncode}
     result = json.loads(done.stdout)
