@@ -235,7 +235,7 @@ def _explain_untested_faults(
         yield f"{format_name_list(kinds)} were never verified to be in effect ({why}): the run did not test {', '.join(kinds)}"
     for kind, facts in faults.items():
         if kind in explained or (kind == COMMAND and facts["possible"]):
-            continue  # each command is checked separately
+            continue  # its group was explained above, and each command is checked separately
         if not facts["possible"]:
             if context.require_faults:
                 yield f"{kind} cannot be injected here ({facts['why']}), but --require-faults requires it"
