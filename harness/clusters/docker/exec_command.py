@@ -57,10 +57,10 @@ def exec_in_container(
     out, err = (output[kind].decode(errors="replace") for kind in (1, STDERR))
     if timed_out:
         return Completed(TIMEOUT_EXIT_CODE, out, f"{err}timed out after {limit_s:g} s")
-    return Completed(_exit_code(api, exec_id), out, err)
+    return Completed(wait_for_exit_code(api, exec_id), out, err)
 
 
-def _exit_code(api: Any, exec_id: str) -> int:
+def wait_for_exit_code(api: Any, exec_id: str) -> int:
     """Return the command's exit code, which the Engine may learn a moment after the output ends."""
     deadline = time.monotonic() + EXIT_TIMEOUT_S
     while (code := api.exec_inspect(exec_id)["ExitCode"]) is None and time.monotonic() < deadline:

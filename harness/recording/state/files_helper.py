@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import secrets
 import socket
 from collections.abc import Collection, Iterator, Sequence
@@ -13,7 +12,6 @@ from pathlib import Path
 from splitbrain.harness.clusters.docker.engine import run_labels
 from splitbrain.harness.clusters.docker.helper import STDERR, UNCONFINED, FrameParser, attach_stdio, remove_container
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.record import record_halt
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.recording.state import files_agent
@@ -126,8 +124,7 @@ class Helper:
         with contextlib.ExitStack() as stack:
             for name in map(self._names.__getitem__, containers):
                 is_entered = any(root.kind == "container" and root.source == name for root in self.roots)
-                stack.enter_context(record_halt(self._engine, self._project.run_id, os.getpid(), name))
-                stack.enter_context(self._application.reboot(name, keep_mounted=is_entered))
+                stack.enter_context(self._project.halt(name, keep_mounted=is_entered))
             yield
 
     def close(self) -> None:

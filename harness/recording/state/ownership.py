@@ -6,16 +6,21 @@ import contextlib
 import ipaddress
 import os
 import posixpath
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
+from docker.errors import NotFound
+
 from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.record import record_halt
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state.programs import run_in_container
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, Site
 from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.queries import Server
 
 ANONYMOUS = "com.docker.volume.anonymous"
@@ -44,8 +49,18 @@ class Project:
     def __init__(self, application: Application, run_id: str, named: Sequence[str] = ()) -> None:
         self.application, self.run_id, self.named, self.engine = application, run_id, tuple(named), Engine()
         self.databases: set[str] = set()  # the containers whose data is restored through their server
+        self._halted: set[str] = set()
+        parts = [name.partition(":/") for name in named]
+        self.folders = [(service, posixpath.normpath(f"/{path.lstrip('/')}")) for service, mark, path in parts if mark]
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Inspect the containers again. One that was recreated keeps its name, and may have another id, address and mounts."""
+        inspected = {}
         with self.engine.translate_errors("inspecting the containers"):
-            inspected = {name: self.engine.api.inspect_container(name) for name in application.containers}
+            for name in self.application.containers:
+                with contextlib.suppress(NotFound):  # it was removed
+                    inspected[name] = self.engine.api.inspect_container(name)
             self.ids: dict[str, str] = {name: each["Id"] for name, each in inspected.items()}
             self._projects = {(each["Config"].get("Labels") or {}).get(PROJECT) for each in inspected.values()} - {None}
             self.mounts = {
@@ -57,8 +72,21 @@ class Project:
             for network, settings in (each["NetworkSettings"].get("Networks") or {}).items():
                 self._hosts |= {f"{name}.{network}", settings.get("IPAddress") or "", settings.get("GlobalIPv6Address") or ""}
         self._on_host = {name for name, each in inspected.items() if each["HostConfig"].get("NetworkMode") == "host"}
-        parts = [name.partition(":/") for name in named]
-        self.folders = [(service, posixpath.normpath(f"/{path.lstrip('/')}")) for service, mark, path in parts if mark]
+
+    @contextlib.contextmanager
+    def halt(self, name: str, keep_mounted: bool) -> Iterator[None]:
+        """Keep a container from running during a block, and then start it anew, also if this process dies. Blocks may be nested.
+
+        With `keep_mounted`, its own file system can be reached during the block.
+        """
+        assert isinstance(self.application, ContainerApplication)
+        with contextlib.ExitStack() as stack:
+            if name not in self._halted:
+                stack.enter_context(record_halt(self.engine, self.run_id, os.getpid(), name))
+                stack.enter_context(self.application.reboot(name, keep_mounted))
+                self._halted.add(name)
+                stack.callback(self._halted.remove, name)
+            yield
 
     def check_named(self) -> None:
         """Raise SetupError if the user has named a mount that no container has."""
@@ -79,7 +107,15 @@ class Project:
             problem = f"{service} uses the host's network, so its clients cannot be told from those outside the project"
             raise SetupError(problem, UNTOUCHED, "remove its `network_mode: host`")
         self.databases.add(container)
-        return Site(service, locate, self.is_inside, partial(self.check_paths, container))
+        return Site(
+            service,
+            locate,
+            self.is_inside,
+            check_paths=partial(self.check_paths, container),
+            run_program=partial(run_in_container, self.engine, container),
+            container=container,
+            list_hosts=partial(self._list_own_hosts, container),
+        )
 
     def is_inside(self, host: str) -> bool:
         """Return True if a client's address or name, as a server in a container shows it, is that of a container of the project."""
@@ -98,6 +134,12 @@ class Project:
                 if mount.foreign:
                     problem = f"{self.application.get_service(container)} keeps its data on {mount.foreign}, which is not the project's own"
                     raise SetupError(problem, UNTOUCHED, f"if that data may be overwritten, add {MOUNT_OPTION} {mount.source}")
+
+    def _list_own_hosts(self, container: str) -> list[str]:
+        """Return the addresses at which a container reaches itself."""
+        with self.engine.translate_errors(f"inspecting {container}"):
+            networks = self.engine.api.inspect_container(container)["NetworkSettings"].get("Networks") or {}
+        return ["127.0.0.1", *(network["IPAddress"] for network in networks.values() if network.get("IPAddress"))]
 
     def _classify(self, mount: dict[str, Any]) -> Mount:
         kind, source = mount.get("Type", "bind"), mount.get("Name") or mount.get("Source") or ""

@@ -10,12 +10,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from splitbrain.harness.core.errors import LostError
 from splitbrain.harness.scenarios.queries import Server
 
+if TYPE_CHECKING:
+    from splitbrain.harness.recording.state.programs import RunProgram
+
 UNTOUCHED = "nothing was touched"
+INSTRUCTIONS = "HOW-TO-LOAD.txt"  # beside a complete copy: the commands that load it without Splitbrain
 
 
 class RestoreError(LostError):
@@ -28,12 +32,17 @@ class Site(NamedTuple):
     locate       returns its address, which a restart may change, and its login
     is_inside    whether a client's address or host name, as the server shows it, belongs to the project
     check_paths  raises SetupError if a path in its container is on a bind mount or an external volume that the user has not named
+    run_program  runs a program in its container, which is named `container`; None if that is not possible
+    list_hosts   returns the addresses at which such a program may reach the server
     """
 
     service: str
     locate: Callable[[], Server]
     is_inside: Callable[[str], bool]
     check_paths: Callable[[Iterable[str]], None]
+    run_program: RunProgram | None = None
+    container: str = ""
+    list_hosts: Callable[[], list[str]] = lambda: ["127.0.0.1"]
 
 
 class Restorable(Protocol):
@@ -42,8 +51,14 @@ class Restorable(Protocol):
     def describe(self) -> list[str]:
         """Return a phrase for each thing that would be overwritten, such as "the PostgreSQL database shop in db (94 tables)"."""
 
+    def explain_no_copy(self) -> str:
+        """Return a clause that says why `begin` cannot take a complete copy which loads without Splitbrain, or ""."""
+
     def begin(self, folder: Path) -> None:
-        """Save checkpoint 0. Write to the empty private folder all that `recover` needs, even for changes after this process has died."""
+        """Save checkpoint 0. Write to the empty private folder all that `recover` needs, even for changes after this process has died.
+
+        Also write the complete copy there, schema included, and its INSTRUCTIONS.
+        """
 
     def save(self, checkpoint: int) -> None:
         """Save the present state under a number that is higher than all earlier ones."""
@@ -55,7 +70,10 @@ class Restorable(Protocol):
         """Return a clause that says why a difference between two checkpoints cannot be restored, or ""."""
 
     def finish(self) -> list[str]:
-        """Put back checkpoint 0 for good, and return a clause for each lasting difference. After an error, the folder is kept for heal."""
+        """Put back checkpoint 0 for good, verify that, and return a clause for each harmless difference.
+
+        If any data or schema is not back, put back all the rest, and then raise RestoreError. The folder is then kept for heal.
+        """
 
     def close(self) -> None:
         """Close its connections. This may be called twice, and without `begin`."""
@@ -71,7 +89,7 @@ class Recovery(Protocol):
         """Write what `restore` would overwrite to an empty private folder, in a form that the user can load."""
 
     def restore(self) -> list[str]:
-        """Put back checkpoint 0, and return a clause for each lasting difference. Raise RestoreError if that cannot be done."""
+        """Do the same as `Restorable.finish`."""
 
     def close(self) -> None:
         """Close its connections."""
