@@ -10,7 +10,7 @@ import contextlib
 import secrets
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 
@@ -34,10 +34,12 @@ SAVED = "overwritten"  # the folder, in the user's state folder, for what heal h
 MAX_SHOWN_LINES, MIN_DRAFT_AGE_S = 30, 5
 
 
-def heal_data(is_confirmed: bool, say: Say) -> tuple[int, int]:
-    """Offer to restore the data of each dead run. Return how many journals were removed, and how many remain."""
+def heal_data(is_confirmed: bool, say: Say, run_ids: Collection[str] | None = None) -> tuple[int, int]:
+    """Offer to restore the data of each dead run, or only of `run_ids`. Return how many journals were removed, and how many remain."""
     removed = failed = 0
     for folder in journal.list_journals():
+        if run_ids is not None and folder.name not in run_ids:
+            continue
         try:
             with contextlib.closing(Journal(folder)) as held:
                 if manifest := journal.read_manifest(folder):
@@ -58,7 +60,8 @@ def heal_data(is_confirmed: bool, say: Say) -> tuple[int, int]:
             problem, remedy = f"a file cannot be used: {error}", ""
         failed += 1
         say(f"the data that run {folder.name} has overwritten was not put back: {problem}")
-        say(f"  to put it back: {f'{remedy}; then ' if remedy else ''}run `splitbrain heal` in a terminal, or `splitbrain heal --yes`")
+        command = f"splitbrain heal {folder.name}"
+        say(f"  to put it back: {f'{remedy}; then ' if remedy else ''}run `{command}` in a terminal, or `{command} --yes`")
         say(f"  to keep the data as it is now: delete {folder}")
     return removed, failed
 

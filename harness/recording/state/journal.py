@@ -31,12 +31,16 @@ class Part(msgspec.Struct, frozen=True):
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """What a journal holds. `containers` maps names to ids, `mounts` are those that the user named, and `started` is Unix time."""
+    """What a journal holds. `containers` maps names to ids, `mounts` are those that the user named, and `started` is Unix time.
+
+    `projects` are the containers' Compose projects, with "" for a container that has none. Older versions did not record them.
+    """
 
     containers: dict[str, str]
     mounts: tuple[str, ...]
     parts: list[Part]
     started: float
+    projects: tuple[str, ...] = ()
 
 
 class Journal:

@@ -84,7 +84,7 @@ class ProjectState:
         try:
             for index, (part, state) in enumerate(self._parts.items()):
                 self._call(part, partial(begin_part, index, state))
-            draft.commit(Manifest(project.ids, project.list_named_sources(), list(self._parts), time.time()))
+            draft.commit(Manifest(project.ids, project.list_named_sources(), list(self._parts), time.time(), project.compose_projects))
             self._journal = draft
         except RestoreError as error:
             raise SetupError(error.seen, UNTOUCHED, error.way_out) from error
