@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.detection import describe_undetected, detect_systems
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.install import install_hint
+from splitbrain.harness.scenarios.redis_login import log_in
 from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError, fill_sql, fill_words
 
 TIMEOUT_S, MAX_ROWS = 5, 10_000
@@ -182,6 +183,7 @@ def _query_redis(redis: Any, server: Server, database: str, words: list[str]) ->
         return connection.read_response()
 
     try:
+        log_in(connection)
         # A command such as XINFO has its flags in its subcommands.
         known = [entry for entry in call("COMMAND", "INFO", words[0], "|".join(words[:2])) if entry]
         if not known:
