@@ -39,7 +39,7 @@ def project(client):
     network, made = client.networks.create(mark), {}
 
     def run(name, command, **more):
-        labels = {"com.docker.compose.project": mark, "com.docker.compose.service": name}
+        labels = {"com.docker.compose.project": mark, "com.docker.compose.service": name, "com.docker.compose.oneoff": "False"}
         made[name] = client.containers.run(image, command, name=f"{mark}_{name}_1", labels=labels, detach=True, **more)
 
     for name in "abc":

@@ -188,3 +188,11 @@ def test_service_named_n1_becomes_node_n1():
 def test_nodes_of_created_cluster_are_not_found_by_role():
     known = list_node_aliases([Node("n1", 0, "db"), Node("n2", 1, "app")])
     assert resolve_names(["n1, n2", "db"], known) == (known, ["db"])
+
+
+@pytest.mark.parametrize("attach", [Attach(compose="shop"), Attach(label="com.docker.compose.project=shop"), Attach(containers=("redis",))])
+def test_a_container_that_has_the_labels_only_from_its_image_is_no_member(attach):
+    of_image = {"com.docker.compose.project": "shop", "com.docker.compose.service": "redis", "com.docker.compose.version": "2.39.1"}
+    project = FakeEngine(THREE_REDIS[0], make_container("redis", 2, Labels=of_image, Names=["/experiment"]))
+    assert labels(select_containers(project, attach).nodes) == ["shop_redis_1"]
+    assert labels(select_containers(project, Attach(containers=("experiment",))).nodes) == ["experiment"]

@@ -24,6 +24,7 @@ from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, Exclu
 from splitbrain.harness.core.protocols.target import Node
 
 PROJECT, SERVICE, NUMBER, ONEOFF = (f"com.docker.compose.{name}" for name in ("project", "service", "container-number", "oneoff"))
+CONTAINER_ONLY_LABELS = (NUMBER, ONEOFF, "com.docker.compose.config-hash")
 MAX_PROJECTS_SHOWN = 12
 SAME_STOP_WINDOW_S = 12.0  # `docker stop` gives each container ten seconds
 LABEL_SEPARATOR = re.compile(r"[,\s]+")
@@ -252,8 +253,22 @@ def _is_one_off(container: dict[str, Any]) -> bool:
     return _labels(container).get(ONEOFF, "False") == "True"
 
 
+def find_project(labels: dict[str, str] | None) -> str | None:
+    """Return the compose project of the container with these labels, or None if compose has not created it.
+
+    Compose v2 also puts the project and the service on the images that it builds, and `docker run` copies them to its container.
+    """
+    if labels and any(name in labels for name in CONTAINER_ONLY_LABELS):
+        return labels.get(PROJECT)
+    return None
+
+
 def _labels(container: dict[str, Any]) -> dict[str, str]:
-    return container.get("Labels") or {}
+    """Return a container's labels, without a project and a service that it has only from its image."""
+    labels: dict[str, str] = container.get("Labels") or {}
+    if PROJECT in labels and find_project(labels) is None:
+        return {name: value for name, value in labels.items() if name not in (PROJECT, SERVICE)}
+    return labels
 
 
 def _name(container: dict[str, Any]) -> str:
