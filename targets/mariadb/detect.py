@@ -8,7 +8,6 @@ its runs use the application's database.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from splitbrain.harness.core.protocols.containers import Container, Instance, find_option_value
 from splitbrain.targets.database import first_env
@@ -23,6 +22,8 @@ BOOTSTRAP_ROLE = "founder"  # the role of a member that bootstraps a new cluster
 ROOT_PASSWORD_VARS = ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")
 ROOT_HOST_VARS = ("MARIADB_ROOT_HOST", "MYSQL_ROOT_HOST")
 RANDOM_ROOT_PASSWORD_VARS = ("MARIADB_RANDOM_ROOT_PASSWORD", "MYSQL_RANDOM_ROOT_PASSWORD")
+EMPTY_ROOT_PASSWORD_VARS = ("MARIADB_ALLOW_EMPTY_ROOT_PASSWORD", "MYSQL_ALLOW_EMPTY_PASSWORD")
+ORACLE_IMAGES = ("mysql/mysql-server", "mysql/community-server", "mysql/enterprise-server")
 DATABASE_VARS = ("MARIADB_DATABASE", "MYSQL_DATABASE")
 NON_CLIENT_PORTS = (GALERA_PORT, 33060, 33061, 33062)  # Galera; MySQL's X protocol, Group Replication and admin port
 OPERATOR_MARKS = {  # a program or variable in the pods of an operator that promotes a replica by itself -> the operator
@@ -57,17 +58,32 @@ def detect_mariadb(container: Container) -> Instance | None:
         if any(word in BOOTSTRAP_FLAGS for word in container.words()) or container.env.get(BITNAMI_BOOTSTRAP_VAR) == "yes"
         else find_failover_manager(container, OPERATOR_MARKS),
         ports={"client": int(port)},
-        options={**_find_login(container.env), **({"topology": "galera"} if is_galera else {})},
+        options={**_find_login(container), **({"topology": "galera"} if is_galera else {})},
     )
 
 
-def _find_login(env: Any) -> dict[str, str]:
+def _can_log_in_as_root(container: Container) -> bool:
+    """Return True if root's password is known, which may be the empty one, and root may connect from other hosts."""
+    env = container.env
+    host = first_env(env, ROOT_HOST_VARS)
+    if first_env(env, RANDOM_ROOT_PASSWORD_VARS) or host in ("localhost", "127.0.0.1"):
+        return False
+    if first_env(env, ROOT_PASSWORD_VARS):
+        return True
+    # A password in a file takes precedence over the empty one, also if the file could not be read.
+    if any(env.get(f"{name}_FILE") for name in ROOT_PASSWORD_VARS):
+        return False
+    # Docker's official images let root connect from any host by default, but Oracle's own do not.
+    if not host and any(image in container.image for image in ORACLE_IMAGES):
+        return False
+    return bool(first_env(env, EMPTY_ROOT_PASSWORD_VARS))
+
+
+def _find_login(container: Container) -> dict[str, str]:
+    env = container.env
     password = first_env(env, ROOT_PASSWORD_VARS)
     app_logins: Sequence[tuple[str, str]] = [(env[user], env.get(password_var, "")) for user, password_var in LOGIN_VARS if env.get(user)]
-    root_works = (
-        password and not first_env(env, RANDOM_ROOT_PASSWORD_VARS) and first_env(env, ROOT_HOST_VARS) not in ("localhost", "127.0.0.1")
-    )
-    if root_works or not app_logins:
+    if _can_log_in_as_root(container) or not app_logins:
         return {"user": "root", "password": password}
     database = first_env(env, DATABASE_VARS)
     return {"user": app_logins[0][0], "password": app_logins[0][1], **({"database": database} if database else {})}

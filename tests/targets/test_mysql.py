@@ -134,3 +134,22 @@ def test_application_login_is_used_without_usable_root(root):
     env = {"MYSQL_USER": "potter", "MYSQL_PASSWORD": "glaze", "MYSQL_DATABASE": "kiln", **root}
     found = Mariadb.recognise(Container(name="db", processes=(("mysqld",),), ports=(33060, 3310), env=env))
     assert found.options == {"user": "potter", "password": "glaze", "database": "kiln"} and found.ports == {"client": 3310}
+
+
+@pytest.mark.parametrize("variable", ["MYSQL_ALLOW_EMPTY_PASSWORD", "MARIADB_ALLOW_EMPTY_ROOT_PASSWORD"])
+@pytest.mark.parametrize(
+    ("image", "more", "login"),
+    [
+        ("mysql:8.4", {}, ("root", "")),
+        ("mysql:8.4", {"MYSQL_ROOT_PASSWORD": "r"}, ("root", "r")),
+        ("mysql:8.4", {"MYSQL_ROOT_PASSWORD_FILE": "/unreadable"}, ("potter", "glaze")),
+        ("mysql:8.4", {"MYSQL_RANDOM_ROOT_PASSWORD": "1"}, ("potter", "glaze")),
+        ("mysql:8.4", {"MYSQL_ROOT_HOST": "localhost"}, ("potter", "glaze")),
+        ("mysql/mysql-server:8.0", {}, ("potter", "glaze")),
+        ("mysql/mysql-server:8.0", {"MYSQL_ROOT_HOST": "%"}, ("root", "")),
+    ],
+)
+def test_root_is_used_if_it_has_an_empty_password_and_may_connect(variable, image, more, login):
+    env = {"MYSQL_USER": "potter", "MYSQL_PASSWORD": "glaze", variable: "yes", **more}
+    found = Mariadb.recognise(Container(name="db", image=image, processes=(("mysqld",),), env=env))
+    assert (found.options["user"], found.options["password"]) == login
