@@ -278,3 +278,15 @@ def test_real_clients_and_servers_give_the_recorded_exchanges(system):
             with record(port) as (relay_port, connections):
                 conversation(relay_port)
             assert [describe(exchange) for exchange in replay_all(connections)] == RECORDINGS[conversation.__name__]["exchanges"]
+
+
+@pytest.mark.parametrize(("code", "is_rolled_back"), [(1213, True), (1020, True), (1062, False)])
+def test_a_mysql_conflict_ends_the_transaction(code, is_rolled_back):
+    def frame(sequence, payload):
+        return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload
+
+    chunks = unpack(RECORDINGS["mariadb_upload"]["connections"][0])[:3]
+    in_transaction, error = b"\0\1\0\3\0\0\0", b"\xff" + code.to_bytes(2, "little") + b"#HY000"
+    for query, reply in [(b"BEGIN", in_transaction), (b"DELETE FROM a", error), (b"DELETE FROM b", in_transaction)]:
+        chunks += talk(frame(0, b"\3" + query), frame(1, reply))
+    assert [exchange.effect for exchange in replay(chunks)] == [False, is_rolled_back]

@@ -174,6 +174,8 @@ def list_notes(log: TrialLog, findings: list[Finding], has_violations: bool) -> 
         yield f"{', '.join(sorted(opaque))}: TLS or an unknown protocol, so a point there is just the n-th exchange on the link"
     if any("opaque" in each.traits and "HTTP/2" not in each.point.name for trial in log.trials for each in trial.messages):
         yield "there, any bytes from the server count as the answer: with gRPC over TLS, a lost answer may come before the work is done"
+    if any("(TLS)" in each.point.name for trial in log.trials for each in trial.messages):
+        yield "to get named messages, switch TLS off in the application's client; MySQL 8 and MariaDB from 11.4 offer it by default"
     for name, count in Counter(name for trial in log.trials for name in trial.exited).items():
         yield f"{name} exited by itself after {format_count(count, 'trial')}, and was restarted"
 

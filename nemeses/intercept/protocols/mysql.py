@@ -25,6 +25,7 @@ ONE_PACKET_ANSWERS = (0x02, 0x07, 0x09, 0x0C, 0x0D, 0x0E, 0x1A, 0x1B, 0x1F)  # c
 OK, LOCAL_FILE, EOF, ERROR = 0x00, 0xFB, 0xFE, 0xFF
 PROGRESS = b"\xff\xff\xff"  # MariaDB reports progress as an error with this code
 MAX_PAYLOAD, LAST_PREPARED, DEADLOCK = 0xFFFFFF, 0xFFFFFFFF, 1213
+RECORD_CHANGED = 1020  # a conflict under MariaDB's innodb_snapshot_isolation
 SEND_TYPES, HAS_PARAMETER_COUNT = 0x80, 0x08  # flags of BULK_EXECUTE and EXECUTE
 
 
@@ -264,10 +265,10 @@ class MysqlParser(FramedParser):
             self._status = int.from_bytes(packet[3:5], "little")
 
     def _take_error(self, packet: bytes, result: Result) -> None:
-        """Note an error. It carries no status; only a deadlock is known to end the transaction."""
+        """Note an error. It carries no status; only a deadlock and a write conflict are known to end the transaction."""
         code = int.from_bytes(packet[1:3], "little")
         result.summary = f"error {code}"
-        self._status &= ~(MORE_RESULTS | (IN_TRANSACTION if code == DEADLOCK else 0))
+        self._status &= ~(MORE_RESULTS | (IN_TRANSACTION if code in (DEADLOCK, RECORD_CHANGED) else 0))
 
 
 def _read_packet(stream: Stream, keep: int) -> Reading[tuple[int, bytes, int]]:
