@@ -159,3 +159,13 @@ def test_missing_privileges(port, run):
     run("REVOKE SELECT ON bag FROM reader", "ALTER TABLE line ENABLE ROW LEVEL SECURITY")
     with contextlib.closing(PostgresStore(build_server("postgres", port, user="reader"))) as store:
         assert store.unseen == {"bag": "reader may not read it", "line": "row-level security hides rows from reader"}
+
+
+@pytest.mark.cluster
+def test_the_chunks_of_a_hypertable_have_its_name(run, store):
+    run("CREATE SCHEMA _timescaledb_internal", "CREATE TABLE special () INHERITS (item)")
+    for number in (1, 2):  # as TimescaleDB creates them
+        chunk = f"_timescaledb_internal._hyper_1_{number}_chunk"
+        run(f"CREATE TABLE {chunk} () INHERITS (item)", f"INSERT INTO {chunk} VALUES ({number})")
+    run("INSERT INTO special VALUES (3)")
+    assert list_keys(store) == [("item", 1), ("item", 2), ("special", 3, None, None)]

@@ -40,9 +40,10 @@ IMAGE = "convert_to(ROW(t.*)::text, getdatabaseencoding())"  # of a row of the t
 BEGIN = """BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 SELECT s::text, pg_current_wal_insert_lsn() - '0/0', age((txid_snapshot_xmax(s) % 4294967296)::text::xid) FROM txid_current_snapshot() s;
 SAVEPOINT unlocked"""
+# TimescaleDB's chunks, named PREFIX_NUMBER_chunk, only inherit from their table. They count as its partitions.
 CATALOG = """
 SELECT c.oid, n.nspname, c.relname, c.relkind, c.relfilenode, toast.relfilenode, c.relpersistence = 'p',
-  (SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition),
+  (SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND inhseqno = 1 AND (c.relispartition OR c.relname ~ '_[0-9]+_chunk$')),
   CASE WHEN c.relkind = 'f' THEN 'it is a foreign table'
     WHEN c.relkind = 'r' AND c.relam NOT IN (0, 2) THEN 'it is not stored as a heap'
     WHEN NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')) THEN current_user || ' may not read it'
