@@ -82,6 +82,12 @@ class Table:
         rule = f"tcp dport {port} redirect to :{relay_port}"
         self._run("".join(f"add rule {self._table} intercept {family} daddr @members{version} {rule}\n" for family, version in FAMILIES))
 
+    def reset_visits(self, port: int) -> None:
+        """Reset the connections to `port` that are older than `redirect_visitors` at their next packet. Newer ones have another port."""
+        for family, version in FAMILIES:
+            visit = f'iifname != "lo" {family} daddr @members{version} tcp dport {port}'
+            self._run(f"add rule {self._table} bypassing {visit} reject with tcp reset")
+
     def redirect_calls(self, relay_ports: Mapping[int, int]) -> None:
         """Send new connections from this namespace to the callees to the relay, and reset those that already exist at their next packet.
 

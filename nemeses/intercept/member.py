@@ -95,17 +95,22 @@ class Member:
         """End the connections from outside the project that bypass the entrance, such as a browser's idle ones."""
         if self._entrance and self._servers:
             self._destroy_sockets(sorted(self._servers), [*members, "127.0.0.0/8", "::1"], others=True)
+            for port in self._servers:
+                self.table.reset_visits(port)
 
     def _destroy_sockets(self, ports: list[int], peers: list[str], outgoing: bool = False, others: bool = False) -> set[str]:
         """End the connections with `peers` at both ends: those to our `ports`, or the `outgoing` ones. Return the peers that had one.
 
-        With `others`, end those with all other peers. Where Linux cannot do that, the table resets members' at their next packet.
+        With `others`, end those with all other peers. Where Linux cannot do that, the table resets them at their next packet.
         """
         served = " or ".join(f"sport = :{port}" for port in ports or [0])
         callers = " or ".join(f"dst [{address}]" if ":" in address else f"dst {address}" for address in peers)
+        wanted = f"( {'not ' * outgoing}( {served} ) ) and ( {'not ' * others}( {callers} ) )"
         with in_netns(self._netns):
-            command = ["ss", "-KHnt", f"( {'not ' * outgoing}( {served} ) ) and ( {'not ' * others}( {callers} ) )"]
-            listed = subprocess.run(command, capture_output=True, text=True, check=False, timeout=5).stdout
+            # `ss -K` prints only what it has destroyed, which is nothing on a kernel such as Docker Desktop's.
+            listed = subprocess.run(["ss", "-Hnt", wanted], capture_output=True, text=True, check=False, timeout=5).stdout
+            if listed.strip():
+                subprocess.run(["ss", "-KHnt", wanted], capture_output=True, check=False, timeout=5)
         # Each line ends with the peer, such as [::ffff:172.18.0.3]:40112.
         return {line.split()[-1].rpartition(":")[0].strip("[]").removeprefix("::ffff:") for line in listed.splitlines() if line.strip()}
 
