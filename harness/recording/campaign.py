@@ -20,7 +20,7 @@ import msgspec
 from splitbrain.harness.check.scenarios import effects
 from splitbrain.harness.check.scenarios.findings import Finding, group_findings
 from splitbrain.harness.check.scenarios.recorded import name_finding, name_routes, split_name
-from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR
+from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR, ReplayedEffects
 from splitbrain.harness.check.scenarios.verdict import describe_finding
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Emit
@@ -129,7 +129,20 @@ class ReplayCampaign(Campaign):
             await self._account()
             await self._confirmer.confirm_rest()
         finally:
+            self._note_uncompared()
             await self._account()
+
+    def _note_uncompared(self) -> None:
+        """Count a request as not tested if none of its effects was compared. Its trials still run, since an effect can be missing."""
+        for scenario in self._log.scenarios:
+            group = self._tested.get(scenario.name)
+            if group is None or group.problem:
+                continue
+            trials = [trial for trial in self._log.trials if trial.scenario == scenario.name]
+            if problem := ReplayedEffects(scenario, trials, self._log.background).explain_uncompared():
+                findings = group_findings(msgspec.structs.replace(self._log, scenarios=[scenario]))
+                has_shown_bug = any(finding.stands and not finding.is_warning for finding in findings)
+                group.problem = "" if has_shown_bug else problem
 
     def _is_asked_for(self, route: str) -> bool:
         return not self._only_routes or f" + {route} + " in f" + {self._only_routes} + "

@@ -14,19 +14,21 @@ from fnmatch import fnmatchcase
 import msgspec
 
 from splitbrain.harness.check.scenarios.facts import Facts, collect_facts, format_fact
+from splitbrain.harness.check.scenarios.replayed import MEMORY_REASON
 from splitbrain.harness.check.scenarios.roles import AMOUNT_COLUMN, has_name
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.recording.choosing import Footprint, list_own_places
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.replaying import Replay, ReplayObserver, ReplayRunner, Resend, get_request
 from splitbrain.harness.scenarios.application import Application
-from splitbrain.harness.scenarios.observer import READY_TIMEOUT_S, RETRY_S
+from splitbrain.harness.scenarios.observer import RETRY_S
 from splitbrain.harness.scenarios.points import Learned, Plan, find_stable_messages
 from splitbrain.harness.scenarios.trials import TrackedTrial
 from splitbrain.harness.store.trials import Change, Observation, TrialRecord
 
 FIRST, SECOND = STEPS = ("first", "second")
 MAX_REPLAYS = 2  # the first may fill a cache
+EXPIRED_REASON = "its login or token has probably expired, or is kept where it is not restored, such as in memory"
 
 
 class Replayer:
@@ -41,7 +43,8 @@ class Replayer:
         """Return a trial of one request. At its own checkpoint, wait until the application has recovered from an earlier fault."""
         plan = Plan(Replay(request.route, {FIRST: Resend(request, self.application)}, checkpoint=checkpoint), (FIRST,))
         if anew or (request.number, checkpoint) not in self._alone:
-            deadline = Deadline(READY_TIMEOUT_S if anew and checkpoint == request.before and request.answer.status < 500 else 0)
+            should_succeed = anew and checkpoint == request.before and request.answer.status < 500
+            deadline = self.runner.start_recovery_deadline() if should_succeed else Deadline(0)
             while has_failed((trial := await self.runner.run(plan)).record) and deadline.left():
                 await asyncio.sleep(RETRY_S)
             self._alone[request.number, checkpoint] = trial
@@ -56,10 +59,12 @@ class Replayer:
             if answer.shape != request.shape:
                 is_expired = answer.answer.startswith(("401", "403", "419")) or "login" in answer.shape.lower().partition(" {")[0]
                 why = f"sent again, it got {answer.shape or answer.answer} and not {request.shape}"
-                why += "; its login or token has probably expired, or is kept where it is not restored" * is_expired
+                why += f"; {EXPIRED_REASON if is_expired else MEMORY_REASON}"
             elif changes is None:
                 why = "its effects could not be read"
-            elif not (why := self._describe_mismatch(recorded, changes)):
+            elif why := self._describe_mismatch(recorded, changes):
+                why += f"; {MEMORY_REASON}"
+            else:
                 facts = collect_facts(changes)
                 differing = (place for place in recorded.keys() & facts.keys() if place.column and recorded[place] != facts[place])
                 self.varying.setdefault(request.number, set()).update(f"{place.table}.{place.column}" for place in differing)

@@ -16,11 +16,12 @@ from splitbrain.harness.check.scenarios import effects
 from splitbrain.harness.check.scenarios.facts import collect_facts
 from splitbrain.harness.check.scenarios.judge import Broken, Judge
 from splitbrain.harness.check.scenarios.roles import FAILURE, RETRY, STATE_COLUMN, UNDONE_COLUMN, has_name, is_queue_table, is_side_table
+from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.sending import describe_answer, send_again
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.application import Application
-from splitbrain.harness.scenarios.observer import Observer, OpenTrial, call_in_thread
+from splitbrain.harness.scenarios.observer import READY_TIMEOUT_S, Observer, OpenTrial, call_in_thread
 from splitbrain.harness.scenarios.points import Plan
 from splitbrain.harness.scenarios.scenario import Scenario, Suite, Trial
 from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger, RowId, list_new_ids
@@ -29,6 +30,7 @@ from splitbrain.harness.store.trials import Change, Injection, Request, TrialLog
 
 LATE_FACTOR = 1.5  # late work may take so much longer than it did in the recording
 FINAL_FACTOR = 3  # a trial whose effect is missing is watched for so many times `within`, since it may yet come
+RECONNECT_S = 2.0  # for a pool to replace the connections that the relay's start or a restore has ended
 MAY_COME_RIGHT = (effects.MISSING, effects.PENDING, effects.REFUSED)
 
 
@@ -136,6 +138,12 @@ class ReplayRunner(TrialRunner):
         super().__init__(suite, application, observer, tracker, log, say)
         self._restore, self._came_late = restore, set[int]()
         self._latest: dict[str, RecordedRequest] = {}  # route -> the request whose late work took longest
+        self._has_broken_connections = False
+
+    def start_recovery_deadline(self) -> Deadline:
+        """Return until when a request that fails is worth sending again. That is long only if a fault may be the cause."""
+        has_restarted = bool(self._restarted_at)
+        return Deadline(READY_TIMEOUT_S if self._has_broken_connections or has_restarted else RECONNECT_S)
 
     def learn_roles(self, request: RecordedRequest) -> None:
         """Learn from a recorded request's messages which services are mocks and brokers, and which routes have late work."""
@@ -213,6 +221,7 @@ class ReplayRunner(TrialRunner):
 
     async def _send_with_faults(self, trial: OpenTrial, plan: Plan, attempt: int) -> None:
         assert isinstance(trial, TrackedTrial)
+        self._has_broken_connections |= any(fault != "race" for fault, _ in plan.faults)  # a race only delays a message
         sending = super()._send_with_faults(trial, plan, attempt)
         if any(fault.startswith("crash") for fault, _ in plan.faults):  # the last restore needs the container, also after Ctrl-C
             await finish_first(sending)

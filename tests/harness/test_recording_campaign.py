@@ -435,3 +435,34 @@ def test_verdicts_are_brief(monkeypatch):
     assert "2 bugs in 2 requests; 1 more not tested" in brief and "also found    two concurrent POST /pay lost an update" in brief
     assert assert_brief(RecordedApplication(pay=pay).test(monkeypatch, "pay"))[0].startswith("VALID")
     assert assert_brief(RecordedApplication(pay=expire_after(4)).test(monkeypatch, "pay"))[0].startswith("UNKNOWN")
+
+
+@pytest.mark.parametrize("others", [[], ["password a", "password b"]])
+def test_a_request_whose_only_effect_depends_on_memory_is_not_tested(monkeypatch, others):
+    cache = {"balance": 10}
+
+    async def top_up(app, body):  # it loses updates, but no two replays write the same balance
+        balance = cache["balance"] + 5
+        await app.query("UPDATE accounts", lambda: app.account.update(balance=balance))
+        cache["balance"] = balance
+        return 200
+
+    app = RecordedApplication(topup=top_up, password=change_password)
+    results = app.test(monkeypatch, "topup", *others)
+    assert results.valid == (True if others else "unknown")
+    case = make_report(results).list_cases()[0]
+    assert case.outcome == "skipped"
+    assert "none of its effects could be compared: accounts.balance" in app.log.recorded.groups[0].problem
+    assert "memory" in app.log.recorded.groups[0].problem
+
+
+def test_a_server_error_that_no_fault_caused_is_not_waited_for(monkeypatch):
+    calls = itertools.count()
+
+    async def pay_once(app, body):
+        return 500 if next(calls) else await pay(app, body)
+
+    app = RecordedApplication(pay=pay_once)
+    results = app.test(monkeypatch, "pay")
+    assert results.valid == "unknown" and "it got 500" in results.reason and "memory" in results.reason
+    assert app.seconds < 5

@@ -14,7 +14,7 @@ from splitbrain.harness.check.scenarios import effects, gaps
 from splitbrain.harness.check.scenarios.effects import Difference
 from splitbrain.harness.check.scenarios.findings import Finding
 from splitbrain.harness.check.scenarios.judge import Judge
-from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR, remove_symptom
+from splitbrain.harness.check.scenarios.replayed import MEMORY_REASON, SERVER_ERROR, remove_symptom
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.store.trials import TrialLog
 
@@ -133,7 +133,7 @@ def list_notes(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
     yield from gaps.list_notes(replace(log, scenarios=[]), findings, has_violations=True)
     # What that would say about each scenario is said once.
     if unstable := sorted({name for each in log.scenarios for name in Judge(log, each).effects.unstable}):
-        yield f"not compared in some requests, because they vary between equal trials: {', '.join(unstable)}"
+        yield f"not compared in some requests, because they vary between equal trials: {', '.join(unstable)}; {MEMORY_REASON}"
     changes = (each for trial in log.trials if not trial.injections for each in (trial.deadline and trial.deadline.changes) or ())
     if side := gaps.list_side_tables(changes):
         yield f"taken for bookkeeping, where a difference is only a warning: {', '.join(side)}"

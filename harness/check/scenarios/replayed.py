@@ -17,6 +17,7 @@ from splitbrain.harness.check.scenarios.facts import ANY, Facts, Place, collect_
 from splitbrain.harness.store.trials import Change, Observation, ScenarioRecord, TrialRecord
 
 SERVER_ERROR = "server-error"  # a warning
+MEMORY_REASON = "the application may keep state in memory, which is not restored"
 ROWS_WORDS = {"add": "rows", "update": "rows", "remove": "rows removed", "send": "sent"}
 
 
@@ -35,6 +36,18 @@ class ReplayedEffects(Effects):
             return self._describe_race(trial, observation.changes, difference)
         cause = f"{first.fault.partition('-')[0].replace('lost', 'loss')} at {first.point.sender}"
         return difference._replace(tables=tuple(f"{table} ({cause})" for table in difference.tables))
+
+    def explain_uncompared(self) -> str:
+        """Return why none of a request's effects on the application's own data is compared, or "" if one is."""
+        varying = set(self.unstable)
+        alone = [reference for reference in self._references if len(reference.requests) == 1]
+        for place in (place for reference in alone for place in reference.facts if not place.is_side):
+            if place not in self._masked and str(place) not in self._varying:
+                return ""
+            varying.add(str(place))
+        if not varying:
+            return "none of its effects could be compared: all are ignored, or taken for bookkeeping"
+        return f"none of its effects could be compared: {', '.join(sorted(varying))} differed between equal replays; {MEMORY_REASON}"
 
     def _describe_race(self, trial: TrialRecord, changes: list[Change], difference: Difference) -> Difference:
         """Return the difference with how each of its tables differs from the nearest serial order."""
