@@ -17,7 +17,7 @@ RUN apt-get -qq -o Acquire::Retries=3 update \
     && rm -rf /var/lib/apt/lists/*
 
 FROM runtime AS build
-ARG EXTRAS=consul,mongodb,mysql,nats,opensearch,postgres,rabbitmq,redis,s3,zookeeper
+ARG EXTRAS=opensearch,s3
 ARG PIP_INDEX_URL
 COPY . /source
 RUN if [ -f /source/build-ca.crt ]; then export PIP_CERT=/source/build-ca.crt; fi \

@@ -11,7 +11,7 @@ inputs:
       test those tests' requests. Quotes group words as in a shell, but nothing is expanded. Pass passwords in the step's `env`.
     required: true
   extras:
-    description: The client libraries to install, separated by commas, such as `postgres,redis`.
+    description: Further client libraries to install, separated by commas. Only `opensearch` and `s3` need that.
     default: ""
   working-directory:
     description: The folder that relative paths in the arguments refer to.
