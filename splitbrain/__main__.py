@@ -7,11 +7,17 @@ Relies on      the exit codes: 0 valid, 1 invalid, 2 unknown, 130 interrupted, 2
 from __future__ import annotations
 
 import contextlib
+import errno
 import gc
 import io
 import os
+import stat
 import sys
 from typing import Any
+
+# These start nodes or helpers, or change a system, and must clean up even if their terminal is closed.
+CLEANING_COMMANDS = ("demo", "run", "maelstrom", "client-check", "prepare", "look", "fault", "heal", "doctor")
+SERIES_COMMANDS = ("matrix", "pacelc", "track", "shrink", "search")
 
 
 def entry() -> None:
@@ -22,32 +28,44 @@ def entry() -> None:
     if sys.argv[1:2] in (["check"], ["explain"], ["convert"]):  # they start no other program, and make many objects but little garbage
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # numpy's threads would spin for a tenth of a second, and get no work
         gc.set_threshold(100_000, 50, 1000)
-    if sys.argv[1:2] in (["check"], ["explain"], ["run"], ["maelstrom"], ["--spawned-run"]):
+    command = sys.argv[1] if len(sys.argv) > 1 else ""
+    must_clean_up = command in CLEANING_COMMANDS or command in SERIES_COMMANDS
+    if must_clean_up or command in ("check", "explain", "--spawned-run"):
         sys.stdout, sys.stderr = _ignore_closed_pipe(sys.stdout), _ignore_closed_pipe(sys.stderr)
-    if sys.argv[1:2] == ["--spawned-run"]:
+    if command == "--spawned-run":
         from splitbrain.harness.run.supervise import run_spawned
 
         run_spawned(*map(int, sys.argv[2:]))
-    code = guarded(sys.argv[1:])
-    for stream in (sys.stdout, sys.stderr):
-        with contextlib.suppress(OSError, ValueError):  # the reader has closed the pipe
-            stream.flush()
-    os._exit(code)
+    with contextlib.ExitStack() as stack:
+        if must_clean_up:
+            from splitbrain.harness.core.util.hangup import interrupt_on_hangup
+
+            stack.enter_context(interrupt_on_hangup())
+        code = guarded(sys.argv[1:])
+        for stream in (sys.stdout, sys.stderr):
+            with contextlib.suppress(OSError, ValueError):  # the reader has closed the pipe
+                stream.flush()
+        os._exit(code)
 
 
 class _Output(io.FileIO):
-    """Drops what nobody reads any more."""
+    """Drops what nobody reads any more, because the pipe or the terminal is closed."""
 
     def write(self, data: Any, /) -> int:
         try:
             return super().write(data)
-        except BrokenPipeError:
+        except ConnectionError:
             return len(data)
+        except OSError as error:
+            # A terminal that has hung up fails `isatty`. In a file, EIO means that wanted output was lost.
+            if error.errno == errno.EIO and stat.S_ISCHR(os.fstat(self.fileno()).st_mode):
+                return len(data)
+            raise
 
 
 def _ignore_closed_pipe(stream: Any) -> Any:
-    """The same stream, for a command whose exit code is a verdict: `| head` must neither end a run nor turn INVALID into 0."""
-    if stream is None or stream.isatty():
+    """Return the same stream, made to outlive its reader: `| head` or a closed terminal must neither end a clean-up nor hide INVALID."""
+    if stream is None:
         return stream
     stream.flush()
     buffer = io.BufferedWriter(_Output(stream.fileno(), "w", closefd=False))

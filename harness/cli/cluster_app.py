@@ -200,7 +200,11 @@ def diff(
 @app.command(cls=Command)
 def heal(
     invocation: typer.Context,
-    urls: Urls = None,
+    urls: Annotated[
+        list[str] | None, typer.Argument(metavar="RUN|URL", help="A run's id or folder, or the connection URLs of a running system.")
+    ] = None,
+    compose: Annotated[str, value("PROJECT", "Only the runs on this Docker Compose project.")] = "",
+    store: Store = defaults.STORE,
     everyone: Annotated[bool, flag("--all", "Also end runs that are still in progress, after listing them.")] = False,
     option: TargetOptions = [],
     yes: Yes = False,
@@ -217,33 +221,42 @@ def heal(
     """Clean up after runs that were killed.
 
     Removes the faults, containers, pods, networks and processes that they left behind or, given a URL, the data that they wrote there.
-    Offers to put back the data that a recording run has overwritten. A URL, a namespace or ssh hosts limit it to that place.
+    Offers to put back the data that a recording run has overwritten. Given a run, a project, a URL, a namespace or ssh hosts, it touches
+    nothing else.
 
     Exit codes: 0 if nothing is left.
 
     Examples:
         splitbrain heal
+        splitbrain heal 3f9a1c
+        splitbrain heal --compose shop
         splitbrain heal postgresql://app@db.example/shop
         splitbrain heal --context kind-dev --namespace shop
         splitbrain heal --ssh-hosts db1,db2,db3
     """
     from splitbrain.harness.cli.commands.heal_command import heal_command
-    from splitbrain.harness.store.plan import Plan, check_attach
+    from splitbrain.harness.cli.commands.heal_scope import select_scope
+    from splitbrain.harness.core.util.hangup import ignore_hangup
+    from splitbrain.harness.store.plan import Plan
 
     plan = Plan("", context=context, namespace=namespace, agent_namespace=agent_namespace, urls=urls or [], ssh_hosts=ssh_hosts)
-    check_attach(plan)
+    plan.compose, plan.store = compose, store
+    scope = select_scope(plan)
     # An unset variable in `--ssh-hosts "$HOSTS"` must not turn the command on this machine's runs.
-    given = {"ssh_hosts": "".join(ssh_hosts).strip(", "), "namespace": namespace}
-    for place, others in (("ssh_hosts", SSH_LOGIN_OPTIONS), ("namespace", ("context", "agent_namespace"))):
+    given = {"ssh_hosts": "".join(ssh_hosts).strip(", "), "namespace": namespace, "compose": compose.strip()}
+    for place, others in (("ssh_hosts", SSH_LOGIN_OPTIONS), ("namespace", ("context", "agent_namespace")), ("compose", ())):
         if not given[place] and find_explicit_options(invocation, dict.fromkeys([place, *others])):
             flag_name = f"--{place.replace('_', '-')}"
             raise UsageError(f"{flag_name} is missing or empty", "nothing was touched", f"give {flag_name}, or omit its related options")
-    if urls or option:
+    if not urls and find_explicit_options(invocation, {"store": None}):
+        raise UsageError("--store only says where to find a named run", "nothing was touched", "splitbrain heal RUN --store DIR")
+    if option or (urls and scope is None):
         from splitbrain.harness.cli.commands.url_commands import heal_urls
 
         return heal_urls(urls or [], option, ssh_hosts, everyone, yes)
     ssh = make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new)
-    return heal_command(everyone, ssh, plan.attach, yes)
+    with ignore_hangup():
+        return heal_command(everyone, ssh, plan.attach, yes, scope)
 
 
 @app.command(cls=Command)

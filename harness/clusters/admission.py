@@ -73,6 +73,8 @@ def is_agreed(question: str) -> bool:
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # an event loop's handler would wait for the answer
     try:
         return sys.stdin.readline().strip().lower() in ("y", "yes")
+    except OSError:  # the terminal was closed
+        return False
     finally:
         signal.signal(signal.SIGINT, handler)
 

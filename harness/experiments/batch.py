@@ -26,6 +26,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SetupError, strip_error_prefix
 from splitbrain.harness.core.undecided import Undecided
+from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml
@@ -33,7 +34,7 @@ from splitbrain.harness.store.toml_file import load_toml
 SLACK_S = 240.0  # in addition to the plan's times: cluster up and down, heal, settle, checkers
 MAX_THREADS = 100_000  # no real limit: a pool starts threads only as they are needed
 RECOUNT_INTERVAL_S = 1.0  # how soon a new worker gets a run
-SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+SIGNALS = (signal.SIGINT, signal.SIGTERM)
 SIGNAL_DEBOUNCE_S = 0.5  # signals this close together count as one: coreutils' `timeout` signals a command and then its group
 
 
@@ -114,7 +115,7 @@ class _ChildProcesses:
         with self.lock:
             self.stopping = True
             for child in self.children:
-                child.terminate()  # always SIGTERM: SIGHUP would kill a run without healing
+                child.terminate()
 
 
 _children = _ChildProcesses()
@@ -169,15 +170,17 @@ def forward_signals() -> Iterator[None]:
 
     def stop_runs(_number: int, _frame: object) -> None:
         nonlocal last_s
+        note_interruption()
         previous_s, last_s = last_s, time.monotonic()
         if last_s - previous_s > SIGNAL_DEBOUNCE_S:
             _children.stop_all()
             raise KeyboardInterrupt
 
-    handled = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under nohup or `&`
+    handled = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under `&`
     old_handlers = {number: signal.signal(number, stop_runs) for number in handled}
     try:
-        yield
+        with interrupt_on_hangup():
+            yield
     finally:
         for number, handler in old_handlers.items():
             signal.signal(number, handler)

@@ -32,6 +32,7 @@ from splitbrain.harness.core.errors import (
 from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.util.formatting import escape_lines
+from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.user_code import to_user_error
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.kinds import RunReport, make_report
@@ -92,17 +93,19 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
     the run is executed in this process, and raises those too. `meanwhile` is called with the run's folder again and again while the child
     runs.
     """
-    run_id = secrets.token_hex(3)
-    folder = run.prepare(run_id)
-    execute = partial(run.execute, folder, run_id)
-    watch = partial(meanwhile, folder) if meanwhile else None
-    process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder), watch) if in_child else ProcessExit(execute())
-    # The child crashed, so it could not clean up or mask passwords itself.
-    if process_exit.code is None:
-        _report_crash(process_exit, folder, run.quiet)
-        _remove_leftovers(run, folder, run_id)
-        mask_files(folder)
-    return _check_and_report(run, folder, process_exit)
+    with defer_hangup(False):  # this may be a confirming run within a sweep's check
+        run_id = secrets.token_hex(3)
+        folder = run.prepare(run_id)
+        execute = partial(run.execute, folder, run_id)
+        watch = partial(meanwhile, folder) if meanwhile else None
+        process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder), watch) if in_child else ProcessExit(execute())
+    with defer_hangup():  # without a terminal, the stored results are all that the user gets
+        # The child crashed, so it could not clean up or mask passwords itself.
+        if process_exit.code is None:
+            _report_crash(process_exit, folder, run.quiet)
+            _remove_leftovers(run, folder, run_id)
+            mask_files(folder)
+        return _check_and_report(run, folder, process_exit)
 
 
 class HistoryRun:
@@ -249,7 +252,8 @@ def _remove_leftovers(run: Run, folder: Path, run_id: str) -> None:
     try:
         run.remove_leftovers(run_id, _say)
     except Exception as error:  # the verdict must still be given
-        _say(format_error(str(SplitbrainError(f"the clean-up after the run failed: {summarize_error(error)}", way_out="splitbrain heal"))))
+        problem = f"the clean-up after the run failed: {summarize_error(error)}"
+        _say(format_error(str(SplitbrainError(problem, way_out=f"splitbrain heal {run_id}"))))
     shutil.rmtree(folder / "work", ignore_errors=True)
 
 

@@ -147,7 +147,9 @@ class _Orchestrator:
             return
         if self.interrupted:  # second signal: stop at once; the agent heals as soon as its stdin closes
             self.view.restore()
-            print("stopped immediately; the fault agent heals the faults; `splitbrain heal` removes the rest", file=sys.stderr)
+            print(
+                f"stopped immediately; the fault agent heals the faults; `splitbrain heal {self.run_id}` removes the rest", file=sys.stderr
+            )
             print(f"to check the recorded history: splitbrain check {self.folder}", file=sys.stderr, flush=True)
             os._exit(EXIT_INTERRUPTED)
         self.interrupted = True
@@ -350,12 +352,12 @@ class _Orchestrator:
             problem = "the run's helper resources were not removed" if is_attached else "the cluster was not removed"
             outcome = f"{problem} within {deadline.limit_s:g} s"
             self.events.emit("not-removed", {"says": outcome})
-            self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal`"})
-            print(format_error(f"{outcome}.\nhint: splitbrain heal"), file=sys.stderr, flush=True)
+            self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal {self.run_id}`"})
+            print(format_error(f"{outcome}.\nhint: splitbrain heal {self.run_id}"), file=sys.stderr, flush=True)
         except SetupError as error:
             outcome = "see above for what is left"
             self.events.emit("not-removed", {"says": str(error)})
-            self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal`"})
+            self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal {self.run_id}`"})
             print(format_error(str(error)), file=sys.stderr, flush=True)
         self.events.phase("end")
         # What the cluster reported about single nodes is more precise than the general outcome.

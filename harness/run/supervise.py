@@ -28,6 +28,7 @@ from typing import NamedTuple, NoReturn
 
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, format_error
 from splitbrain.harness.core.util.child_process import exit_with_parent, format_signal
+from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.core.util.user_code import report_unexpected_error
 
@@ -37,7 +38,7 @@ SPAWNED_COMMAND = "--spawned-run"  # splitbrain/__main__.py passes it to `run_sp
 RECORD_BYTES = 2  # shared with the child: (has returned, exit code)
 MIN_OPEN_FILES = 1024  # as is usual on Linux; macOS allows 256 unless a process asks for more
 POLL_INTERVAL_S = 0.1
-FORWARDED = (signal.SIGINT, signal.SIGTERM)
+FORWARDED = (signal.SIGINT, signal.SIGTERM)  # SIGHUP arrives as one of them (core/util/hangup.py)
 _FRAME = re.compile(r'\(most recent call first\):\n(?:  Garbage-collecting\n)?  File "(.*)", line (\d+) in (.*)')
 
 
@@ -161,6 +162,7 @@ def _start_and_wait(start: Callable[[], int], meanwhile: Callable[[], None] | No
         child = start()
 
         def forward(signal_number: int, _frame: object) -> None:
+            note_interruption()
             forwarded.append(signal_number)
             with contextlib.suppress(ProcessLookupError):
                 os.kill(child, signal_number)
@@ -197,6 +199,8 @@ def _run_child(main: Main, parent: int) -> NoReturn:
     try:
         os.setpgid(0, 0)  # Ctrl-C reaches only the command, which forwards it
         exit_with_parent(parent)
+        if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
+            signal.signal(signal.SIGHUP, lambda *_: None)  # that is the command's to handle too; nodes would inherit SIG_IGN
         for signal_number in FORWARDED:
             signal.signal(signal_number, signal.default_int_handler)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED)

@@ -9,9 +9,11 @@ from collections.abc import AsyncIterator, Sequence
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import ensure_images
 from splitbrain.harness.core.protocols.cluster import Attach, Say
+from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.pods import PodApplication
+from splitbrain.harness.scenarios.stores.drivers import check_application_drivers
 
 
 @contextlib.asynccontextmanager
@@ -21,13 +23,22 @@ async def open_application(attach: Attach, run_id: str, allow: Sequence[str], of
         application: Application
         if attach.namespace:
             application = PodApplication(attach, run_id, say)
+            check_application_drivers(application)
         else:
             engine = stack.enter_context(contextlib.closing(Engine()))
             application = ContainerApplication(engine, attach, run_id)
+            check_application_drivers(application)
             ensure_images(engine, None, offline, say)
         try:
             await application.open(allow)
             application.sqlite_files = await application.call("sqlite")
             yield application
+        except asyncio.CancelledError:
+            note_interruption()  # for a run in the caller's own process
+            raise
         finally:
-            await asyncio.shield(application.close())
+            closing = asyncio.ensure_future(application.close())
+            try:
+                await asyncio.shield(closing)
+            finally:
+                await closing  # a first interruption may come only now, and containers may still be down

@@ -22,6 +22,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError, strip_error_prefix
 from splitbrain.harness.core.registry import ALLOW_CODE
+from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.kinds import is_stored_run
 from splitbrain.harness.store.results import Results
@@ -87,7 +88,8 @@ def run(
     if isinstance(command, str):
         raise UsageError("`command` is a list of words", way_out=f"command={command.split()!r}")
     words += [] if command is None else ["--", *(os.fspath(word) for word in command)]
-    code, out, err = _run_process(words)
+    with interrupt_on_hangup():
+        code, out, err = _run_process(words)
     line = next((line for line in out.splitlines() if line.startswith("{")), "")
     if not line:
         if code < 0 or code == EXIT_INTERRUPTED:
@@ -140,6 +142,7 @@ def _run_process(command: list[str]) -> tuple[int, str, str]:
         try:
             out, err = process.communicate()
         except BaseException:  # Ctrl-C, or the time limit of a test
+            note_interruption()
             for _ in range(2):  # the second signal ends it at once
                 process.send_signal(signal.SIGINT)
                 with contextlib.suppress(subprocess.TimeoutExpired, KeyboardInterrupt):

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.core.util.hangup import interrupt_on_hangup
 from splitbrain.harness.experiments.single_run import complete_run
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import validate_suite
@@ -59,13 +60,14 @@ def run_scenarios(
     check_attach(plan)
     run = ScenarioRun(suite, plan, settings, quiet=quiet)
     if _has_running_loop():  # an async test or a notebook
-        with ThreadPoolExecutor(1) as pool:
+        with interrupt_on_hangup(), ThreadPoolExecutor(1) as pool:
             try:
                 end = pool.submit(complete_run, run, in_child=False).result()
             finally:
                 settings.time_limit_s = 0  # after Ctrl-C, the thread begins no further case
     else:
-        end = complete_run(run, in_child=False)
+        with interrupt_on_hangup():
+            end = complete_run(run, in_child=False)
     if end.exit_code == EXIT_INTERRUPTED or end.results is None:
         raise KeyboardInterrupt
     return Judged(end.results, allow_unknown)

@@ -43,6 +43,7 @@ def healed(monkeypatch, tmp_path):
     monkeypatch.setattr(ssh_leftovers, "heal_hosts", make("ssh"))
     monkeypatch.setattr(maintenance, "heal_namespace", make("pods"))
     monkeypatch.setattr(records, "list_state_folders", lambda: [tmp_path / "state"])
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))  # no real copy of data
     return calls
 
 
@@ -81,7 +82,17 @@ def test_user_at_a_terminal_can_spare_the_live_runs(healed, monkeypatch):
         ["--ssh-hosts", "db1", "--context", "dev", "--namespace", "shop"],
         ["redis://127.0.0.1:1", "--ssh-hosts", "db1"],
         ["redis://127.0.0.1:1", "--context", "dev", "--namespace", "shop"],
-        ["--compose", "shop"],
+        ["--compose", ""],
+        ["--compose", "shop", "--ssh-hosts", "db1"],
+        ["--compose", "shop", "--context", "dev", "--namespace", "shop"],
+        ["--compose", "shop", "redis://127.0.0.1:1"],
+        ["--compose", "shop", "f5adc3"],
+        ["f5adc3", "a03cd7"],
+        ["f5adc3", "--ssh-hosts", "db1"],
+        ["f5adc3", "-o", "user=ann"],
+        ["--store", "elsewhere"],
+        ["shop"],
+        ["x" * 300],
     ],
 )
 def test_place_that_is_empty_or_ambiguous_touches_nothing(healed, words):

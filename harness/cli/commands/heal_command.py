@@ -1,7 +1,7 @@
 """`splitbrain heal`: removes what killed runs left behind.
 
 Faults are undone automatically, by a watchdog or when their time limit (lease) expires. Containers, networks and stopped services need this
-command. Each cluster finds its leftovers by label. If the user names a place, nothing else is touched.
+command. Each cluster finds its leftovers by label. If the user names a run, a project or a place, nothing else is touched.
 
 The first pass removes only what dead runs left, and names the live ones. With --all, a second pass then ends those.
 """
@@ -12,74 +12,154 @@ import re
 from collections.abc import Callable
 from functools import partial
 
+from splitbrain.harness.cli.commands.heal_scope import Scope, read_manifests
 from splitbrain.harness.clusters.admission import can_ask, is_agreed
 from splitbrain.harness.clusters.attached.records import list_records
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
 from splitbrain.harness.clusters.url.session import describe_dead_run
-from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, Say, Ssh
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.recording.state.journal import list_journals
+from splitbrain.harness.scenarios.stores.drivers import check_drivers
 from splitbrain.harness.store.resolve import load_cluster_class
 
 Heal = Callable[[bool, Say], tuple[int, int]]  # (also live runs, print) -> the counts (removed, failed)
 LIVE_RUN_LINE = re.compile(r"in progress|still running")  # in the line by which a place names a run that it skipped
 
 
-def heal_command(include_running: bool, ssh: Ssh, pods: Attach = Attach(), confirmed: bool = False) -> int:  # noqa: B008
-    """Heal the namespace of `pods`, or the ssh hosts, or else this machine's clusters. Return 0 if nothing is left, otherwise 1."""
-    places, printed = _choose_places(ssh, pods), list[str]()
-    counts: dict[str, tuple[int, int]] = {}
-    is_local = not pods.namespace and not ssh
-    scope_note = f" of dead runs in {pods.namespace}" if pods.namespace else ""
+def heal_command(
+    include_running: bool,
+    ssh: Ssh,
+    pods: Attach = Attach(),  # noqa: B008
+    confirmed: bool = False,
+    scope: Scope | None = None,
+) -> int:
+    """Heal the runs of `scope`, the namespace of `pods`, the ssh hosts, or else this machine. Return 0 if nothing is left, otherwise 1."""
+    healing = _Healing(ssh, pods, scope)
+    needs_consent = can_ask() and not confirmed  # decided now, since closing the terminal later is no consent
+    without_driver = healing.check_drivers() if healing.is_local else set()
+    in_use = [name for name in healing.places if healing.heal_place(name, everyone=False)]
+    if include_running and in_use and (not needs_consent or is_agreed("End the runs in progress that are listed above?")):
+        print("--all: ending the runs in progress that are listed above", flush=True)
+        in_use = [name for name in in_use if healing.heal_place(name, everyone=True)]
+    healing.has_live_runs = bool(in_use)
+    if healing.is_local:
+        healing.heal_copies(confirmed, without_driver)  # after the containers have been started again
+        healing.name_url_runs()
+    return healing.report()
 
-    def log(line: str) -> None:
-        printed.append(line)
-        print(escape_line(line) if pods.namespace else line, flush=True)
 
-    def heal(name: str, everyone: bool) -> bool:
+class _Healing:
+    """The steps of one command, and what they have achieved so far."""
+
+    def __init__(self, ssh: Ssh, pods: Attach, scope: Scope | None) -> None:
+        self.places = _choose_places(ssh, pods, scope)
+        self.is_local = not pods.namespace and not ssh
+        self.has_live_runs = False
+        self._namespace, self._scope = pods.namespace, scope
+        self._printed: list[str] = []
+        self._removed = 0
+        self._failed: dict[str, int] = {}  # by place; a second pass replaces the count of the first
+        self._has_checked_all = True
+
+    def check_drivers(self) -> set[str]:
+        """Name and return the runs whose data cannot be put back for lack of a driver. Their faults are healed all the same."""
+        without_driver = set()
+        for run_id, manifest in read_manifests().items():
+            if manifest is None or not self._covers(run_id):
+                continue
+            try:
+                check_drivers(part.kind for part in manifest.parts)
+            except UsageError as error:
+                without_driver.add(run_id)
+                self._log_escaped(f"the data that run {run_id} has overwritten is not put back: {error.seen}")
+                self._log_escaped(f"  to put it back: {error.way_out}; then run `splitbrain heal {run_id}`")
+        self._failed["drivers"] = len(without_driver)
+        return without_driver
+
+    def heal_place(self, name: str, everyone: bool) -> bool:
         """Heal one place, and return whether it named a live run."""
-        nonlocal scope_note
-        before = len(printed)
+        before = len(self._printed)
         try:
-            removed, failed = places[name](everyone, log)
+            removed, self._failed[name] = self.places[name](everyone, self._log_escaped if self._namespace else self._log)
+            self._removed += removed
         except SplitbrainError as error:
-            if not is_local:
+            if not self.is_local:
                 raise
             print(f"{name}: not checked: {error.seen}")
-            removed, failed, scope_note = 0, int(everyone), " on the checked clusters"
-        counts[name] = counts.get(name, (0, 0))[0] + removed, failed
-        return any(map(LIVE_RUN_LINE.search, printed[before:]))
+            is_needed = self._scope is not None and name in self._scope.clusters
+            self._failed[name] = int(everyone or is_needed)
+            self._has_checked_all = False
+        return any(map(LIVE_RUN_LINE.search, self._printed[before:]))
 
-    in_use = [name for name in places if heal(name, everyone=False)]
-    if include_running and in_use and (confirmed or not can_ask() or is_agreed("End the runs in progress that are listed above?")):
-        print("--all: ending the runs in progress that are listed above", flush=True)
-        in_use = [name for name in in_use if heal(name, everyone=True)]
-    if is_local and any(list_journals()):  # after the containers have been started again
+    def heal_copies(self, confirmed: bool, skipped: set[str]) -> None:
+        """Offer to put back the data that recordings have overwritten."""
+        run_ids = {folder.name for folder in list_journals() if self._covers(folder.name)} - skipped
+        if not run_ids:
+            return
         from splitbrain.harness.recording.state.healing import heal_data
 
-        counts["data"] = heal_data(confirmed, lambda line: log(escape_line(line)))
-        in_use += ["data"] * (sum(1 for _ in list_journals()) > counts["data"][1])
-    for record in list_records() if is_local else ():
-        if record.is_alive:
-            in_use.append(record.run_id)
-            print(escape_line(f"kept run {record.run_id}, which is in progress on {', '.join(record.places)}; only its URL heals it"))
-        else:  # its credentials were not stored
-            print(escape_line(describe_dead_run(record, "on a server")))
-            scope_note = " on the checked clusters"
-    removed, failed = (sum(each[at] for each in counts.values()) for at in (0, 1))
-    if failed:
-        print(f"{format_count(removed, 'leftover')} removed; {failed} could not be removed (see above)")
-        return 1
-    scope_note += " of dead runs" if in_use and not scope_note else ""
-    is_damaged = any(DAMAGE_REMAINS in line for line in printed)
-    left = f"only damaged files remain{scope_note}: see above" if is_damaged else f"nothing is left{scope_note}"
-    print((f"{format_count(removed, 'leftover')} removed; " if removed else "") + left)
-    return 0
+        removed, self._failed["data"] = heal_data(confirmed, self._log_escaped, run_ids)
+        self._removed += removed
+        if removed + self._failed["data"] < len(run_ids):
+            self.has_live_runs = True
+
+    def name_url_runs(self) -> None:
+        """Name the runs by URL. Only a command with the URL heals them, because their credentials were not stored."""
+        for record in list_records():
+            if not self._covers(record.run_id):
+                continue
+            if record.is_alive:
+                self.has_live_runs = True
+                self._log_escaped(f"kept run {record.run_id}, which is in progress on {', '.join(record.places)}; only its URL heals it")
+                continue
+            self._log_escaped(describe_dead_run(record, "on a server"))
+            self._has_checked_all = False
+            if self._scope is not None:  # the user has asked for this very run
+                self._failed[record.run_id] = 1
+
+    def report(self) -> int:
+        """Print the summary, and return the exit code."""
+        failed = sum(self._failed.values())
+        if self._scope is not None:
+            for line in (*self._scope.notes, *self._scope.unhealed):
+                self._log_escaped(line)
+            failed += len(self._scope.unhealed)
+        removed = f"{format_count(self._removed, 'leftover')} removed"
+        if failed:
+            print(f"{removed}; {failed} could not be removed (see above)")
+            return 1
+        if any(DAMAGE_REMAINS in line for line in self._printed):
+            left = f"only damaged files remain{self._describe_extent()}: see above"
+        else:
+            left = f"nothing is left{self._describe_extent()}"
+        self._log_escaped(f"{removed}; {left}" if self._removed else left)
+        return 0
+
+    def _describe_extent(self) -> str:
+        """Return the words that limit "nothing is left" to what was looked at."""
+        if self._namespace:
+            return f" of dead runs in {self._namespace}"
+        where = "" if self._has_checked_all else " on the checked clusters"
+        if self._scope is None:
+            return " of dead runs" if self.has_live_runs and not where else where
+        exception = ", except what is in progress" if self.has_live_runs else ""
+        return f" of {self._scope.title}{where}{exception}"
+
+    def _covers(self, run_id: str) -> bool:
+        return self._scope is None or run_id in self._scope.run_ids
+
+    def _log(self, line: str) -> None:
+        self._printed.append(line)
+        print(line, flush=True)
+
+    def _log_escaped(self, line: str) -> None:
+        self._log(escape_line(line))
 
 
-def _choose_places(ssh: Ssh, pods: Attach) -> dict[str, Heal]:
+def _choose_places(ssh: Ssh, pods: Attach, scope: Scope | None) -> dict[str, Heal]:
     """Return the place that the user named or, if there is none, each kind of cluster."""
     if pods.namespace:
         from splitbrain.harness.clusters.kubernetes.maintenance import heal_namespace
@@ -89,6 +169,8 @@ def _choose_places(ssh: Ssh, pods: Attach) -> dict[str, Heal]:
         from splitbrain.harness.clusters.ssh.leftovers import heal_hosts
 
         return {"ssh": partial(heal_hosts, ssh)}
+    if scope is not None:
+        return {name: partial(_heal_runs, name, scope.run_ids) for name in list_registered("clusters")}
     return {name: partial(_heal_cluster, name) for name in list_registered("clusters")}
 
 
@@ -98,3 +180,17 @@ def _heal_cluster(name: str, everyone: bool, say: Say) -> tuple[int, int]:
     for run in () if everyone else cluster.list_live_runs():
         say(escape_line(f"{name}: kept {run}, which is in progress; --all ends it too"))
     return counts
+
+
+def _heal_runs(name: str, run_ids: set[str], everyone: bool, say: Say) -> tuple[int, int]:
+    """Heal only these runs on one kind of cluster."""
+    cluster = load_cluster_class(name)
+    removed = failed = 0
+    for run_id in sorted(run_ids):
+        newly_removed, newly_failed = cluster.heal_named_run(run_id, everyone, say)
+        removed += newly_removed
+        failed += newly_failed
+    for description in () if everyone else cluster.list_live_runs():
+        if run_ids.intersection(description.split()[:2]):
+            say(escape_line(f"{name}: kept {description}, which is in progress; --all ends it too"))
+    return removed, failed

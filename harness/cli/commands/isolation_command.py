@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.isolation import IsolationTable, Measures
 from splitbrain.harness.core.protocols.target import Site, Target
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.report.isolation_table import format_example, format_markdown, format_text, has_example, name_example
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
@@ -99,12 +100,14 @@ async def _measure(plan: Plan, target: Target, run_id: str, options: Mapping[str
 
     task = asyncio.current_task()
     assert task is not None and isinstance(target, MeasuresIsolation)
-    for number in (signal.SIGTERM, signal.SIGHUP):  # so that the test's table is removed, as after Ctrl-C
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)  # so that the test's table is removed, as after Ctrl-C
     async with _open_session(plan, target, run_id, bool(options.get("yes"))) as site:
         if not plan.urls:  # by URL, what is written has been listed already
             say(f"all data that this test writes has {run_id} in its name, and is removed at the end")
-        table = await target.measure_isolation(site, plan.target_options, say)
+        try:
+            table = await target.measure_isolation(site, plan.target_options, say)
+        finally:
+            note_interruption()  # only removing the data and storing the result remain
     for cell in table.cells:  # a library's error may quote the login
         cell.detail = mask(cell.detail) if cell.outcome == "unknown" else cell.detail
     return table

@@ -28,6 +28,7 @@ from splitbrain.harness.core.target_loading import find_target_for_url, format_t
 from splitbrain.harness.core.url_dialects import KEYWORD_START
 from splitbrain.harness.core.urls import URL_CLUSTER, URL_HINT, is_url, normalize_url, parse_url
 from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.util.hangup import ignore_hangup
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.store.plan import Admission, Plan, check_attach
 from splitbrain.harness.store.resolve import list_supported_workloads, make_target
@@ -150,7 +151,8 @@ async def _heal(target: Target, include_running: bool, confirmed: bool) -> int:
         live = [f"run {each} is in progress, and will seem to lose writes" for each in dead if each in records and records[each].is_alive]
         writes = [each for run_id in dead for each in target.list_writes(f"{run_id}-")]
         confirm(target, "this removes:", [*writes, *live], confirmed, risk or (live[0] if live and can_ask() else ""))
-    problems = [await _remove_run(target, run_id) for run_id in dead]
+    with ignore_hangup():
+        problems = [await _remove_run(target, run_id) for run_id in dead]
     left = list(filter(None, problems))
     for run_id in (each for each in run_ids if each not in dead):
         left.append(f"run {run_id} {'is in progress' if run_id in records else NO_RECORD}; --all removes its data too")

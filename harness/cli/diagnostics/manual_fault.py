@@ -262,7 +262,7 @@ class ManualFault:
             self.result.healed = False
             self.result.why = (
                 str(error).partition("\n")[0]
-                or f"the clean-up did not complete within {scale_limit(DETACH_TIMEOUT_S):g} s; run splitbrain heal"
+                or f"the clean-up did not complete within {scale_limit(DETACH_TIMEOUT_S):g} s; run splitbrain heal {self.run_id}"
             )
 
 

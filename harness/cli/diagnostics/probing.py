@@ -158,6 +158,8 @@ async def _probe(cls: Any, attach: Attach) -> dict[str, Any]:
         probing = asyncio.ensure_future(cluster.probe())
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, probing.cancel)
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # `nohup`
+            asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, probing.cancel)
         try:
             mechanisms = await probing
             return {"mechanisms": {effect: msgspec.to_builtins(mechanism) for effect, mechanism in mechanisms.items()}}

@@ -118,7 +118,9 @@ class AgentSession:
             await self._replace_agent()
             if do in ("heal", "traces", "undo", "renew"):  # safe to repeat: a new agent holds no faults
                 return await self._link.call(do, **fields)
-            raise LostError(f"{error}, during the agent command {do}", "its watchdog undoes its faults", "splitbrain heal") from error
+            raise LostError(
+                f"{error}, during the agent command {do}", "its watchdog undoes its faults", f"splitbrain heal {self.host.run_id}"
+            ) from error
 
     async def _replace_agent(self) -> None:
         """Start a new agent in place of a dead one, and mark the dead one's faults as lost."""
@@ -129,7 +131,11 @@ class AgentSession:
             self._mark_lost()
             self._restarts += 1
             if self._restarts > self._max_restarts:
-                raise LostError(f"the fault agent was lost {self._restarts} times", "its watchdog undoes its faults", "splitbrain heal")
+                raise LostError(
+                    f"the fault agent was lost {self._restarts} times",
+                    "its watchdog undoes its faults",
+                    f"splitbrain heal {self.host.run_id}",
+                )
             await self._link.close()
             try:
                 places = await self._places([node.name for node in self.host.nodes])
@@ -137,7 +143,9 @@ class AgentSession:
                 await self._other_harnesses.sync_down_nodes(self.held_down())
             except (OSError, AgentGone, AgentError) as error:
                 raise LostError(
-                    f"the fault agent was lost and could not be restarted: {error}", "its watchdog undoes its faults", "splitbrain heal"
+                    f"the fault agent was lost and could not be restarted: {error}",
+                    "its watchdog undoes its faults",
+                    f"splitbrain heal {self.host.run_id}",
                 ) from error
 
     async def _watch(self, link: AgentLink) -> None:

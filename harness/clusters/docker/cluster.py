@@ -263,7 +263,9 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         try:
             if self._engine is not None:
                 self._engine.error_class = SetupError
-                self._engine.leftovers_note = "faults are healed; everything else remains until you run `splitbrain heal`"
+                self._engine.leftovers_note = (
+                    f"faults are healed; everything else remains until you run `splitbrain heal {self.spec.run_id}`"
+                )
                 await self._in_thread(self._take_down, keep, await self._restore_attached())
         finally:
             self._ended = True
@@ -308,7 +310,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             self.spec.say(f"container addresses are not reachable from this machine; using instead: {', '.join(indirect_routes)}")
         self._started, self._connected_engine.error_class = True, LostError
         recovery = "containers that it stopped are restarted" if self.spec.attach else "the run's containers are removed"
-        self._connected_engine.leftovers_note = f"faults are healed by the agent; {recovery} by `splitbrain heal`"
+        self._connected_engine.leftovers_note = f"faults are healed by the agent; {recovery} by `splitbrain heal {self.spec.run_id}`"
 
     async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking step in a thread."""
@@ -422,7 +424,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         with self._connected_engine.translate_errors("removing the run's containers"):
             if keep and not self.spec.attach:
                 list_command = f"docker ps --filter label={RUN}={self.run_id}"
-                self.spec.say(f"the cluster is healed and still running (list it with `{list_command}`); `splitbrain heal` removes it")
+                heal_command = f"splitbrain heal {self.spec.run_id}"
+                self.spec.say(f"the cluster is healed and still running (list it with `{list_command}`); `{heal_command}` removes it")
             else:
                 problems += remove_run(self._connected_engine, self.run_id)[1]
                 # The undo record goes last, and stays if anything is left, so that `splitbrain heal` can finish the job.
@@ -434,7 +437,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             raise SetupError(
                 "; ".join(problems),
                 "everything else is unchanged" if self.spec.attach else "everything else was removed",
-                "splitbrain heal",
+                f"splitbrain heal {self.spec.run_id}",
             )
 
     def _on_start(self, node: str) -> None:

@@ -121,7 +121,9 @@ class CreatedContainers:
         host_config, labels = {"binds": [f"{self.container(node)}-data:{DATA}"]}, run_labels(self._run_id, self._owner_pid, "once")
         result = run_once(self._engine, ["find", self.data(node), "-mindepth", "1", "-delete"], labels, host_config)
         if result.code:
-            raise LostError(f"the data of {node.name} was not removed: {result.err.strip()}", "the node stays down", "splitbrain heal")
+            raise LostError(
+                f"the data of {node.name} was not removed: {result.err.strip()}", "the node stays down", f"splitbrain heal {self._run_id}"
+            )
 
     def write_conf(self, node: Node, service: Service) -> None:
         """Write the service's files below its conf folder."""

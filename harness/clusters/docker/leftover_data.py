@@ -30,8 +30,10 @@ def remove_leftover_data(engine: Engine, run_id: str, containers: Sequence[str])
         return [], []
     try:
         removed, left = remove_recorded_data(records[0]["Labels"][WROTE_LABEL], run_id, partial(_open_site, existing))
-    except SplitbrainError as error:  # a container is gone, or a file
+    except SplitbrainError as error:  # a container is gone, a file, or the driver
         removed, left = 0, f"its data ({data_prefix(run_id)}…) was not removed: {error.seen}"
+        if error.way_out:
+            left += f" (hint: {error.way_out})"
     message = f"removed {format_count(removed, 'object')} that run {run_id} had written to {', '.join(existing)}"
     forget_hint = f"to leave the data and forget this run: docker volume rm {' '.join(volume['Name'] for volume in records)}"
     return [message] if removed else [], [f"{left}; {forget_hint}"] if left else []

@@ -48,7 +48,8 @@ def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
         with engine.translate_errors("looking for leftovers"):
             return _heal(engine, everyone, say, only)
     except SplitbrainError as error:  # an error after connecting, for example because of a concurrent heal
-        say(format_error(f"docker: {error.seen}\nhint: run `splitbrain heal` again"))
+        command = f"splitbrain heal {only}".strip()
+        say(format_error(f"docker: {error.seen}\nhint: run `{command}` again"))
         return 0, 1
     finally:
         engine.close()
@@ -85,7 +86,7 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
             if run_id not in _objects_by_run(engine):
                 break
         else:
-            messages.append(format_error(f"docker, run {run_id}: not everything could be removed.\nhint: splitbrain heal"))
+            messages.append(format_error(f"docker, run {run_id}: not everything could be removed.\nhint: splitbrain heal {run_id}"))
     for line in messages:
         say(line)
     return removed, failed
@@ -104,7 +105,9 @@ def _wait_for_healing(engine: Engine, run_id: str) -> None:
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     runs_with_tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
     runs = _objects_by_run(engine)
-    living = set() if everyone else _find_living(runs)
+    living = _find_living(runs)
+    if everyone:
+        living = living - {only} if only else set()
     in_use = _attached(runs, living)
     removed = failed = 0
     for run in sorted((set(runs) | runs_with_tables) - living):

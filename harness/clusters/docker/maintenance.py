@@ -38,6 +38,11 @@ class DockerMaintenance(ClusterDefaults):
         return leftovers.list_live_runs()
 
     @classmethod
+    def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Undo the faults and remove the leftovers of one run."""
+        return leftovers.heal(even_if_live, say, only=run_id)
+
+    @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Undo the faults and remove the leftovers of one run whose process has died."""
         return leftovers.heal_crashed(run_id, say)

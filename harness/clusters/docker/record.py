@@ -28,6 +28,7 @@ from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN
 
 RECORD_ROLE, CONTAINERS_LABEL, PORTS_LABEL = "record", f"{LABEL}.found", f"{LABEL}.ports"
 HALTED_LABEL, KILL_TIMEOUT_S = f"{LABEL}.halted", 30
+PROJECTS_LABEL = f"{LABEL}.projects"  # by which `heal --compose` finds the record after the containers are gone
 
 
 class RecordedContainer(NamedTuple):
@@ -53,8 +54,11 @@ def write_record(
     Return the name of the record's volume, which ends in `suffix`.
     """
     recorded_containers, ports = {}, {}
+    projects: set[str] = set()
     for name in names:
         inspected = engine.api.inspect_container(name)
+        container_labels = inspected.get("Config", {}).get("Labels") or {}
+        projects.add(container_labels.get("com.docker.compose.project", ""))
         if inspected["State"]["Running"]:
             recorded_containers[name] = RecordedContainer(inspected["Id"], read_addresses(inspected))
             ports[name] = read_host_ports(inspected)
@@ -62,6 +66,7 @@ def write_record(
         **run_labels(run_id, owner_pid, RECORD_ROLE),
         ATTACHED: ",".join(names),
         CONTAINERS_LABEL: json.dumps(recorded_containers),
+        PROJECTS_LABEL: json.dumps(sorted(projects)),
         **(more or {}),
     }
     engine.api.create_volume(volume := f"sb-{run_id}-{RECORD_ROLE}{suffix}", labels={**labels, PORTS_LABEL: json.dumps(ports)})

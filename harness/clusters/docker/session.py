@@ -33,6 +33,6 @@ async def open_project_session(attach: Attach, target: Target, run_id: str) -> A
                 yield site
             finally:
                 if left := (await run_data.remove_run_data(target, site, run_id))[1]:
-                    raise SetupError(left, "everything else is unchanged", "when the system answers again, run `splitbrain heal`")
+                    raise SetupError(left, "everything else is unchanged", f"when the system answers again, run `splitbrain heal {run_id}`")
                 with engine.translate_errors("removing the run's record"):
                     record.remove_record(engine, run_id)

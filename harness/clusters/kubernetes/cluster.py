@@ -88,6 +88,11 @@ class KubernetesCluster(ClusterDefaults):
         return maintenance.list_live_runs()
 
     @classmethod
+    def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Remove the leftovers of one run of this machine."""
+        return maintenance.heal_recorded_runs(even_if_live, say, run_id)
+
+    @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Remove the leftovers of one run whose process has died."""
         return maintenance.heal_recorded_runs(False, say, run_id)
@@ -249,7 +254,7 @@ class KubernetesCluster(ClusterDefaults):
         finally:
             await asyncio.to_thread(record.release, not is_clean)
         if left:
-            raise SetupError(left, "everything else is unchanged", "splitbrain heal")
+            raise SetupError(left, "everything else is unchanged", f"splitbrain heal {self.run_id}")
 
     async def _remove_data(self) -> str:
         """Remove what the clients wrote, while the relay still works. Return why some may be left, or ""."""

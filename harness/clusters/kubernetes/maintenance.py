@@ -58,13 +58,18 @@ def find_user(kubectl: Kubectl) -> str:
     return "" if done.code else done.stdout.strip()
 
 
-def heal_namespace(attach: Attach, everyone: bool, say: Say) -> tuple[int, int]:
-    """Remove the agent pods, the lock and the data of dead runs (with `everyone`: of all runs). Return the counts (removed, failed)."""
+def heal_namespace(attach: Attach, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
+    """Remove the agent pods, the lock and the data of dead runs (with `everyone`: of all runs). Return the counts (removed, failed).
+
+    `only` restricts this to one run id.
+    """
     kubectl, agent_namespace = connect(attach), choose_agent_namespace(attach)
     lock = NamespaceLock(kubectl, agent_namespace)
     held = lock.read()
+    if held and only and held["data"].get("run") != only:
+        held = {}  # the lock is another run's
     is_in_use = bool(held) and not everyone and lock.is_alive(held)
-    removed, failed = heal_leftovers(kubectl, agent_namespace, everyone, say)
+    removed, failed = heal_leftovers(kubectl, agent_namespace, everyone, say, only)
     if is_in_use:
         say(f"run {held['data'].get('run')} is in progress in {attach.namespace} and is skipped; --all heals it too")
     elif held and not failed:
@@ -72,6 +77,8 @@ def heal_namespace(attach: Attach, everyone: bool, say: Say) -> tuple[int, int]:
         say(f"removed the lock of run {held['data'].get('run')} on {attach.namespace}")
         removed += 1
     for record in list_records(RECORDS_FOLDER):
+        if only and record.run_id != only:
+            continue
         stored = _read_attach(record)
         if (stored.context, stored.namespace) != (attach.context, attach.namespace):
             continue
@@ -95,7 +102,7 @@ def heal_recorded_runs(everyone: bool, say: Say, run_id: str = "") -> tuple[int,
             continue
         attach = _read_attach(record)
         try:
-            newly_removed, newly_failed = heal_namespace(attach, everyone, say)
+            newly_removed, newly_failed = heal_namespace(attach, everyone, say, run_id)
         except SplitbrainError as error:
             if _is_gone(attach, error):
                 delete_record(record.run_id, RECORDS_FOLDER)
@@ -132,6 +139,8 @@ def _remove_data(record: Record, attach: Attach, say: Say) -> bool:
         removed, left = remove_recorded_data(record.details["wrote"][WROTE_LABEL], record.run_id, partial(open_target_pods, attach))
     except SplitbrainError as error:
         removed, left = 0, "" if _is_gone(attach, error) else f"the run's data ({data_prefix(record.run_id)}…) is still there: {error.seen}"
+        if left and error.way_out:
+            left += f" (hint: {error.way_out})"
     if left:
         say(f"{left}; to leave the data and forget this run: rm {shlex.quote(record.path)}")
     elif removed:
@@ -154,4 +163,4 @@ async def open_pod_session(attach: Attach, target: Target, run_id: str) -> Async
             left = (await remove_run_data(target, site, run_id))[1]
             record.release(keep=bool(left))
             if left:
-                raise SetupError(left, "everything else is unchanged", "when the system answers again, run `splitbrain heal`")
+                raise SetupError(left, "everything else is unchanged", f"when the system answers again, run `splitbrain heal {run_id}`")

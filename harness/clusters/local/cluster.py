@@ -132,6 +132,11 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         return list_live_runs() if is_linux() else []
 
     @classmethod
+    def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Kill the nodes of one run."""
+        return kill_leftovers(even_if_live, say, only=run_id) if is_linux() else (0, 0)
+
+    @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Kill the nodes of one run whose process has died."""
         return kill_leftovers(False, say, only=run_id)

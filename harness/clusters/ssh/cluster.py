@@ -106,6 +106,11 @@ class SshCluster(ClusterDefaults, HostDefaults):
             local_programs(without_python(recipe), offline, say, here=False)
 
     @classmethod
+    def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Do nothing, like `heal_leftovers`."""
+        return 0, 0
+
+    @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
         """Do nothing: `splitbrain heal --ssh-hosts` heals the hosts that it is given."""
         return 0, 0

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
 from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.target import Node, Target
@@ -147,13 +148,18 @@ class ClusterDefaults(Defaults, Protocol):
     serves: Mapping[str, bool] = MappingProxyType({})  # set by an attached run: whether each node was serving at the end
 
     @classmethod
+    def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Like `heal_leftovers`, for `splitbrain heal RUN`. Unlike in `heal_run`, the run may be alive, or not be this cluster's."""
+        raise SetupError("this kind of cluster cannot heal a single run")
+
+    @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Like `heal_leftovers`, for one run whose process has crashed."""
         return 0, 0
 
     @classmethod
     def list_live_runs(cls) -> Sequence[str]:
-        """Describe the runs that only `heal --all` ends. It ends none in a cluster that names none."""
+        """Describe the runs that only `heal --all` ends, each as "run ID ...". It ends none in a cluster that names none."""
         return ()
 
     @classmethod

@@ -28,11 +28,16 @@ IN_USE = (
 )
 
 
-def heal_leftovers(kubectl: Kubectl, agent_namespace: str, everyone: bool, say: Say) -> tuple[int, int]:
-    """Delete the agent pods of dead runs on the user's namespace (with `everyone`: of all runs). Return the counts (removed, failed)."""
+def heal_leftovers(kubectl: Kubectl, agent_namespace: str, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
+    """Delete the agent pods of dead runs on the user's namespace (with `everyone`: of all runs). Return the counts (removed, failed).
+
+    `only` restricts this to one run id.
+    """
     listed = kubectl.read_json("get", "pods", "-l", f"{RUN_LABEL},{NAMESPACE_LABEL}={kubectl.namespace}", namespace=agent_namespace)
     removed = failed = 0
     for pod in map(Pod, listed.get("items") or ()):
+        if only and pod.labels[RUN_LABEL] != only:
+            continue
         description = f"the agent pod {agent_namespace}/{pod.name} of run {pod.labels[RUN_LABEL]}"
         if not everyone and _is_in_use(kubectl, agent_namespace, pod):
             say(f"kept {description}, which is still running; --all ends its faults too")

@@ -1,0 +1,157 @@
+"""Turns the argument of `heal RUN` or `heal --compose PROJECT` into the ids of the runs that may be touched."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shlex
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.harness.clusters.attached.records import list_records
+from splitbrain.harness.clusters.docker.project_runs import find_halting_runs, read_project_runs
+from splitbrain.harness.clusters.kubernetes.record import RECORDS_FOLDER
+from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.urls import is_url
+from splitbrain.harness.recording.state.journal import Manifest, list_journals, read_manifest
+from splitbrain.harness.store.kinds import SWEEP_PREFIX
+from splitbrain.harness.store.plan import Plan, check_attach, read_plan
+
+RUN_ID = re.compile(r"[0-9a-f]{6}")
+UNTOUCHED = "nothing was touched"
+RUN_HINT = "give the id at the end of a run's name (see `splitbrain list runs`), a URL, or --compose PROJECT"
+
+
+@dataclass
+class Scope:
+    """What a heal is limited to.
+
+    title     how messages name it, such as "run 3f9a1c"
+    clusters  the kinds of cluster that its runs are known to have used
+    unhealed  a line for each run that concerns it, but needs another command
+    notes     other lines to print
+    """
+
+    title: str
+    run_ids: set[str] = field(default_factory=set)
+    clusters: set[str] = field(default_factory=set)
+    unhealed: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def select_scope(plan: Plan) -> Scope | None:
+    """Return the scope if the command line names a run or a project. `plan.urls` has its arguments. Raise UsageError for a mixture."""
+    arguments = plan.urls
+    if arguments and not any(map(is_url, arguments)):
+        if len(arguments) > 1 or plan.compose or plan.namespace or plan.ssh_hosts:
+            raise UsageError("`heal RUN` takes one run, and no other place", UNTOUCHED, "give only one of them")
+        if not arguments[0].strip():
+            raise UsageError("the run or URL is empty", UNTOUCHED, RUN_HINT)
+        return select_run(arguments[0], Path(plan.store))
+    check_attach(plan)
+    if not plan.compose:
+        return None
+    if plan.ssh_hosts:
+        raise UsageError("--compose and --ssh-hosts cannot be combined", UNTOUCHED, "give only one of them")
+    return select_project(plan.compose)
+
+
+def select_run(name: str, store: Path) -> Scope:
+    """Return the scope for a run's id, its folder, or `latest`. Raise UsageError for anything else."""
+    if RUN_ID.fullmatch(name):
+        run_ids = {name}
+        folders = list(store.glob(f"*-{name}"))  # there may be none: leftovers are found without it
+    else:
+        folders = _find_run_folders(name, store)
+        run_ids = {_read_run_id(folder) for folder in folders}
+    scope = Scope(f"run {', '.join(sorted(run_ids))}", set(run_ids))
+    for folder in folders:
+        _add_plan(scope, folder)
+    if any(record.run_id in run_ids for record in list_records(RECORDS_FOLDER)):
+        scope.clusters.add("kubernetes")
+    if not folders:
+        scope.notes.append(f"run {name} is not stored in {store}, so it was looked for by its id, and not on ssh hosts")
+    for run_id, manifest in read_manifests().items():
+        if run_id in run_ids and manifest is not None:
+            # An earlier heal of this copy, which had an id of its own, may have been killed while a container was halted.
+            with contextlib.suppress(SetupError):  # healing reports that no Engine answers
+                scope.run_ids |= find_halting_runs(manifest.containers)
+    return scope
+
+
+def _find_run_folders(name: str, store: Path) -> list[Path]:
+    """Return the named run's folder, or those of a sweep's runs. A part of a name does not count: it may be meant as a project."""
+    for folder in (Path(name), store / name):
+        with contextlib.suppress(OSError, RuntimeError):  # the name is too long, or a loop of links
+            pattern = "*/plan.toml" if folder.resolve().name.startswith(SWEEP_PREFIX) else "plan.toml"
+            if plans := list(folder.glob(pattern)):
+                return sorted({plan.parent.resolve() for plan in plans})
+    raise UsageError(f"{mask_option(name)!r} is neither the id nor the folder of a run", UNTOUCHED, RUN_HINT)
+
+
+def _read_run_id(folder: Path) -> str:
+    run_id = folder.name.rpartition("-")[2]
+    if not RUN_ID.fullmatch(run_id):
+        raise UsageError(f"the name of the folder {folder} does not end in its run's id", UNTOUCHED, RUN_HINT)
+    return run_id
+
+
+def _add_plan(scope: Scope, folder: Path) -> None:
+    """Note where a stored run took place. Its hosts are not contacted, since the folder may come from someone else."""
+    try:
+        plan = read_plan(folder / "plan.toml", of_run=True, locate=False)
+    except UsageError as error:
+        scope.notes.append(f"only this machine is checked, because the run's plan cannot be read: {error.seen}")
+        return
+    scope.clusters.add(plan.cluster)
+    if plan.ssh_hosts:
+        command = shlex.join(["splitbrain", "heal", "--ssh-hosts", ",".join(plan.ssh_hosts)])
+        scope.unhealed.append(f"the hosts of run {_read_run_id(folder)} were not checked; to heal all dead runs there: {command}")
+
+
+def select_project(name: str) -> Scope:
+    """Return the scope of the runs that were attached to this Compose project and to nothing else. Raise SetupError without Docker."""
+    found = read_project_runs()
+    for run_id, manifest in read_manifests().items():
+        if manifest is None:
+            found.add(run_id, (), ())
+        else:
+            found.add(run_id, manifest.containers, manifest.projects)
+    project = found.resolve_name(name)
+    scope = Scope(f"the runs on {project}", clusters={"docker"})
+    is_down = project not in found.project_of.values()
+    for run_id, attachment in sorted(found.runs.items()):
+        command = f"`splitbrain heal {run_id}`"
+        if attachment.projects == {project}:
+            scope.run_ids.add(run_id)
+        elif project in attachment.projects:
+            scope.unhealed.append(f"kept run {run_id}, which also has containers outside {project}; {command} heals all of them")
+        elif attachment.projects:
+            continue  # it belongs to others
+        elif not attachment.containers:
+            scope.unhealed.append(f"kept run {run_id}, whose copy of the data is damaged and names no project; see {command}")
+        else:
+            names = ", ".join(sorted(attachment.containers))
+            line = f"kept run {run_id}, whose project is unknown, since its containers are gone ({names})"
+            # If the project is up without any of those containers, the run was probably another project's.
+            lines = scope.unhealed if is_down else scope.notes
+            lines.append(f"{line}; start that project, then run {command}")
+    if project not in found.list_projects():
+        available = ", ".join(sorted(found.list_projects())) or "none"
+        scope.notes.append(f"no container or record names the project {project}; known projects: {available}")
+    return scope
+
+
+def read_manifests() -> dict[str, Manifest | None]:
+    """Return the manifest of each complete copy of data by its run's id, with None for one that cannot be read."""
+    manifests: dict[str, Manifest | None] = {}
+    for folder in list_journals():
+        try:
+            if manifest := read_manifest(folder):
+                manifests[folder.name] = manifest
+        except (OSError, msgspec.DecodeError):
+            manifests[folder.name] = None
+    return manifests
