@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Iterator
 
 from program_list import FURTHER_PROGRAMS, PROGRAMS
-from series_pages import OWN_SYSTEMS, RECORDED, list_recorded_defects, read_newest_rows, read_program_findings
+from series_pages import OWN_SYSTEMS, RECORDED, judge_published, list_recorded_defects, read_newest_rows, read_program_findings, read_rows
 from validation import FIGURES, TOP
 
 from splitbrain.harness.check.findings import RISKY, SAFE, read_findings
@@ -26,10 +26,16 @@ def format_headlines() -> Iterator[str]:
 
 
 def _describe_recordings() -> str:
-    counts = [len(list_recorded_defects(name)) for name, case in RECORDED.items() if not case.planted]
+    names = [name for name, case in RECORDED.items() if not case.planted]
+    defects = [defect for name in names for defect in list_recorded_defects(name).values()]
+    reported = sum(bool(defect["report"]) for defect in defects)
+    aided = sum("aid" in defect for defect in defects)
+    minor = sum(defect["severity"] == "low" for defect in defects)
     return (
-        f"**Applications:** recordings of {len(counts)} unchanged applications found {sum(counts)} defects, each reproduced without "
-        "Splitbrain, and also harmless differences ([results](docs/evidence/applications.md#recorded))."
+        f"**Applications:** recordings of {len(names)} unchanged applications, driven by scripts written for this benchmark, found "
+        f"{len(defects)} model-labelled defects, and also harmless differences. Nearly all are races, {minor} are minor, and {reported} "
+        f"had been reported. Without Splitbrain, {len(defects) - aided} were reproduced with plain requests, and {aided} with a slowed "
+        "database ([results](docs/evidence/applications.md#recorded))."
     )
 
 
@@ -39,10 +45,16 @@ def _describe_track_record() -> str:
     rows = [row for row in read_track_results(FIGURES / "track.jsonl", findings) if row.finding in systems]
     risky, safe = ([row for row in rows if row.side == side] for side in (RISKY, SAFE))
     found = {row.finding for row in risky if row.right}
+    stored = [row for row in read_rows("track") if row["side"] == RISKY and row["finding"].partition("/")[0] not in OWN_SYSTEMS]
+    published = judge_published()
+    missed = [name for name, is_reproduced in published.items() if not is_reproduced]
     return (
         f"**Real systems:** {len(found)} known anomalies of {len({systems[name] for name in found})} other projects' systems were "
-        f"reproduced in {sum(row.right for row in risky)} of {len(risky)} runs, with {sum(row.valid is False for row in safe) or 'no'} "
-        f"false alarms in {len(safe)} control runs ([track record, with caveats](docs/evidence/track-record.md))."
+        f"reproduced. Of {len(published)} further published bugs, {len(missed)} were missed. The command finally chosen for each anomaly "
+        f"repeats it in {sum(row.right for row in risky)} of {len(risky)} runs ({sum(row['right'] for row in stored)} of {len(stored)} "
+        "with earlier commands included), which is not a detection rate. "
+        f"The current controls gave {sum(row.valid is False for row in safe) or 'no'} "
+        f"false alarms in {len(safe)} runs ([track record, with caveats](docs/evidence/track-record.md))."
     )
 
 

@@ -93,6 +93,8 @@ PUBLISHED = {  # name -> description, source, and the arguments of a run that ma
         f"mariadb --cluster docker {SET_WORKLOAD} -o topology=galera --nemesis kill,partition --time-limit 30",
     ),
 }
+PUBLISHED_CONTROLS = {"nats-6888-control"}  # these have the fix, so a valid run is no miss
+OTHER_ANOMALIES = {"etcd-17780": {"watch-resume"}}  # what a run has shown that is not the published finding (here it is etcd/18089)
 SEARCHES = {
     "etcd": "etcd --workload register --rate 100",
     "nats": "nats --workload set -o sync=always --rate 100",

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from evidence_blocks import Row, add_up, format_names, format_range, format_table, read_newest_rows, read_rows
-from hunt import PUBLISHED, SEARCHES
+from hunt import OTHER_ANOMALIES, PUBLISHED, PUBLISHED_CONTROLS, SEARCHES
 from program_list import CONTROLS
 from program_list import PROGRAMS as SWEPT
 from prove_applications import KNOWN, PROGRAMS
@@ -65,6 +65,17 @@ def format_published() -> Iterator[str]:
         outcome = "; ".join(f"{verdict} in {count} of {len(rows)} runs" for verdict, count in sorted(verdicts.items())) or "not run"
         groups.setdefault(outcome, []).append(f"[{name}]({source})")
     return format_table("finding | verdicts", ((", ".join(links), outcome) for outcome, links in groups.items()))
+
+
+def judge_published() -> dict[str, bool]:
+    """Return whether any run has reproduced each published finding that was tried, and is not in the track record."""
+    reproduced = {}
+    for name, (_, _, line) in PUBLISHED.items():
+        rows = [row for row in read_newest_rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]
+        if rows and name not in PUBLISHED_CONTROLS:
+            anomalies = {anomaly for row in rows for anomaly in row["broken"]}
+            reproduced[name] = bool(anomalies - OTHER_ANOMALIES.get(name, set()))
+    return reproduced
 
 
 def format_applications() -> Iterator[str]:
@@ -163,8 +174,10 @@ def format_recordings() -> Iterator[str]:
         chosen = [(name, own[position]) for (name, _), own in runs.items()]
         counts = sum((_count_judgements(*each) for each in chosen), Counter[str]())
         tested = sum(_count_tested(row) for _, row in chosen) / sum(row["writes"] for _, row in chosen)
+        tried = sum(row["coverage"]["cases_tried"] for _, row in chosen) / sum(row["coverage"]["cases"] for _, row in chosen)
         sentences.append(
-            f"The {title} runs tested {100 * tested:.0f} % of the writes, and had {counts.total()} findings: {counts['false']} false, "
+            f"The {title} runs began to test {100 * tested:.0f} % of the writes, but tried only {100 * tried:.0f} % of the planned faults. "
+            f"They had {counts.total()} findings: {counts['false']} false, "
             f"{counts['harmless']} harmless ({100 * counts['harmless'] / counts.total():.0f} %) and "
             f"{counts['unconfirmed'] + counts['unjudged']} not confirmed."
         )

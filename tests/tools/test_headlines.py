@@ -26,3 +26,17 @@ def test_anomalies_of_our_own_examples_are_not_counted(headlines, monkeypatch):
     monkeypatch.setattr(headlines, "OWN_SYSTEMS", ())
     own = [each for each in headlines.read_findings(headlines.FINDINGS) if each.system in ("quorum_store", "order_service")]
     assert own and count() == others + len(own)
+
+
+def test_the_track_record_names_its_misses(headlines):
+    published = headlines.judge_published()
+    assert published["nats-6888"] and "nats-6888-control" not in published
+    assert not published["etcd-17780"], "its run showed another anomaly"
+    assert f"{list(published.values()).count(False)} were missed" in headlines._describe_track_record()
+
+
+def test_defects_are_called_model_labelled_and_their_aids_are_declared(headlines):
+    assert "model-labelled" in headlines._describe_recordings()
+    for script in (TOP / "bench" / "applications").glob("*/reproduce.py"):
+        slows_database = any(word in script.read_text() for word in ("pg_sleep", "SLEEP(", "STALL"))
+        assert slows_database == ("\naid = " in script.with_name("findings.toml").read_text()), script
