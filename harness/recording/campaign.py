@@ -64,7 +64,8 @@ class ReplayConfirmer(Confirmer):
 
     def _announce(self) -> list[Finding]:
         scenarios = [each for each in self._log.scenarios if self._scenario in ("", each.name)]
-        findings = group_findings(msgspec.structs.replace(self._log, scenarios=scenarios))
+        trials = [each for each in self._log.trials if self._scenario in ("", each.scenario)]
+        findings = self._list_stored_findings(msgspec.structs.replace(self._log, scenarios=scenarios, trials=trials))
         confirmed = [each for each in findings if each.is_confirmed]
         for finding in (each for each in confirmed if each.check in effects.VIOLATIONS and (each.lasting or not each.trials[0].final)):
             if (key := (name_finding(finding), "", "")) not in self._announced:
@@ -104,6 +105,7 @@ class ReplayCampaign(Campaign):
     async def run(self) -> None:
         """Run all trials. The log is complete as far as the run got, even if this raises."""
         self._begun, runner = time.monotonic(), self._replayer.runner
+        self.names.fix_routes(request.route for request in self.recording.requests)
         for request in self.recording.requests:
             runner.learn_roles(request)
             if not request.is_refused:
@@ -111,7 +113,7 @@ class ReplayCampaign(Campaign):
         footprints = [measure_footprint(each, self.tracker, runner.list_sends) for each in self.recording.requests]
         groups = {kind: each for kind, each in group_requests(footprints).items() if self._is_asked_for(kind.route)}
         self._groups = {kind: RequestGroup(kind.route, len(each), "the run ended first") for kind, each in groups.items()}
-        pairs = [each for each in list_pairs(footprints) if self._only_routes in ("", name_routes([one.kind.route for one in each[0]]))]
+        pairs = [each for each in list_pairs(footprints) if self._is_selected([one.kind.route for one in each[0]])]
         # Trials with late work take seconds each, so the others come first.
         singles = sorted(groups.values(), key=lambda members: has_late_work(members[0].request))
         pairs.sort(key=lambda candidates: any(has_late_work(each.request) for each in candidates[0]))
@@ -145,7 +147,14 @@ class ReplayCampaign(Campaign):
                 group.problem = "" if has_shown_bug else problem
 
     def _is_asked_for(self, route: str) -> bool:
-        return not self._only_routes or f" + {route} + " in f" + {self._only_routes} + "
+        return not self._only_routes or any(f" + {name} + " in f" + {self._only_routes} + " for name in self._list_names([route]))
+
+    def _is_selected(self, routes: Sequence[str]) -> bool:
+        return not self._only_routes or self._only_routes in self._list_names(routes)
+
+    def _list_names(self, routes: Sequence[str]) -> set[str]:
+        """Return the names by which `--trial` and `accept` may mean these routes: as a verdict has them, or with their users' data."""
+        return {name_routes([self.names.mask_route(route) for route in routes]), name_routes(routes)}
 
     def _restore(self, checkpoint: int) -> None:
         """Restore a checkpoint. Raise UsageError if only this one fails, which costs only its scenarios."""
@@ -165,7 +174,7 @@ class ReplayCampaign(Campaign):
             if not (problem := await self._distrust(request)):
                 break
         try:
-            if not problem and self._only_routes in ("", request.route):
+            if not problem and self._is_selected([request.route]):
                 self._tested[await self._plan([request], request.before, has_faults=True)] = group
                 self._stand_ins[members[0].kind] = request
         except UsageError as error:
@@ -226,7 +235,8 @@ class ReplayCampaign(Campaign):
         scenario = Replay(label + f" ({count + 1})" * bool(count), {FIRST: steps[0], SECOND: steps[-1]}, checkpoint=checkpoint)
         record = ScenarioRecord(scenario.name, [FIRST, SECOND], {}, self._suite.within, has_effects=True, routes=routes)
         record.ignore = list(self._suite.ignore)
-        record.accept = {split_name(name)[0]: reason for name, reason in self._accept.items() if split_name(name)[1] == label}
+        labels = self._list_names(routes)
+        record.accept = {split_name(name)[0]: reason for name, reason in self._accept.items() if split_name(name)[1] in labels}
         # A request that stands for its kind has shown what varies in all of them.
         same = (each.number for each in self.recording.requests if each.route in routes)
         record.varying = sorted({name for number in same for name in self._replayer.varying.get(number, ())})

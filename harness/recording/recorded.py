@@ -1,4 +1,4 @@
-"""What a recording holds. It has passwords and personal data, so it stays in memory; only `route`, `shape` and `problem` may be shown."""
+"""What a recording holds. It has passwords and personal data, so it stays in memory; only `route`, `shape` and `problem` are logged."""
 
 from __future__ import annotations
 

@@ -24,6 +24,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.recording import fields
 from splitbrain.harness.recording.command import check_command, read_line, run_command
 from splitbrain.harness.recording.recorded import RecordedRequest, Recording
+from splitbrain.harness.recording.request_data import note_answer, note_request
 from splitbrain.harness.recording.routes import RouteNamer
 from splitbrain.harness.recording.selection import Observed, select_requests
 from splitbrain.harness.recording.sending import build_answer, encode_headers
@@ -89,6 +90,8 @@ class Recorder:
         if not self._number:
             raise self._explain_silence(missed["encrypted"], has_input=code != "")
         select_requests(recording, self._observed, self._routes, missed)
+        for observed in self._observed:
+            note_answer(self._tracker.names, observed.request)
         return recording
 
     async def _serve(self, user: asyncio.Future[Any]) -> None:
@@ -171,11 +174,13 @@ class Recorder:
             has_writes = self._watcher.has_writes(request)
         self._kept[route] += 1
         self._routes.note_rows(request.ledger)
+        note_request(self._tracker.names, request)
         request.problem = self._explain_problem(request, turn, has_writes)
         if has_writes:
             request.after = await self._save(may_reuse=False)
         if has_writes and self._is_live:
-            self._say(f"  {self._routes.name(request.route, operation)}: {request.answer.summary}")
+            shown = self._tracker.names.mask_route(self._routes.name(request.route, operation))
+            self._say(f"  {shown}: {request.answer.summary}")
         headers, body = encode_headers(turn["answer_headers"]), base64.b64decode(turn["body"])
         if self._kept[route] <= ENOUGH_OF_A_KIND and len(self._tokens) < MAX_TOKENS:
             self._tokens |= fields.list_tokens(request, headers)

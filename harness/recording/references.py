@@ -57,6 +57,7 @@ class Replayer:
             trial = await self.run_alone(request, request.before, anew or attempt > 0)
             [answer], changes = trial.record.requests, trial.latest.changes
             if answer.shape != request.shape:
+                self.runner.tracker.names.note_quotable(answer.shape)
                 is_expired = answer.answer.startswith(("401", "403", "419")) or "login" in answer.shape.lower().partition(" {")[0]
                 why = f"sent again, it got {answer.shape or answer.answer} and not {request.shape}"
                 why += f"; {EXPIRED_REASON if is_expired else MEMORY_REASON}"

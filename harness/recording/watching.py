@@ -160,8 +160,13 @@ class EffectWatcher:
         """Return the new changes and messages, and add the messages to the request. Those that caused the changes are among them."""
         changes, known = Ledger(given=None), len(request.messages)
         await self._tracker.update(changes)
-        for entry in (await self._application.call("messages"))["messages"]:
+        entries = (await self._application.call("messages"))["messages"]
+        for entry in entries:
             self._sends.note(append_message(request.messages, entry, origin, self._tracker.stores))
+        # Mere reads are not stored, and the many values that pages read would mask more of the application's own words.
+        if request.method not in SAFE_METHODS or any(map(may_write, request.messages)):
+            for entry in entries:
+                self._tracker.names.note_message(entry)
         return changes, request.messages[known:]
 
 

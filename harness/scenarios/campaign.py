@@ -24,6 +24,7 @@ from splitbrain.harness.scenarios.confirming import Confirmer
 from splitbrain.harness.scenarios.learning import Learner
 from splitbrain.harness.scenarios.observer import Observer, call_in_thread
 from splitbrain.harness.scenarios.points import Plan, plan_cases, plan_pairs
+from splitbrain.harness.scenarios.privacy.origins import NameMasker
 from splitbrain.harness.scenarios.scenario import Scenario, Suite
 from splitbrain.harness.scenarios.stores.discovery import Opened, open_stores
 from splitbrain.harness.scenarios.tracker import ChangeTracker
@@ -57,6 +58,11 @@ class Campaign:
         self._confirmer = Confirmer(self._runner, log, say, self._is_replay)
         self._sweep: Sweep[Plan] = Sweep(emit)
         self._begun = time.monotonic()
+
+    @property
+    def names(self) -> NameMasker:
+        """What masks the names in the log and in the events."""
+        return self._runner.tracker.names
 
     async def run(self) -> None:
         """Run all trials. The log is complete as far as the run got, even if this raises."""

@@ -1,13 +1,14 @@
 """Masks the values of an application's rows, so that they can be compared between trials, and stored.
 
 Numbers, truth values and the words of a status stay readable. Ids and times become `*`. Any other text becomes a keyed hash, whose key is
-never stored: equal texts stay equal within a run, and a run folder holds no password, token or personal data.
+never stored: equal texts stay equal within a run. Before a log is stored, privacy/ also masks names and long numbers.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
+import math
 import re
 import secrets
 import time
@@ -56,10 +57,11 @@ class CellMasker:
         if has_name(SECRET_COLUMN, column) or has_name(ID_COLUMN, column) or is_time(column, value):
             return ANY
         if isinstance(value, int | float) and not has_name(PERSONAL_COLUMN, column):
-            return value if abs(value) < 2**63 else str(value)  # also for NaN, which JSON lacks
+            if isinstance(value, float) and not math.isfinite(value):
+                return str(value)  # JSON lacks these
+            return value if abs(value) < 2**63 else self._hash(str(value))
         text = GENERATED_VALUE.sub(ANY, value if isinstance(value, str) else json.dumps(value, sort_keys=True))
-        is_readable = has_name(READABLE_COLUMN, column) and not has_name(PERSONAL_COLUMN, column) and WORD.fullmatch(text)
-        return text if is_readable or text == ANY else self._hash(text)
+        return text if is_status(column, text) or text == ANY else self._hash(text)
 
     def mask_seen(self, value: Any, name: str = "") -> Any:
         """Return the value of a `see` step without secrets and personal data. The user has asked for the rest, so it stays readable."""
@@ -90,6 +92,12 @@ class CellMasker:
 def is_sensitive(name: str) -> bool:
     """Return True if a name is that of a secret or of personal data."""
     return has_name(SECRET_COLUMN, name) or has_name(PERSONAL_COLUMN, name)
+
+
+def is_status(column: str, value: Any) -> bool:
+    """Return True for a word in a column such as `status` or `type`."""
+    is_word = isinstance(value, str) and bool(WORD.fullmatch(value))
+    return is_word and has_name(READABLE_COLUMN, column) and not has_name(PERSONAL_COLUMN, column)
 
 
 def is_time(column: str, value: Any) -> bool:

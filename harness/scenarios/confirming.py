@@ -20,6 +20,7 @@ from splitbrain.harness.check.scenarios.judge import Broken, Judge
 from splitbrain.harness.check.scenarios.verdict import describe_finding
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.scenarios.points import Plan
+from splitbrain.harness.scenarios.privacy.stored_log import mask_log
 from splitbrain.harness.scenarios.trials import RECOVERY_S, TrackedTrial, TrialRunner
 from splitbrain.harness.store.trials import TrialLog, TrialRecord
 
@@ -91,7 +92,7 @@ class Confirmer:
         # The repeat's messages are complete, so it may have another pattern; and it settles all that is wrong with it.
         for each in (suspicion, *self._list_suspicions(repeat)):
             each.repeats_left = 0
-        return any(trial.record in each.trials and not (each.is_warning or each.reason) for each in self._announce())
+        return any(trial.record.number in each.broken and not (each.is_warning or each.reason) for each in self._announce())
 
     async def confirm_rest(self) -> None:
         """Repeat a trial of each finding that is not confirmed yet, now that no fault is in effect."""
@@ -167,9 +168,13 @@ class Confirmer:
             trial = self._kept[number][1]
             trial.record.final = await self._runner.observe(trial, patient=True)
 
+    def _list_stored_findings(self, log: TrialLog) -> list[Finding]:
+        """Return the findings with the names that the verdict will give them."""
+        return group_findings(mask_log(log, self._runner.tracker.names))
+
     def _announce(self) -> list[Finding]:
         """Print the findings that have been confirmed since the last call, and return all confirmed ones."""
-        confirmed = [each for each in group_findings(self._log) if each.is_confirmed and each.stands]
+        confirmed = [each for each in self._list_stored_findings(self._log) if each.is_confirmed and each.stands]
         for finding in confirmed:
             if (key := (finding.scenario.name, finding.rule, finding.pattern)) not in self._announced:
                 self._announced.add(key)

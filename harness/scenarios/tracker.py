@@ -22,8 +22,9 @@ from typing import Any
 from splitbrain.harness.check.scenarios.facts import ANY, DISTINCT, collect_facts
 from splitbrain.harness.check.scenarios.outcomes import GENERATED_VALUE
 from splitbrain.harness.check.scenarios.roles import has_name, is_history_row, make_singular, split_words
-from splitbrain.harness.scenarios.cells import ID_COLUMN, CellMasker, flatten, is_sensitive, is_time
+from splitbrain.harness.scenarios.cells import ID_COLUMN, CellMasker, flatten, is_sensitive, is_status, is_time
 from splitbrain.harness.scenarios.observer import call_in_thread
+from splitbrain.harness.scenarios.privacy.origins import NameMasker
 from splitbrain.harness.scenarios.stores.changes import Row, RowChange, Store
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.store.trials import Change, TrialLog, Value
@@ -63,6 +64,7 @@ class ChangeTracker:
     def __init__(self, log: TrialLog) -> None:
         self.stores: dict[str, Store] = {}  # by service
         self._log, self.masker = log, CellMasker()
+        self.names = NameMasker()
         self._owners: dict[RowId, tuple[Ledger, str]] = {}  # with the `given` step that created the row, or ""
         self._targets: dict[str, list[tuple[str, str]]] = {}  # `basket` -> the tables with owned rows to which `basket_id` may refer
         self._values: dict[str, Ledger] = {}
@@ -128,6 +130,8 @@ class ChangeTracker:
                 change.is_linked, change.is_temporary = row_id in ledger.linked, row.expires
                 change.is_history = is_history_row(row.table, tuple(row.after or row.before or ()))
                 changes.append(change)
+                statuses = (str(value) for column, value in values.items() if is_status(column, value))
+                self.names.note_quotable(change.table, *values, *statuses)
         return changes
 
     def close(self) -> None:
@@ -136,6 +140,8 @@ class ChangeTracker:
             store.close()
 
     def _assign(self, store: Store, rows: list[RowChange], current: Ledger | None) -> None:
+        for row in rows:
+            self.names.note_row(row, store.describe_table(row.table))
         rows = self._remove_rewrites(store, rows, current)
         # A row may refer to another one of the same batch, so go on until no more can be linked.
         while True:

@@ -25,6 +25,7 @@ Route = tuple[str, str]  # the services of a connection's client and server
 WORD = re.compile(r"[A-Za-z0-9]+")
 MAX_IDLE_NAMES, MAX_IDLE_WORDS, MAX_LOGGED = 5000, 2000, 5000
 TRAITS = ("effect", "expects_answer", "repeatable", "acknowledges", "opaque")
+MAX_DATA_CHARS, MAX_LOGGED_DATA_CHARS = 2000, 500_000  # of one value; of a whole log, which is sent as one line
 RARE, CLOSELY_S = 2, 0.1
 MIN_SUBSTRING = 6  # a value of this length is also found inside a longer word; a shorter one, such as an id of 7, only as a whole word
 
@@ -77,6 +78,8 @@ class Traffic:
         self._earlier: list[str] = []  # those of trials that may still get late messages
         self._involved: set[str] = set()  # the services that have sent or received one of the current values
         self._log: list[dict[str, Any]] = []
+        self._logged_data: set[str] = set()
+        self._logged_data_chars = 0
         self._unanswered: WeakKeyDictionary[Exchange, dict[str, Any]] = WeakKeyDictionary()
 
     def begin(self, values: list[str], earlier: list[str], traps: list[Trap]) -> None:
@@ -95,6 +98,7 @@ class Traffic:
     def take_log(self) -> list[dict[str, Any]]:
         """Return the messages since the last call."""
         log, self._log = self._log, []
+        self._logged_data, self._logged_data_chars = set(), 0
         self._unanswered.clear()
         return log
 
@@ -137,6 +141,7 @@ class Traffic:
             return None
         if (entry := self._unanswered.pop(exchange, None)) is not None:
             entry |= {"answer": exchange.answer, "answered": time.monotonic()}
+            entry["data"] += self._take_data(exchange)
             self.active_at = self.active_at if entry["background"] and exchange.opaque else entry["answered"]
             return None
         idle = self.idle.get((*route, exchange.name))
@@ -175,6 +180,17 @@ class Traffic:
         words = set(WORD.findall(text)) if found else set()
         return [value for value in found if (len(value) >= MIN_SUBSTRING or value in words) and (idle is None or value not in idle.words)]
 
+    def _take_data(self, exchange: Exchange) -> list[str]:
+        """Return the texts among an exchange's values that the log does not have yet."""
+        taken = []
+        for value in exchange.data:
+            fits = len(value) <= MAX_DATA_CHARS and self._logged_data_chars < MAX_LOGGED_DATA_CHARS
+            if fits and not value.isdecimal() and value not in self._logged_data:
+                self._logged_data.add(value)
+                self._logged_data_chars += len(value)
+                taken.append(value)
+        return taken
+
     def _record(self, route: Route, container: str, exchange: Exchange, on: str, carried: list[str]) -> Trap | None:
         now, background = time.monotonic(), (*route, exchange.name) in self.idle
         name = exchange.name
@@ -185,6 +201,7 @@ class Traffic:
         entry["traits"] = [trait for trait in TRAITS if getattr(exchange, trait)]
         entry |= {"meanings": list(exchange.meanings), "reads": list(exchange.reads), "writes": list(exchange.writes)}
         entry["delivery_id"] = exchange.delivery_id
+        entry["data"] = self._take_data(exchange)
         if len(self._log) < MAX_LOGGED:
             self._log.append(entry)
             if on == "request":

@@ -13,6 +13,7 @@ from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.scenarios import campaign, learning, observer, tracker
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.scenarios.privacy.stored_log import mask_log
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.steps import Session
 from splitbrain.harness.scenarios.stores.discovery import Opened
@@ -124,8 +125,10 @@ class SimulatedApplication(Application):
 
         async def run_campaign():
             suite = Suite(list(scenarios), "api:80", source="shop.toml")
+            running = campaign.Campaign(suite, self, campaign.Settings(**settings), self.log, say, lambda *_: None)
             async with asyncio.timeout(MAX_RUN_S):
-                await campaign.Campaign(suite, self, campaign.Settings(**settings), self.log, say, lambda *_: None).run()
+                await running.run()
+            self.log = mask_log(self.log, running.names)
 
         with monkeypatch.context() as patch:
             patch.setenv("SPLITBRAIN_SLOWDOWN", "1")

@@ -9,10 +9,12 @@ import msgspec
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.recording import campaign, replaying
 from splitbrain.harness.recording.recorded import RecordedRequest, Recording
+from splitbrain.harness.recording.request_data import note_answer, note_request
 from splitbrain.harness.recording.sending import describe_answer
 from splitbrain.harness.scenarios import observer, tracker
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.campaign import Settings
+from splitbrain.harness.scenarios.privacy.stored_log import mask_log
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.store.trials import FROM_TESTS, Recorded, TrialLog, TrialRecord
@@ -87,6 +89,7 @@ class RecordedApplication(SimulatedApplication):
         recording, runner = Recording(), replay._runner
         for number, (name, _, body) in enumerate(line.partition(" ") for line in lines):
             request = RecordedRequest(number, "api", 80, "POST", f"/{name}", f"POST /{name}", body.encode(), [(b":path", name.encode())])
+            request.is_http2 = True  # its data is only the body
             request.before, trial = self.state.save(), observer.OpenTrial(None, None, TrialRecord(0, "", "", []), [])
             await runner._begin(trial, [])
             request.answer = await self._answer(request)
@@ -98,6 +101,8 @@ class RecordedApplication(SimulatedApplication):
             await runner._collect(trial)
             request.messages, request.late, request.is_refused = trial.record.messages, request.ledger.arrivals, not request.ledger.rows
             request.late_s = max([0.0, *(each.at_s - request.duration_s for each in request.messages)])
+            note_request(replay.names, request)
+            note_answer(replay.names, request)
             recording.requests.append(request)
         return recording
 
@@ -114,6 +119,7 @@ class RecordedApplication(SimulatedApplication):
             after_recording()
             async with asyncio.timeout(MAX_RUN_S):
                 await replay.run()
+            self.live_log, self.log = self.log, mask_log(self.log, replay.names)
             self.seconds = clock.now - begun
 
         with monkeypatch.context() as patch:

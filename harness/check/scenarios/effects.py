@@ -31,7 +31,18 @@ from splitbrain.harness.check.scenarios.comparing import (
     records,
     subtract,
 )
-from splitbrain.harness.check.scenarios.facts import ANY, DISTINCT, REPEATED, Facts, Place, collect_facts, format_both, format_fact, measure
+from splitbrain.harness.check.scenarios.facts import (
+    ANY,
+    DISTINCT,
+    REPEATED,
+    Facts,
+    Place,
+    collect_facts,
+    format_both,
+    format_fact,
+    generalize_name,
+    measure,
+)
 from splitbrain.harness.store.trials import Change, Observation, Outcome, Request, ScenarioRecord, TrialRecord
 
 RACE, DOUBLE, MISSING, REFUSED = VIOLATIONS = ("race", "double-effect", "missing-effect", "refused-write")
@@ -60,13 +71,18 @@ class Difference(NamedTuple):
     @property
     def name(self) -> str:
         """The name that `accept` takes. If it would be long, it leaves out which columns have other values."""
-        tables = self.tables if len(self.tables) <= MAX_SYMPTOMS else sorted(set(map(_remove_column, self.tables)))
+        tables = list(dict.fromkeys(map(generalize_name, self.tables)))
+        if tuple(tables) != self.tables:  # the order of pseudonyms differs between runs
+            tables.sort()
+        if len(tables) > MAX_SYMPTOMS:
+            tables = sorted(set(map(_remove_column, tables)))
         return f"{self.kind}: {', '.join(tables)}"
 
     def is_covered_by(self, name: str) -> bool:
         """Return True if the name of an accepted finding has all these tables. A bare table stands for other values in any column."""
         kind, _, tables = name.partition(": ")
-        return kind == self.kind and all({each, _remove_column(each)} & set(tables.split(", ")) for each in self.tables)
+        accepted = set(tables.split(", "))
+        return kind == self.kind and all(_list_spellings(table) & accepted for table in self.tables)
 
 
 class Reference(NamedTuple):
@@ -244,6 +260,12 @@ class Effects:
             if place in self._masked and place.action == "add" and roles.has_name(roles.COUNTED_COLUMN, place.column):
                 masked[place._replace(column=DISTINCT + place.column)] = [("", ANY)] * len(set(entries))
         return masked
+
+
+def _list_spellings(table: str) -> set[str]:
+    """Return how the name of an accepted finding may have a table: with or without its column, and for one user or for all."""
+    spellings = {table, _remove_column(table)}
+    return spellings | set(map(generalize_name, spellings))
 
 
 def _remove_column(table: str) -> str:

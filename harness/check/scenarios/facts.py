@@ -8,6 +8,7 @@ themselves. Two deposits of 1 into the wallet that `given.wallet` created are on
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -19,6 +20,9 @@ from splitbrain.harness.store.trials import Action, Change, Value
 Entry = tuple[str, Value]  # the `given` step that created the row, or "", and the value
 ANY, REPEATED, DISTINCT = "*", "repeated with the same id", "different values of "
 MAX_SHOWN_VALUES, MAX_SHOWN_CHARS = 4, 60
+# What stands for users' data in names, and for long numbers (scenarios/privacy/). No number of a row is stored that is as large.
+PSEUDONYM = re.compile(r"<data\d+>|<masked \w+>")
+FIRST_STAND_IN, STAND_IN_STEP = 10**20, 10**12
 
 
 class Place(NamedTuple):
@@ -59,6 +63,11 @@ class Place(NamedTuple):
 
 
 Facts = dict[Place, list[Entry]]
+
+
+def generalize_name(name: str) -> str:
+    """Return a name with `*` for its pseudonyms, so that it is the same for all users and in every run."""
+    return PSEUDONYM.sub(ANY, name)
 
 
 def collect_facts(changes: Iterable[Change]) -> Facts:
@@ -113,6 +122,9 @@ def format_both(place: Place, one: Sequence[Entry], other: Sequence[Entry]) -> t
 
 
 def _format_value(place: Place, value: Value) -> str:
+    if isinstance(value, int) and abs(value) > FIRST_STAND_IN:
+        sign = "-" if value < 0 else "+" if place.action == "update" else "= "
+        return f"{sign}<number {(abs(value) - FIRST_STAND_IN) // STAND_IN_STEP}>"
     if place.action == "update" and not isinstance(value, str):
         return f"{value:+}"
     return ("changed" if place.action == "update" else "set") if value == ANY else f"= {value}"

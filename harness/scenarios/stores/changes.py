@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 Row = dict[str, Any]  # column -> a value that JSON could hold (queries.convert_value)
 MAX_CHANGED_ROWS = 10_000  # of one table between two calls
@@ -27,10 +27,14 @@ class RowChange:
 
 @dataclass(frozen=True)
 class Table:
-    """What a schema says about a table. `references` maps a column to the table whose primary key it holds."""
+    """What a schema says about a table. `references` maps a column to the table whose primary key it holds.
+
+    `kind` says which names the schema fixes: those of a SQL "table" and its columns, only that of a "collection", and none of "keys".
+    """
 
     key: tuple[str, ...] = ()
     references: dict[str, str] = field(default_factory=dict)
+    kind: Literal["table", "collection", "keys"] = "table"
 
 
 class Role(NamedTuple):

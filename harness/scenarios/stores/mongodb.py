@@ -129,7 +129,7 @@ class MongoStore:
 
     def describe_table(self, table: str) -> Table:
         """Return the key of every collection."""
-        return Table(("_id",))
+        return Table(("_id",), kind="collection")
 
     def close(self) -> None:
         """Close the connections, and end their session."""

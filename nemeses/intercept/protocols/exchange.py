@@ -38,6 +38,7 @@ class Exchange:
                     writes of its transaction. What views, triggers and foreign keys reach is not listed
     delivery_id     a hash of the id by which its receiver could recognize a repeated delivery, or ""
     stream          its HTTP/2 stream, which the connection's other requests can overtake; otherwise 0
+    data            the values that a database got and returned, one by one and without names; by them the harness recognizes users' data
 
     Set when the answer is complete:
 
@@ -62,6 +63,7 @@ class Exchange:
     answer: str = ""
     answer_text: str = ""
     empty: bool = True
+    data: tuple[str, ...] = ()
 
     def include(self, member: Exchange) -> None:
         """Add the tables of a member of this transaction, and take its delivery id if it is the first."""

@@ -104,6 +104,10 @@ class Text:
             self._parts.append(value if isinstance(value, str) else value.decode(errors="replace"))
             self.room -= len(value) + 1
 
+    def list_values(self) -> tuple[str, ...]:
+        """Return the values one by one."""
+        return tuple(self._parts)
+
     def __str__(self) -> str:
         return " ".join(self._parts)
 

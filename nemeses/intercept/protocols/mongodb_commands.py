@@ -34,8 +34,8 @@ def describe_command(command: Document) -> Exchange | None:
         targets = [each["ns"].partition(".")[2] for each in command["nsInfo"]]
     names = sorted({mask_identifier(each) for each in targets if isinstance(each, str)})
     tables = tuple(name.lower() for name in names) or UNKNOWN_TABLES
-    text = _format_values([command.get(name) for name in VALUES if name != verb])
-    exchange = Exchange(build_name(verb, ", ".join(names)), text, ("write",), effect=True)
+    text = _collect_values([command.get(name) for name in VALUES if name != verb])
+    exchange = Exchange(build_name(verb, ", ".join(names)), str(text), ("write",), effect=True, data=text.list_values())
     if kind in WRITES or kind == "bulkwrite":
         exchange.reads, exchange.writes = () if kind == "insert" else tables, tables
     elif kind in READS:
@@ -62,7 +62,9 @@ def describe_reply(exchange: Exchange, reply: Document) -> None:
         exchange.answer = build_name("error", str((errors[0] if errors else reply).get("code", "")))
         return
     exchange.answer = "OK" if count is None else "1 document" if count == 1 else f"{int(count)} documents"
-    exchange.answer_text, exchange.empty = _format_values([batch, reply.get("upserted")]), not batch
+    text = _collect_values([batch, reply.get("upserted")])
+    exchange.answer_text, exchange.empty = str(text), not batch
+    exchange.data += text.list_values()
 
 
 def _list_collections(pipeline: Any) -> tuple[set[str], tuple[str, ...]]:
@@ -86,13 +88,13 @@ def _name_collection(value: Any) -> str:
     return mask_identifier(value).lower() if isinstance(value, str) else "*"
 
 
-def _format_values(value: Any) -> str:
+def _collect_values(value: Any) -> Text:
     text = Text()
     for each in _list_values(value, 0):
         text.add(each if isinstance(each, bytes) else str(each))
         if text.room <= 0:
             break
-    return str(text)
+    return text
 
 
 def _list_values(value: Any, depth: int) -> Iterator[Any]:

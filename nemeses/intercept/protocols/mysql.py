@@ -103,7 +103,7 @@ class MysqlParser(FramedParser):
         elif command.code not in (FIELD_LIST, CHANGE_USER, FETCH, *ONE_PACKET_ANSWERS):
             raise Unreadable
         for statement in statements:
-            result = Result(self._session.track(statement, str(text)), announced=statement.kind is not Kind.COPY_IN)
+            result = Result(self._session.track(statement, *text.list_values()), announced=statement.kind is not Kind.COPY_IN)
             command.results.append(result)
             if result.exchange is not None and result.announced:
                 self.completed.append(result.exchange)

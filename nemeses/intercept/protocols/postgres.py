@@ -32,7 +32,7 @@ class Portal(NamedTuple):
     """A statement with its parameters, and the format codes of its columns."""
 
     statement: Statement
-    parameters: str = ""
+    parameters: tuple[str, ...] = ()
     formats: tuple[int, ...] = ()
 
 
@@ -120,10 +120,10 @@ class PostgresParser(FramedParser):
         formats, at = _read_formats(rest, 0)
         at = _read_values(rest, at, formats, text)[0]
         column_formats = _read_formats(rest, at)[0] if len(body) < MAX_KEPT else ()  # they are lost if the message was cut off
-        remember(self._portals, portal, Portal(self._statements.get(name, UNKNOWN), str(text), column_formats))
+        remember(self._portals, portal, Portal(self._statements.get(name, UNKNOWN), text.list_values(), column_formats))
 
     def _execute(self, portal: Portal) -> None:
-        call = Call(self._session.track(portal.statement, portal.parameters), formats=portal.formats)
+        call = Call(self._session.track(portal.statement, *portal.parameters), formats=portal.formats)
         enqueue(self._pending, call)
         if portal.statement.kind is Kind.COPY_IN:
             call.announced = False

@@ -21,6 +21,11 @@ INLINE_COMMANDS = HOUSEKEEPING | READS | split_words("SET DEL INCR DECR EXPIRE H
 INLINE_SPELLINGS = (INLINE_COMMANDS | set(map(str.lower, INLINE_COMMANDS))) - split_words(
     "get set incr decr touch"
 )  # those are Memcached's
+# The replies to these have only values, and no names of keys or fields.
+VALUE_READS = split_words(
+    "GET GETEX GETDEL MGET HGET HMGET HVALS LINDEX LRANGE LPOP RPOP SMEMBERS SPOP SRANDMEMBER SINTER SUNION SDIFF ZRANGE ZREVRANGE "
+    "ZRANGEBYSCORE ZREVRANGEBYSCORE ZPOPMIN ZPOPMAX JSON.GET"
+)
 ERROR_CODE = re.compile(rb"[A-Z]{2,20}\b")
 MAX_WORDS, MAX_DEPTH, MAX_MEMBERS = 1024, 32, 50
 
@@ -183,6 +188,10 @@ class RedisParser(FramedParser):
         self._subscribed &= command.verb != "RESET"
         if (exchange := command.exchange) is not None:
             exchange.answer, exchange.answer_text, exchange.empty = reply.summary, str(reply.text), not reply.has_data
+            if command.verb in VALUE_READS:
+                exchange.data = reply.text.list_values()
+            elif command.verb == "HGETALL":
+                exchange.data = reply.text.list_values()[1::2]
             self.completed.append(exchange)
             if reply.summary == "error NOSCRIPT":
                 remember(self._missing_scripts, (exchange.name, hash(exchange.text)), None)

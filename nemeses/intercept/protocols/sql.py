@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from .exchange import MAX_TEXT, UNKNOWN_TABLES
 from .framing import MAX_KEPT
+from .framing import Text
 from .names import build_name, split_words
 from .sql_functions import is_read_only
 from .sql_tables import WRITES, find_tables
@@ -63,6 +64,7 @@ class Statement(NamedTuple):
     prepares: Statement | None = None
     reads: tuple[str, ...] = UNKNOWN_TABLES
     writes: tuple[str, ...] = UNKNOWN_TABLES
+    strings: tuple[str, ...] = ()  # the contents of its first string literals
 
 
 HOUSEKEEPING = Statement(Kind.OTHER)
@@ -85,7 +87,9 @@ def _parse(query: bytes, mysql: bool) -> tuple[Statement, ...]:
         elif token == "\0" or (token == ";" and depth <= 0):
             if tokens:
                 text, placeholders = " ".join(literals)[:MAX_TEXT], tokens.count("?") - len(literals)
-                statement = _describe(tokens, literals, mysql)._replace(text=text, placeholders=placeholders)
+                statement = _describe(tokens, literals, mysql)._replace(
+                    text=text, placeholders=placeholders, strings=_list_strings(literals)
+                )
                 statements.append(_add_tables(statement, tokens, mysql) if len(query) < MAX_WHOLE else statement)
             tokens, literals, depth = [], [], 0
         elif first.isdigit() or first in ("'", '"') or token[-1:] in ("'", "$") or token[1:2] == "'":
@@ -116,6 +120,14 @@ def _add_tables(statement: Statement, tokens: list[str], mysql: bool) -> Stateme
     if statement.kind is Kind.READ:
         return statement._replace(reads=reads or UNKNOWN_TABLES, writes=())
     return statement._replace(reads=reads, writes=writes) if writes else statement
+
+
+def _list_strings(literals: list[str]) -> tuple[str, ...]:
+    strings = Text()
+    for literal in literals:
+        if literal.endswith(("'", '"')):
+            strings.add(literal.lstrip("Ee")[1:-1])
+    return strings.list_values()
 
 
 def _describe(tokens: list[str], literals: list[str], mysql: bool) -> Statement:

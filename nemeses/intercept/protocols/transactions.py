@@ -32,6 +32,7 @@ class Result:
         """Fill in the exchange's answer, and append it to `completed`."""
         if (exchange := self.exchange) is not None and self.announced:
             exchange.answer, exchange.answer_text = self.summary or "not run", str(self.text)
+            exchange.data += self.text.list_values()
             exchange.empty = self.summary.startswith("error") or not (self.has_values or self.rows > 1)
             completed.append(exchange)
         self.exchange = None
@@ -61,9 +62,10 @@ class Session:
             self._end()
         self._open, self._failed = in_transaction, failed
 
-    def track(self, statement: Statement, parameters: str = "") -> Exchange | None:
+    def track(self, statement: Statement, *parameters: str) -> Exchange | None:
         """Note that a statement is executed, and return its exchange, if it has one."""
-        text = f"{statement.text} {parameters}".strip()[:MAX_TEXT]
+        text = " ".join([statement.text, *parameters]).strip()[:MAX_TEXT]
+        data = (*statement.strings, *parameters)
         if statement.prepares is not None:
             remember(self._prepared, statement.label, statement.prepares)
         elif statement.name == "EXECUTE":
@@ -72,7 +74,7 @@ class Session:
         if not statement.name:
             return self._control(statement)
         meaning: Meaning = "read" if kind is Kind.READ else "write"
-        exchange = Exchange(statement.name, text, (meaning,), reads=statement.reads, writes=statement.writes)
+        exchange = Exchange(statement.name, text, (meaning,), reads=statement.reads, writes=statement.writes, data=data)
         if kind is Kind.SCHEMA and self._mysql:
             self._end()
         elif self._open or not self.autocommit:
