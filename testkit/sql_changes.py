@@ -1,5 +1,6 @@
 """A random SQL workload, and the brute-force comparison of whole tables that a store's changes must equal."""
 
+import functools
 import json
 from collections import Counter
 
@@ -27,7 +28,7 @@ def connect(target, port, database="shop"):
         names = [column[0] for column in cursor.description or ()]
         return [dict(zip(names, map(queries.convert_value, row), strict=True)) for row in cursor.fetchall()] if names else []
 
-    run.close = connection.close
+    run.close = functools.cache(connection.close)  # PyMySQL refuses a second call
     return run
 
 

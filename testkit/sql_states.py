@@ -1,17 +1,38 @@
 """Whole dumps of a SQL server by its own programs, and a random workload with checkpoints and jumps that is compared with them."""
 
+import functools
 import os
 import re
 import subprocess
 from collections import Counter
 
+from splitbrain.harness.clusters.recipes import conda_environment
+from splitbrain.harness.core.protocols.target import Recipe
+from splitbrain.harness.recording.state.programs import Exit
 from splitbrain.harness.recording.state.restorable import Site
+from splitbrain.targets.mysql.start import VERSIONS
 from testkit import servers
 from testkit.sql_changes import apply_changes, build_server, choose_statement, count_rows
 
 
 def build_site(target, port, is_inside=lambda _: True, **login):
-    return Site("db", lambda: build_server(target, port, **login), is_inside, lambda paths: None)
+    return Site("db", lambda: build_server(target, port, **login), is_inside, lambda paths: None, run_program, "db")
+
+
+@functools.cache
+def install_mysql_clients():
+    return conda_environment(Recipe(conda=(f"mysql-client={VERSIONS[-1]}",)), False, print) / "bin"
+
+
+def run_program(argv, env, write, stdin=()):
+    """The `RunProgram` of a server on this machine. Debian's `mysql` and `mysqldump` are MariaDB's, so conda-forge's are used."""
+    program = install_mysql_clients() / argv[0] if argv[0] in ("mysql", "mysqldump") else argv[0]
+    try:
+        done = subprocess.run([program, *argv[1:]], env={"PATH": os.environ["PATH"], **env}, input=b"".join(stdin), capture_output=True)
+    except FileNotFoundError:
+        return Exit(127)
+    write(done.stdout)
+    return Exit(done.returncode, done.stderr.decode(errors="replace"))
 
 
 def run_client(target, port, program, *arguments, script=b""):
@@ -36,6 +57,26 @@ def dump(target, port):
         table = line if line.startswith(b"COPY ") else table
         if not re.match(rb"\\(un)?restrict ", line):
             lines[table, line] += 1
+    return lines
+
+
+def dump_server(product, port):
+    """Return the lines of a dump of the whole server, with its accounts. Each is counted with the database and table that it is in."""
+    if product == "postgres":
+        text = run_client(product, port, "pg_dumpall")
+    else:
+        program = install_mysql_clients() / "mysqldump" if product == "mysql" else "mariadb-dump"
+        options = ["--set-gtid-purged=OFF", "--users"] if product == "mysql" else ["--system=users"]
+        options += ["--skip-extended-insert", "--skip-comments", "--hex-blob", "--routines", "--events", "--databases"]
+        databases = set(run_client(product, port, "mariadb", "-Ne", "SHOW DATABASES").splitlines())
+        databases -= {b"mysql", b"sys", b"information_schema", b"performance_schema"}
+        text = run_client(product, port, program, *options, *sorted(databases))
+    lines, database, table = Counter(), b"", b""
+    for line in text.splitlines():
+        database = line if line.startswith((b"\\connect ", b"USE ")) else database
+        table = line if line.startswith((b"COPY ", b"CREATE TABLE ")) else table
+        if not re.match(rb"\\(un)?restrict ", line):
+            lines[database, table, line] += 1
     return lines
 
 

@@ -22,13 +22,14 @@ from splitbrain.harness.recording.replaying import finish_first
 from splitbrain.harness.recording.state.project import ProjectState
 from splitbrain.harness.scenarios.application import POLL_S, Application
 from splitbrain.harness.scenarios.campaign import Campaign, Settings
+from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.observer import CALL_THREAD, call_in_thread
 from splitbrain.harness.scenarios.runs import ScenarioRun
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.trials import FROM_BROWSER, FROM_TESTS, Recorded
 
-NOT_RESTORED = "the application's data has not been put back; run `splitbrain heal`"
+NOT_RESTORED = "the run ended before it had put back the application's data"
 UNTOUCHED = "no data was touched"
 LAST_QUIET_S, LAST_QUIET_TIMEOUT_S, CALLS_TIMEOUT_S = 1.0, 8.0, 90.0
 
@@ -64,30 +65,35 @@ class RecordedRun(ScenarioRun):
         log, wishes = self._log, self._wishes
         state = await call_in_thread(ProjectState, application, run_id, wishes.mounts)
         try:
-            await self._ask(await call_in_thread(state.describe), [*state.unrestored.values(), *state.notes])
+            overwritten, ending = await call_in_thread(state.describe), await call_in_thread(state.describe_ending)
+            await self._ask(overwritten, [*state.unrestored.values(), *state.notes], ending)
             await application.wait_for_workers()
             await call_in_thread(state.begin)
             log.left_behind.append(NOT_RESTORED)  # in case this process is killed
+            log.unrestored_run = run_id
             campaign = ReplayCampaign(self._suite, application, self._settings, log, self._say, emit, state, wishes.accept)
             campaign.confirmer.describe_replay = self._describe_replay
             campaign.tracker.watch(state.opened)
             log.unseen = list(dict.fromkeys([*log.unseen, *state.unrestored.values()]))
             campaign.recording = await record(application, state, campaign.tracker, wishes.command or None, self._say)
             log.notes += campaign.recording.notes
+            await application.restart_exited()  # this also intercepts a container that the tests have recreated
+            await call_in_thread(state.follow_containers)
             yield campaign
         finally:
             await finish_first(self._put_back(application, state))  # a first interruption may come only now
 
-    async def _ask(self, overwritten: Sequence[str], unrestored: Sequence[str]) -> None:
+    async def _ask(self, overwritten: Sequence[str], unrestored: Sequence[str], ending: Sequence[str]) -> None:
         """Name what will be overwritten, and raise UsageError unless the user agrees to that, and to replays that may leave the project."""
         if not overwritten:
             hint = "see docs/guides/recording.md for the databases that can be; for others, write a scenario with `see` steps"
-            raise UsageError("the project has no data that can be restored", UNTOUCHED, hint)
+            problem = "; ".join(["the project has no data that can be restored", *unrestored])
+            raise UsageError(problem, UNTOUCHED, hint)
         lines = ["Before each trial, this data is overwritten with an earlier state, and at the end with its present one:"]
         lines += [*(f"  {each}" for each in overwritten), "What anybody else writes to it meanwhile is lost."]
         kept = "This is not restored between trials; unless it is named above, it keeps what the tests and their replays write:"
         lines += [kept, *(f"  {each}" for each in unrestored)] if unrestored else []
-        for line in lines:
+        for line in [*lines, *ending]:
             print(escape_line(line), file=sys.stderr, flush=True)
         if not (self._wishes.may_restore or await _is_agreed("Overwrite it?")):
             raise UsageError("overwriting the data was not confirmed", UNTOUCHED, "if it is a test system's, add --yes")
@@ -110,8 +116,16 @@ class RecordedRun(ScenarioRun):
         with contextlib.suppress(SplitbrainError):
             if has_begun:
                 await application.call("quiet", seconds=LAST_QUIET_S, timeout=LAST_QUIET_TIMEOUT_S)
-        lasting = await call_in_thread(state.close)
-        left[:] = [*(each for each in left if each != NOT_RESTORED), *lasting]
+        loop = asyncio.get_running_loop()
+
+        def end_relay() -> None:
+            assert isinstance(application, ContainerApplication)
+            asyncio.run_coroutine_threadsafe(application.end_relay(), loop).result()
+
+        ending = await call_in_thread(state.close, end_relay)
+        left[:] = [*ending.losses, *(each for each in left if each != NOT_RESTORED), *ending.remarks]
+        if not ending.losses:
+            self._log.unrestored_run = ""
 
     def _describe_replay(self, name: str) -> str:
         """Return the command that tries only one finding. It is for the terminal, and is not stored."""

@@ -86,6 +86,7 @@ class Outline(NamedTuple):
     explained     what `splitbrain explain` shows
     build_tables  returns title -> table; `faults` are their columns, and `legend` explains their cells
     cases         its test cases, if it is more than one
+    alarm         what the user must do at once; it is shown as the headline, even if there are findings
     """
 
     headline: str
@@ -101,6 +102,7 @@ class Outline(NamedTuple):
     faults: Sequence[str] = ()
     legend: str = ""
     cases: Sequence[ReportedCase] = ()
+    alarm: str = ""
 
 
 def choose_headline(outline: Outline) -> tuple[str, list[Part]]:
@@ -108,6 +110,8 @@ def choose_headline(outline: Outline) -> tuple[str, list[Part]]:
     if not outline.findings:
         return split_headline(escape_line(outline.headline))
     first = outline.findings[0]
+    if outline.alarm:
+        return outline.alarm, [("found", [first.effect or first.title]), ("in all", [outline.headline])]
     return split_headline(escape_line(first.effect or first.title))[0], [("in all", [outline.headline] * (outline.headline != first.title))]
 
 

@@ -13,16 +13,16 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from docker.errors import APIError
+from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.attached.restart_risks import describe_moved_ports, read_host_ports
+from splitbrain.harness.clusters.attached.restart_risks import assess_restart, describe_moved_ports, read_host_ports
 from splitbrain.harness.clusters.backends.agent_link import AgentLink
 from splitbrain.harness.clusters.docker import record
 from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, describe_address_change
 from splitbrain.harness.clusters.docker.attach import select_containers
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
-from splitbrain.harness.clusters.docker.facts import inspect_containers
+from splitbrain.harness.clusters.docker.facts import inspect_containers, read_listening_ports
 from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.images import RELAY, helper_tag
 from splitbrain.harness.clusters.docker.inspector import Inspector
@@ -32,7 +32,7 @@ from splitbrain.harness.clusters.docker.watch import read_last_line
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.util.deadlines import Deadline
-from splitbrain.harness.scenarios.application import POLL_S, START_TIMEOUT_S, Application
+from splitbrain.harness.scenarios.application import FIRST_EPHEMERAL_PORT, MAX_STARTS, POLL_S, START_TIMEOUT_S, Application
 
 # How long a service may take to exit after the relay has reset its connections: usually, and if one has done so before.
 LAST_LOOK_S, LONG_LAST_LOOK_S = 1.0, 6.0
@@ -51,7 +51,9 @@ class ContainerApplication(Application):
         super().__init__({node.label: facts[node.name] for node in nodes}, services, left_out)
         with engine.translate_errors("inspecting the containers"):
             self._snapshots = {name: self._inspector.inspect(name) for name in self.containers}
-            self._host_ports = {name: read_host_ports(engine.api.inspect_container(name)) for name in self.containers}
+            inspections = {name: engine.api.inspect_container(name) for name in self.containers}
+            self._host_ports = {name: read_host_ports(inspected) for name, inspected in inspections.items()}
+            self._ids: dict[str, str] = {name: inspected["Id"] for name, inspected in inspections.items()}
             self._shared = find_shared_namespaces(engine)
         self._homes = {name: snapshot.homes for name, snapshot in self._snapshots.items()}
         self._link, self._endpoints = AgentLink(), Endpoints(engine, run_id, os.getpid())
@@ -94,8 +96,51 @@ class ContainerApplication(Application):
         return f"{name} was killed and exited with code {code}"
 
     def explain_no_reboot(self, name: str) -> str:
-        """Return why `reboot` must not be used for a container, or ""."""
-        return self._explain_no_restart(name)
+        """Return why `reboot` must not be used for a container, or "". It may have been recreated with other settings."""
+        with self._engine.translate_errors(f"inspecting {name}"):
+            return self._explain_no_restart(name) or assess_restart(name, self._engine.api.inspect_container(name)).breaks
+
+    def is_running(self, name: str) -> bool:
+        """Return True if a container exists and runs."""
+        with self._engine.translate_errors(f"inspecting {name}"), contextlib.suppress(NotFound):
+            return bool(self._engine.api.inspect_container(name)["State"]["Running"])
+        return False
+
+    def follow_recreated(self) -> None:
+        """Take a container that somebody has recreated for the one whose name it has."""
+        for name in filter(self.is_running, self.containers):
+            with self._engine.translate_errors(f"inspecting {name}"):
+                inspected = self._engine.api.inspect_container(name)
+                if inspected["Id"] != self._ids[name]:
+                    self._ids[name] = inspected["Id"]
+                    self._snapshots[name] = self._inspector.inspect(name)
+                    self._homes[name] = self._snapshots[name].homes
+                    self._host_ports[name] = read_host_ports(inspected)
+
+    async def end_relay(self) -> None:
+        """Stop intercepting. That resets connections, so a service that is to begin afresh is started after this."""
+        await self._link.close()
+
+    def wait_until_listening(self, names: Sequence[str]) -> list[str]:
+        """Wait until rebooted containers listen as before, and return a sentence for each that does not. This blocks."""
+        deadline, starts = Deadline(START_TIMEOUT_S), dict.fromkeys(names, 1)
+        while (waiting := [name for name in names if not self._is_listening(name)]) and deadline.left():
+            if not any(map(self.is_running, waiting)):  # these may have needed a service that is up by now
+                if not (retried := [name for name in waiting if starts[name] < MAX_STARTS]):
+                    break
+                for name in retried:
+                    starts[name] += 1
+                    self._start(name)
+            time.sleep(4 * POLL_S)
+        return [f"{name} did not come back after its restart; read `{self._describe_log(name)}`" for name in waiting]
+
+    def _is_listening(self, name: str) -> bool:
+        wanted = {port for port in self.containers[name].ports if port < FIRST_EPHEMERAL_PORT}
+        with self._engine.translate_errors(f"inspecting {name}"):
+            inspected = self._engine.api.inspect_container(name)
+            if inspected["State"]["Status"] != "running":
+                return False
+            return wanted <= set(read_listening_ports(self._engine, {name: inspected})[name])
 
     @contextlib.contextmanager
     def reboot(self, name: str, keep_mounted: bool) -> Iterator[None]:
@@ -184,7 +229,7 @@ class ContainerApplication(Application):
         try:
             await asyncio.to_thread(self._restore)
         except SplitbrainError as error:
-            self.left_behind.append(f"{error.seen}; run `splitbrain heal`")
+            self.left_behind.append(f"{error.seen}; run `splitbrain heal {self._run_id}`")
 
     def close_routes(self) -> None:
         """End what `locate_container` has started, for an application that was never opened."""

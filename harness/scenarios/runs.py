@@ -81,7 +81,7 @@ class ScenarioRun:
             cut_short = INTERRUPTED
         except SplitbrainError as error:
             cut_short = f"{error.seen} (hint: {error.way_out})" if error.way_out else error.seen
-            if not any(trial.injections for trial in log.trials):
+            if not log.unrestored_run and not any(trial.injections for trial in log.trials):
                 error.left = "; ".join(filter(None, [error.left, *log.left_behind]))
                 raise _add_blocked(error, log) from None
         finally:
@@ -103,7 +103,7 @@ class ScenarioRun:
         if process_exit.code in (None, EXIT_INTERRUPTED):
             has_verdict = bool(log.trials or log.left_behind)
         else:
-            has_verdict = not code or any(trial.injections for trial in log.trials)
+            has_verdict = not code or bool(log.unrestored_run) or any(trial.injections for trial in log.trials)
         return make_report(check_trials(log, str(folder))) if has_verdict else None, code
 
     async def _run_campaign(self, folder: Path, run_id: str, events: EventLog) -> None:

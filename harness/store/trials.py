@@ -231,6 +231,7 @@ class TrialLog(msgspec.Struct):
     unseen     why some of the project's data could not be observed at all
     missed     `service` or `service table` -> why some changes were missed there, although the service was observed
     recorded   set if the scenarios were made from recorded requests (harness/recording/)
+    unrestored_run  the run's id, for `heal`, if the user's data has not been put back
     """
 
     source: str
@@ -250,6 +251,12 @@ class TrialLog(msgspec.Struct):
     unseen: list[str] = []
     missed: dict[str, str] = {}
     recorded: Recorded | None = None
+    unrestored_run: str = ""
+
+
+def describe_unrestored(run_id: str) -> str:
+    """Return the headline of a run that has not put the data back. A stored id may be anybody's text, and must not become an option."""
+    return f"your data was not put back: run `splitbrain heal {run_id if run_id.isalnum() else 'RUN'}`"
 
 
 def write_trials(folder: Path, log: TrialLog) -> None:

@@ -16,6 +16,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.recording import runs
 from splitbrain.harness.recording.recorded import Recording
+from splitbrain.harness.recording.state.project import Ending, restore_parts
 from splitbrain.harness.scenarios import runs as scenario_runs
 from splitbrain.harness.scenarios.observer import call_in_thread
 from splitbrain.harness.scenarios.stores.discovery import Opened
@@ -39,9 +40,15 @@ class State:
     def begin(self):
         note("begin")
 
-    def close(self):
+    def describe_ending(self):
+        return ["No complete copy is possible: the container of db has no psql."]
+
+    def follow_containers(self):
+        pass
+
+    def close(self, _before_restart):
         note("close")
-        return []
+        return Ending([], [])
 
 
 @pytest.fixture
@@ -86,6 +93,7 @@ def test_the_words_after_two_dashes_are_the_command_and_are_not_stored(script, c
 def test_nothing_is_saved_or_recorded_without_consent(script, capfd):
     assert script("--", "true") == (254, ["close"])
     assert "the PostgreSQL database shop in db" in (said := capfd.readouterr().err) and "add --yes" in said
+    assert said.index("No complete copy is possible") < said.index("add --yes")
     assert script("--yes", "--allow", "pay.example", "--", "true") == (254, ["close"])
     assert "add --yes-outside" in capfd.readouterr().err
     assert script("--yes-outside", "--allow", "pay.example", "--", "true") == (254, ["close"])
@@ -126,7 +134,20 @@ def test_a_killed_run_says_that_the_data_has_not_been_put_back(script, capfd):
         os.kill(os.getpid(), signal.SIGKILL)
 
     assert script("--yes", "--", "true", during=die) == (2, ["begin", '["true"]'])
-    assert runs.NOT_RESTORED in capfd.readouterr().out
+    assert runs.NOT_RESTORED in (said := capfd.readouterr().out) and "your data was not put back: run `splitbrain heal " in said
+
+
+@pytest.mark.parametrize("error", [None, UsageError("the tests sent no request")])
+def test_data_that_is_not_back_is_the_headline_also_after_an_error(script, capfd, monkeypatch, error):
+    monkeypatch.setattr(State, "close", lambda *_: Ending(["the table orders is gone"], []))
+    code, _ = script("--yes", "--", "true", **({"during": fail(error)} if error else {}))
+    said, run_id = capfd.readouterr().out, Path("store/latest").resolve().name.rpartition("-")[2]
+    assert code == 2 and f": your data was not put back: run `splitbrain heal {run_id}`\n" in said and "orders is gone" in said
+
+
+def test_a_part_that_fails_does_not_cost_the_others():
+    ending = restore_parts([("db", lambda: int("a secret")), ("cache", lambda: ["restored"])])
+    assert ending.remarks == ["restored"] and "ValueError" in ending.losses[0] and "secret" not in ending.losses[0]
 
 
 @pytest.mark.parametrize(

@@ -75,7 +75,7 @@ async def use_state(project, ending=""):
                 raise AssertionError("still alive")
             await asyncio.sleep(0)
         finally:
-            assert state.close() == []
+            assert state.close() == ([], [])
 
 
 def run_python(*arguments):

@@ -22,7 +22,7 @@ from splitbrain.harness.check.scenarios.judge import SEEN
 from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import Injection, TrialLog
+from splitbrain.harness.store.trials import Injection, TrialLog, describe_unrestored
 
 CHECKER, BROKEN_RULE, WRONG_EFFECT = "scenarios", "broken-rule", "wrong-effect"
 TITLES = {
@@ -59,6 +59,8 @@ def check_trials(log: TrialLog, path: str) -> Results:
     warnings = [each for each in findings if each not in violations and _is_worth_a_warning(each, log)]
     gaps = recorded.list_gaps(log, findings) if log.recorded else list_gaps(log, findings)
     reasons = [] if violations else [*doubts.values(), *gaps]
+    if log.unrestored_run:  # the application may be right, but a script must not go on as if all were well
+        reasons.insert(0, describe_unrestored(log.unrestored_run))
     valid = False if violations else "unknown" if reasons else True
     results = Results(SCHEMA_VERSION, path, valid, reasons[0] if reasons else "", left_behind=log.left_behind, cut_short=log.cut_short)
     results.anomalies = _build_anomalies(violations, log)
@@ -95,6 +97,8 @@ def check_trials(log: TrialLog, path: str) -> Results:
     }
     if log.recorded:
         facts |= {"recorded": msgspec.to_builtins(log.recorded), "pairs": sum(len(each.routes) > 1 for each in log.scenarios)}
+    if log.unrestored_run:
+        facts["unrestored_run"] = log.unrestored_run
     results.checkers = {CHECKER: {"valid": valid, "counts": results.counts, "facts": facts}}
     return results
 

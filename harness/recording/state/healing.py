@@ -22,10 +22,11 @@ from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.recording.state import journal
+from splitbrain.harness.recording.state.halting import ApplicationHalt
 from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
 from splitbrain.harness.recording.state.ownership import Project
-from splitbrain.harness.recording.state.project import FILES, call_patiently, import_kind
-from splitbrain.harness.recording.state.restorable import Recovery
+from splitbrain.harness.recording.state.project import FILES, call_patiently, identify_storage, import_kind, restore_parts
+from splitbrain.harness.recording.state.restorable import Recovery, RestoreError
 from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.stores.discovery import locate_server, name_target
 from splitbrain.harness.scenarios.templates import StepError
@@ -80,15 +81,27 @@ async def _heal_run(folder: Path, manifest: Manifest, is_confirmed: bool, say: S
         try:
             project = Project(application, run_id, manifest.mounts)
             with contextlib.closing(project.engine), contextlib.ExitStack() as stack:
-                recoveries = await asyncio.to_thread(_open_recoveries, project, manifest, folder, stack)
-                anew = sorted(name for name, each in project.ids.items() if manifest.containers[name] != each)
+                halt = ApplicationHalt(project, lambda note: say(f"  {note}"))
+                recoveries = await asyncio.to_thread(_open_recoveries, project, halt, manifest, folder, stack)
+                halt.choose_containers()
                 # The routes are known now. In this thread, Ctrl-C reaches the question.
-                _offer(recoveries, folder.name, manifest.started, anew, is_confirmed, say)
+                _offer(recoveries, halt, folder.name, manifest.started, _list_replaced(project, manifest), is_confirmed, say)
         finally:
             application.close_routes()
 
 
-def _open_recoveries(project: Project, manifest: Manifest, folder: Path, stack: contextlib.ExitStack) -> dict[str, Recovery]:
+def _list_replaced(project: Project, manifest: Manifest) -> list[str]:
+    """Return the containers that were recreated since the run, unless they have kept their volumes, and with those their data."""
+    storage = identify_storage(project)
+    recreated = [name for name, identity in project.ids.items() if manifest.containers[name] != identity]
+    with_other_storage = {name for name in recreated if storage[name] != manifest.storage.get(name)}
+    emptied = {name for name in recreated if name in project.databases and not storage[name]}
+    return sorted(with_other_storage | emptied)
+
+
+def _open_recoveries(
+    project: Project, halt: ApplicationHalt, manifest: Manifest, folder: Path, stack: contextlib.ExitStack
+) -> dict[str, Recovery]:
     """Return the recovery of each part, by the part's name for the user."""
     application, recoveries = project.application, {}
     systems = {Part(name_target(system), name): system for system in detect_systems(application.containers) for name in system.instances}
@@ -98,7 +111,8 @@ def _open_recoveries(project: Project, manifest: Manifest, folder: Path, stack: 
             recover = partial(recover, project)
         elif part in systems:
             locate = partial(locate_server, application, systems[part], part.container)
-            recover = partial(recover, project.build_site(part.container, locate))
+            locate()  # this finds the route, which cannot be done later in the event loop's thread
+            recover = partial(recover, halt.build_site(part.container, locate))
         else:
             raise SetupError(f"the database in {part.container} has not started", way_out="wait until it has")
         name = part.container or part.kind
@@ -107,7 +121,9 @@ def _open_recoveries(project: Project, manifest: Manifest, folder: Path, stack: 
     return recoveries
 
 
-def _offer(recoveries: dict[str, Recovery], run_id: str, started: float, anew: list[str], is_confirmed: bool, say: Say) -> None:
+def _offer(
+    recoveries: dict[str, Recovery], halt: ApplicationHalt, run_id: str, started: float, anew: list[str], is_confirmed: bool, say: Say
+) -> None:
     changes = {name: call_patiently(name, recovery.describe_changes) for name, recovery in recoveries.items()}
     if not (lines := [line for each in changes.values() for line in each]):
         say(f"the data is as it was before run {run_id}")
@@ -119,6 +135,8 @@ def _offer(recoveries: dict[str, Recovery], run_id: str, started: float, anew: l
         say(f"  {anew[0]} was created anew since, and may hold other data")
         if is_confirmed and not can_ask():
             raise SetupError(f"--yes does not cover the new container {anew[0]}", way_out="use a terminal")
+    for line in halt.describe():
+        say(line)
     if not (is_confirmed or can_ask()):
         raise SetupError("there is no terminal to ask at")
     saved = journal.create_folder(SAVED, f"{run_id}-{time.strftime('%Y%m%d-%H%M%S')}")
@@ -132,9 +150,12 @@ def _offer(recoveries: dict[str, Recovery], run_id: str, started: float, anew: l
     except BaseException:  # nothing has been overwritten
         shutil.rmtree(saved, ignore_errors=True)
         raise
-    for name, recovery in recoveries.items():
-        for clause in call_patiently(name, recovery.restore):
-            say(f"  {clause}")
+    with halt.hold():
+        ending = restore_parts((name, recovery.restore) for name, recovery in recoveries.items())
+    for clause in ending.remarks + halt.problems:
+        say(f"  {clause}")
+    if ending.losses:
+        raise RestoreError("; ".join(ending.losses))
     say(f"put back the data as it was before run {run_id}")
 
 

@@ -33,7 +33,8 @@ class Part(msgspec.Struct, frozen=True):
 class Manifest(msgspec.Struct, frozen=True):
     """What a journal holds. `containers` maps names to ids, `mounts` are those that the user named, and `started` is Unix time.
 
-    `projects` are the containers' Compose projects, with "" for a container that has none. Older versions did not record them.
+    `projects` are the containers' Compose projects, with "" for a container that has none, and `storage` has each container's volumes
+    and mounted folders. Older versions recorded neither.
     """
 
     containers: dict[str, str]
@@ -41,6 +42,7 @@ class Manifest(msgspec.Struct, frozen=True):
     parts: list[Part]
     started: float
     projects: tuple[str, ...] = ()
+    storage: dict[str, list[str]] = {}
 
 
 class Journal:

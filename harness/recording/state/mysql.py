@@ -16,11 +16,23 @@ from collections.abc import Collection, Generator, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.recording.state import mysql_catalog, mysql_triggers
-from splitbrain.harness.recording.state.mysql_statements import Layout, build_deletes, build_inserts, match_rows, read_digest
+import msgspec
+
+from splitbrain.harness.recording.state import mysql_catalog, mysql_json, mysql_triggers
+from splitbrain.harness.recording.state.journal import create_private
+from splitbrain.harness.recording.state.mysql_dump import MysqlDumper
+from splitbrain.harness.recording.state.mysql_statements import (
+    IMAGE,
+    JsonTypes,
+    Layout,
+    build_deletes,
+    build_inserts,
+    match_rows,
+    read_digest,
+)
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.sql import SqlState
-from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Blocked, Conflict, Counters, Refusal, Schema
+from splitbrain.harness.recording.state.sql_recovery import RestorableSql, SqlRecovery
+from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Blocked, Conflict, Counters, Refusal, Rejected, Schema
 from splitbrain.harness.recording.state.timeline import Difference, TableId, list_images, split_batches
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.ledger import Images, Name
@@ -30,6 +42,8 @@ from splitbrain.harness.scenarios.stores.mysql_table import fetch, pack_image, q
 
 BATCH_BYTES = 1 << 18  # as a statement, a few times more
 DEADLOCK, DUPLICATE = 1213, 1062
+RECORD_CHANGED = 1020  # MariaDB's snapshot isolation: another transaction has changed the row since our first read
+JSON_TYPES = "json-types"
 WRITING = (
     "SET SESSION TRANSACTION READ WRITE",
     mysql_triggers.SESSION,
@@ -39,14 +53,14 @@ OLD_TRANSACTIONS = "SELECT trx_mysql_thread_id FROM information_schema.innodb_tr
 DDL_COUNTS = "SHOW GLOBAL STATUS WHERE variable_name REGEXP '^Com_(create|alter|drop|rename)_'"
 
 
-def open_state(site: Site) -> SqlState:
+def open_state(site: Site) -> RestorableSql:
     """Open a server to save and restore it."""
-    return SqlState(site, MysqlServer(site))
+    return RestorableSql(site, MysqlServer, MysqlDumper(site))
 
 
-def recover(site: Site, folder: Path) -> SqlState:
+def recover(site: Site, folder: Path) -> SqlRecovery:
     """Open a server to put back the copy in a folder."""
-    return SqlState(site, MysqlServer(site), folder)
+    return SqlRecovery(site, MysqlServer, MysqlDumper(site), folder)
 
 
 class MysqlServer:
@@ -60,6 +74,7 @@ class MysqlServer:
         self._seen: tuple[int, dict[Name, Any]] | None = None  # the number of DDL statements, and when each table was created
         self._held: Any = None
         self._writer: Any = None
+        self._json_types: dict[Name, JsonTypes] = {}  # at checkpoint 0
 
     def follow(self) -> None:
         self.store.server = self._site.locate()
@@ -111,7 +126,7 @@ class MysqlServer:
 
     def list_data_paths(self) -> list[str]:
         with self._connect() as connection:
-            return [path for path in fetch(connection, "SELECT @@datadir, @@innodb_data_home_dir")[0] if path]
+            return mysql_catalog.list_data_paths(connection)
 
     def find_outsider(self) -> Refusal | None:
         with self._connect() as connection:
@@ -119,6 +134,35 @@ class MysqlServer:
 
     def use_folder(self, folder: Path) -> None:
         self._folder = folder
+        if (folder / JSON_TYPES).exists():
+            self._json_types = msgspec.msgpack.decode((folder / JSON_TYPES).read_bytes(), type=dict[Name, JsonTypes])
+
+    def is_ahead(self, name: Name, counter: tuple[int, bool], other: tuple[int, bool]) -> bool:
+        return counter >= other
+
+    def format_csv(self, image: bytes) -> bytes:
+        values = IMAGE.decode(image)[1:]
+        return b",".join(b'"%s"' % value.replace(b'"', b'""') if isinstance(value, bytes) else b"" for value in values)
+
+    def save_details(self) -> None:
+        """Save the types within JSON values (mysql_json.py)."""
+        self._json_types = {name: types for name in self._layouts if (types := self._read_json_types(name))}
+        with create_private(self._folder / JSON_TYPES) as file:
+            file.write(msgspec.msgpack.encode(self._json_types))
+
+    def restore_details(self) -> list[str]:
+        """Write the rows again whose JSON has the right text but other types, as after loading a dump."""
+        remarks = []
+        for name in self._json_types:
+            if not (digests := self._find_retyped(name)):
+                continue
+            with contextlib.suppress(Blocked, Conflict):  # the table is then named below
+                self._rewrite_rows(self._schema.tables[name], digests)
+            if self._find_retyped(name):
+                remarks.append(
+                    f"JSON in {name[1]} in {self._site.service}/{name[0]} has its earlier text, but not all of its earlier types"
+                )
+        return remarks
 
     def list_repairs(self) -> list[str]:
         with self._connect() as connection:
@@ -174,6 +218,31 @@ class MysqlServer:
         yield b"DELIMITER ;;;"
         yield from (statement + b"\n;;;" for trigger in triggers for statement in trigger.creation)
 
+    def _read_json_types(self, name: Name) -> JsonTypes:
+        layout, types = self._layouts[name], JsonTypes()
+        with self._connect() as connection:
+            if connection.get_server_info().startswith("5."):  # it has no JSON_TABLE
+                return types
+            for place, column in enumerate(layout.columns):
+                if column.kind == "json":
+                    query = mysql_json.select_typed_scalars(layout.name, quote(column.name), layout.digest)
+                    for digest, text, kind in fetch(connection, query):
+                        types.setdefault((digest, place), {})[text] = kind
+        return types
+
+    def _find_retyped(self, name: Name) -> set[int]:
+        """Return the digests of the rows whose JSON has lost a type."""
+        present = self._read_json_types(name)
+        return {digest for (digest, place), types in self._json_types[name].items() if present.get((digest, place)) != types}
+
+    def _rewrite_rows(self, table: TableId, digests: set[int]) -> None:
+        with self.hold():
+            counts = Counter(image for image in self.read_rows(table) if read_digest(image) in digests)
+        is_atomic = self._layouts[table[:2]].engine == "InnoDB"
+        with self._connect(is_writing=True) as connection, self._drop_triggers(connection, [table], is_atomic):
+            self._write_rows(connection, {table: counts})
+            self._write_rows(connection, {table: {image: -count for image, count in counts.items()}})
+
     def _split_by_engine(self, surplus: Difference) -> Iterator[tuple[bool, Difference]]:
         """Yield True with the tables that can be rolled back, where a conflict is likeliest, and then False with the others."""
         for is_atomic in (True, False):
@@ -210,14 +279,14 @@ class MysqlServer:
                 count = f"SELECT COUNT(*) FROM {layout.name} WHERE {match_rows(layout, batch)}"
                 before = 0 if layout.key else fetch(connection, count)[0][0]
                 try:
-                    for statement in build_inserts(layout, batch):
+                    for statement in build_inserts(layout, batch, self._json_types.get(table[:2])):
                         connection.query(statement)
                 except self._pymysql.IntegrityError as error:
                     if error.args[0] == DUPLICATE:
                         raise Conflict(table) from error
                     raise
                 if fetch(connection, count)[0][0] != before + len(batch):
-                    raise RestoreError(f"a row of {table.name} in {self._site.service} would not be the same if it were put back")
+                    raise Rejected(f"a row of {table.name} in {self._site.service} would not be the same if it were put back")
 
     def _delete(self, connection: Any, layout: Layout, images: list[bytes]) -> int:
         """Delete rows, and return their number. Without a key, one scan serves all images of which no equal row is to stay."""
@@ -261,12 +330,12 @@ class MysqlServer:
         except self._pymysql.Error as error:
             code, message = queries.describe_mysql_error(error)
             self._disconnect()
-            if is_writing and code in (LOCK_TIMEOUT, DEADLOCK):
+            if is_writing and code in (LOCK_TIMEOUT, DEADLOCK, RECORD_CHANGED):
                 raise Blocked from error
             if self.store.is_unavailable(error) or code == NO_SUCH_TABLE:
                 raise ConnectionError(message or "the connection was lost") from error
             message = re.sub("'.*", "...", message)  # it may quote a value
-            raise RestoreError(f"{self._site.service} rejected a statement with the error {code}: {message}") from error
+            raise Rejected(f"{self._site.service} rejected a statement with the error {code}: {message}") from error
 
     def _disconnect(self) -> None:
         writer, self._writer = self._writer, None

@@ -76,6 +76,11 @@ def read_counters(connection: Any) -> Counters:
     return counters
 
 
+def list_data_paths(connection: Any) -> list[str]:
+    """Return the folders that hold the server's data."""
+    return [path for path in fetch(connection, "SELECT @@datadir, @@innodb_data_home_dir")[0] if path]
+
+
 def find_obstacle(connection: Any) -> Refusal | None:
     """Return a missing privilege, or a table that cannot be restored."""
     granted = {name for (name,) in fetch(connection, GRANTED)}

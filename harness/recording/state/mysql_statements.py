@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from splitbrain.harness.recording.state.mysql_json import ScalarTypes, build_document
 from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.scenarios.stores.mysql_table import INTEGERS, NUMBERED, ORDERED, Column, quote, select_digest
 
@@ -16,6 +17,7 @@ NUMBERS = (*INTEGERS, *NUMBERED, "decimal")
 TEXTS = ("float", "double", "date", "time", "datetime", "timestamp", "year", "json")  # written as they are shown
 CHUNK_BYTES = 1 << 18  # a longer value is sent in pieces, since its hexadecimal digits may exceed max_allowed_packet
 IMAGE = msgspec.msgpack.Decoder(list[int | bytes | None])
+JsonTypes = dict[tuple[int, int], ScalarTypes]  # by a row's digest and a column's place
 
 
 class Layout(NamedTuple):
@@ -62,7 +64,7 @@ def build_deletes(layout: Layout, images: Sequence[bytes]) -> list[str]:
     return [f"DELETE FROM {layout.name} WHERE {match_rows(layout, [image])} LIMIT {count}" for image, count in Counter(images).items()]
 
 
-def build_inserts(layout: Layout, images: Sequence[bytes]) -> Iterator[str]:
+def build_inserts(layout: Layout, images: Sequence[bytes], json_types: JsonTypes | None = None) -> Iterator[str]:
     """Yield statements that insert the images."""
     rows, variables = [], 0
     for image in images:
@@ -76,6 +78,9 @@ def build_inserts(layout: Layout, images: Sequence[bytes]) -> Iterator[str]:
                 values.append(f"CONVERT({name} USING utf8mb4)" if layout.columns[place].kind == "json" else name)
             else:
                 values.append(_write_value(layout, place, value))
+            if isinstance(value, bytes) and layout.columns[place].kind == "json":
+                types = (json_types or {}).get((read_digest(image), place), {})
+                values[-1] = build_document(values[-1], value, types)
         rows.append(f"({', '.join(values)})")
     yield f"INSERT INTO {layout.name} ({', '.join(quote(column.name) for column in layout.columns)}) VALUES {', '.join(rows)}"
 

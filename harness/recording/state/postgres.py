@@ -14,11 +14,15 @@ from collections.abc import Collection, Generator, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from splitbrain.harness.recording.state import postgres_catalog
+from splitbrain.harness.recording.state.journal import create_private
 from splitbrain.harness.recording.state.postgres_catalog import Contents, Layout
+from splitbrain.harness.recording.state.postgres_dump import PostgresDumper
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.sql import SqlState
-from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Blocked, Conflict, Counters, Refusal, Schema
+from splitbrain.harness.recording.state.sql_recovery import RestorableSql, SqlRecovery
+from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Blocked, Conflict, Counters, Refusal, Rejected, Schema
 from splitbrain.harness.recording.state.timeline import Difference, TableId, list_images, split_batches
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.ledger import Images, Name
@@ -35,17 +39,18 @@ WHERE backend_type = 'client backend' AND application_name <> 'splitbrain' AND d
 AND xact_start < now() - make_interval(secs => %s)
 AND EXISTS (SELECT FROM pg_locks l WHERE l.pid = a.pid AND locktype = 'relation' AND mode <> 'AccessShareLock')"""
 LAGGING = """SELECT FROM pg_stat_replication JOIN pg_stat_activity USING (pid) WHERE datname IS NULL AND replay_lsn < %s::pg_lsn"""
+MATERIALIZED_VIEWS = "SELECT oid::regclass::text, relispopulated FROM pg_class c WHERE relkind = 'm' ORDER BY c.oid"
 MAX_REPLICA_WAIT_S, MAX_READ_SEQUENCES = 2.0, 200
 
 
-def open_state(site: Site) -> SqlState:
+def open_state(site: Site) -> RestorableSql:
     """Open a server to save and restore it."""
-    return SqlState(site, PostgresServer(site))
+    return RestorableSql(site, PostgresServer, PostgresDumper(site))
 
 
-def recover(site: Site, folder: Path) -> SqlState:
+def recover(site: Site, folder: Path) -> SqlRecovery:
     """Open a server to put back the copy in a folder."""
-    return SqlState(site, PostgresServer(site), folder)
+    return SqlRecovery(site, PostgresServer, PostgresDumper(site), folder)
 
 
 class PostgresServer:
@@ -123,19 +128,43 @@ class PostgresServer:
         return next(filter(None, (postgres_catalog.find_obstacle(each.spare) for each in self._databases.values())), None)
 
     def list_data_paths(self) -> list[str]:
-        query = "SELECT current_setting('data_directory') UNION SELECT pg_tablespace_location(oid) FROM pg_tablespace"
         with self.store.hold_still() as databases:
-            return [path for (path,) in databases[0].spare.execute(query) if path]
+            return postgres_catalog.list_data_paths(databases[0].spare)
 
     def find_outsider(self) -> Refusal | None:
         with self.store.hold_still() as databases:
             return postgres_catalog.find_outsider(databases[0].spare, self._site.is_inside)
 
     def use_folder(self, folder: Path) -> None:
-        pass  # a transaction covers all that `write` does
+        self._views_file = folder / "materialized-views"
 
     def list_repairs(self) -> list[str]:
-        return []
+        return [f"{self._name_view(name)} has other rows" for name in self._find_changed_views()]
+
+    def is_ahead(self, name: Name, counter: tuple[int, bool], other: tuple[int, bool]) -> bool:
+        increment = self._contents[name[0]][1].sequences[name[1]][0]
+        first, second = (value + increment if is_called else value for value, is_called in (counter, other))
+        return (first - second) * increment >= 0
+
+    def format_csv(self, image: bytes) -> bytes:
+        return image[1:-1].replace(b"\\\\", b"\\")  # the text of a row is CSV in parentheses, with doubled backslashes
+
+    def save_details(self) -> None:
+        """Save a checksum of each materialized view. Its rows can only be computed again."""
+        with create_private(self._views_file) as file:
+            file.write(msgspec.msgpack.encode(self._sum_views()))
+
+    def restore_details(self) -> list[str]:
+        changed = self._find_changed_views()
+        for (database, view), sums in changed.items():
+            try:
+                with contextlib.suppress(Rejected, Blocked), self._convert_errors():  # the view is then named below
+                    refresh = f"REFRESH MATERIALIZED VIEW {view} WITH {'DATA' if sums else 'NO DATA'}"
+                    self._begin(database).execute(f"SET LOCAL search_path TO DEFAULT; SET LOCAL TimeZone TO DEFAULT; {refresh}; COMMIT")
+            finally:
+                self._roll_back()
+        remaining = self._find_changed_views() if changed else {}
+        return [f"{self._name_view(name)} was refreshed, and its earlier rows cannot be computed again" for name in remaining]
 
     @contextlib.contextmanager
     def exclude_writers(self, databases: Collection[str]) -> Iterator[None]:
@@ -143,6 +172,8 @@ class PostgresServer:
         try:
             with self._convert_errors():
                 for database in self._locked:
+                    if hypertable := self._contents[database][1].hypertable:
+                        raise RestoreError(f"{self._site.service} {postgres_catalog.HYPERTABLE.problem.format(hypertable)}")
                     if tables := sorted(name for each, name in self._schema.tables if each == database):
                         self._begin(database).execute(f"LOCK ONLY {', ONLY '.join(tables)} IN EXCLUSIVE MODE")
                 yield
@@ -154,12 +185,14 @@ class PostgresServer:
             databases[0].spare.execute(END_SESSIONS, [self._locked, min_age_s])
 
     def write(self, surplus: Difference, counters: Counters, present: Counters) -> None:
-        # An application that takes its ids in blocks (Hibernate) still has one in memory, and would get the same block again.
-        counters = {name: value for name, value in counters.items() if not self._gives_block_again(name, value[0] - present[name][0])}
+        counters = {name: value for name, value in counters.items() if not self._gives_block_again(name, value, present[name])}
         for database in sorted({name[0] for name in (*surplus, *counters)}):
             connection, tables = self._begin(database), [table for table in surplus if table.database == database]
             for statement in self._switch_triggers(tables, is_on=False):
                 connection.execute(statement)
+            identities = postgres_catalog.list_undeletable(connection, [table.name for table in tables])
+            for name in identities:
+                connection.execute(f"ALTER TABLE ONLY {name} REPLICA IDENTITY FULL")
             for table in tables:
                 for batch in split_batches(list_images(surplus[table], 1)):
                     if connection.execute(_build_delete(self._layouts[table[:2]], batch)).rowcount != len(batch):
@@ -167,6 +200,8 @@ class PostgresServer:
             for table in tables:
                 for batch in split_batches(list_images(surplus[table], -1)):
                     self._insert(connection, table, batch)
+            for name, identity in identities.items():
+                connection.execute(f"ALTER TABLE ONLY {name} REPLICA IDENTITY {identity}")
             # setval is not transactional. In one message with the commit, it cannot take effect alone if this process dies.
             ending = [*self._switch_triggers(tables, is_on=True), *self._set_sequences(database, counters), "COMMIT"]
             connection.execute(";\n".join(ending))
@@ -185,6 +220,27 @@ class PostgresServer:
                 yield from (f"{build(self._layouts[table[:2]], batch)};".encode() for batch in split_batches(list_images(counts, sign)))
         for statement in (*self._switch_triggers(surplus, True), *self._set_sequences(database, counters), "COMMIT"):
             yield f"{statement};".encode()
+
+    def _sum_views(self) -> dict[Name, str]:
+        """Return the checksum of each materialized view, or "" if it is not populated. The oldest comes first, as others may read it."""
+        sums = {}
+        with self.store.hold_still(COPY_TIMEOUT_S) as databases:
+            for database in databases:
+                for view, is_populated in database.spare.execute(MATERIALIZED_VIEWS).fetchall():
+                    row = database.spare.execute(f"{SUMS} FROM {view} t").fetchone() if is_populated else ()
+                    sums[database.name, view] = " ".join(map(str, row))
+        return sums
+
+    def _find_changed_views(self) -> dict[Name, str]:
+        """Return the materialized views that have other rows than at checkpoint 0, with their checksums of that time."""
+        if not self._views_file.exists():  # the copy of an earlier release
+            return {}
+        earlier = msgspec.msgpack.decode(self._views_file.read_bytes(), type=dict[Name, str])
+        present = self._sum_views()
+        return {name: sums for name, sums in earlier.items() if present.get(name, sums) != sums}
+
+    def _name_view(self, name: Name) -> str:
+        return f"the materialized view {self.name_table(name)} in {self._site.service}/{name[0]}"
 
     def _read_schema(self) -> None:
         contents, tables, layouts, objects = {}, {}, {}, dict[Name, str]()
@@ -243,7 +299,7 @@ class PostgresServer:
         connection.execute("SET LOCAL search_path TO pg_catalog")
         found = connection.execute(f"{SUMS} FROM ONLY {table.name} t WHERE ctid = ANY ('{{{','.join(places)}}}')")
         if found.fetchone() != (len(images), sum(map(self.digest, images))):
-            raise RestoreError(f"a row of {self.name_table(table[:2])} in {self._site.service} would not be the same if it were put back")
+            raise Rejected(f"a row of {self.name_table(table[:2])} in {self._site.service} would not be the same if it were put back")
 
     def _switch_triggers(self, tables: Collection[TableId], is_on: bool) -> Iterator[str]:
         for table in tables:
@@ -251,9 +307,12 @@ class PostgresServer:
                 action = "DISABLE" if not is_on else "ENABLE ALWAYS" if mode == "A" else "ENABLE REPLICA"
                 yield f"ALTER TABLE ONLY {table.name} {action} {switch}"
 
-    def _gives_block_again(self, name: Name, step: int) -> bool:
+    def _gives_block_again(self, name: Name, wanted: tuple[int, bool], present: tuple[int, bool]) -> bool:
+        """Return True if an application that takes its ids in blocks (Hibernate) could get one that it still has in memory."""
+        if self._site.is_application_halted():
+            return False
         increment = self._contents[name[0]][1].sequences[name[1]][0]
-        return abs(increment) > 1 and step * increment <= 0
+        return abs(increment) > 1 and self.is_ahead(name, present, wanted)
 
     def _set_sequences(self, database: str, counters: Mapping[Name, tuple[int, bool]]) -> list[str]:
         """Return the statements. RESTART makes the sessions forget the values that they have cached; it comes first, as it may fail."""
@@ -275,7 +334,7 @@ class PostgresServer:
                 raise ConnectionError(message) from error
             # The message of a data exception quotes the value.
             reason = f"a value does not fit its column any more (SQLSTATE {state})" if state.startswith("22") else message
-            raise RestoreError(f"{self._site.service} rejected the restore: {reason}") from error
+            raise Rejected(f"{self._site.service} rejected the restore: {reason}") from error
 
 
 def _select_rows(layout: Layout, images: list[bytes]) -> str:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.recording.state.sql_server import Refusal
 
-USER_SCHEMA = "nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'"
+USER_SCHEMA = "nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema' AND nspname NOT LIKE '\\_timescaledb\\_%'"
 # A key's operator is that of its index, since the search path has only pg_catalog. Only these triggers and rules fire on a replica.
 TABLES = f"""SELECT c.oid, c.oid::regclass::text,
   ARRAY(SELECT quote_ident(attname) || ' ' || format_type(atttypid, atttypmod) FROM pg_attribute
@@ -37,10 +37,17 @@ UNION ALL SELECT format('the trigger %I of %s', tgname, name), concat(tgenabled,
 UNION ALL SELECT 'the function ' || oid::regprocedure, md5(prosrc) FROM pg_proc WHERE pronamespace IN (TABLE spaces)
 UNION ALL SELECT 'the type ' || enumtypid::regtype, string_agg(enumlabel, ',' ORDER BY enumsortorder) FROM pg_enum GROUP BY enumtypid
 UNION ALL SELECT 'the large object ' || oid, '' FROM pg_largeobject_metadata"""
-UNCHECKED = """SELECT conrelid::regclass::text, quote_ident(conname), pg_get_expr(conbin, conrelid)
-FROM pg_constraint WHERE contype = 'c' AND NOT convalidated AND conrelid <> 0"""
+# Since PostgreSQL 18, NOT NULL can be NOT VALID too, and a NOT ENFORCED check accepts any row.
+UNCHECKED = """SELECT conrelid::regclass::text, quote_ident(conname), coalesce(pg_get_expr(conbin, conrelid),
+  (SELECT format('num_nulls(%I) = 0', attname) FROM pg_attribute WHERE (attrelid, attnum) = (conrelid, conkey[1])))
+FROM pg_constraint c WHERE contype IN ('c', 'n') AND NOT convalidated AND conrelid <> 0
+  AND to_jsonb(c) ->> 'conenforced' IS DISTINCT FROM 'false'"""
+WITHOUT_IDENTITY = """SELECT oid::regclass::text, CASE relreplident WHEN 'd' THEN 'DEFAULT' ELSE 'NOTHING' END FROM pg_class
+WHERE oid = ANY (%s::text[]::regclass[]) AND EXISTS (SELECT FROM pg_publication WHERE pubdelete)
+  AND relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL"""
+HYPERTABLE = Refusal("has the TimescaleDB hypertable {}, which cannot be restored row by row", "test it with a scenario file instead")
 OBSTACLES = {  # a query for a name -> the problem and the hint
-    "SELECT extname FROM pg_extension WHERE extname IN ('timescaledb', 'citus', 'pglogical', 'bdr')": Refusal(
+    "SELECT extname FROM pg_extension WHERE extname IN ('citus', 'pglogical', 'bdr')": Refusal(
         "uses the extension {}, whose tables cannot be restored row by row", "test it with a scenario file instead"
     ),
     "SELECT current_database() FROM pg_largeobject_metadata": Refusal(
@@ -76,11 +83,12 @@ class Layout(NamedTuple):
 
 
 class Contents(NamedTuple):
-    """A database's tables by oid, its sequences with their increment and cache size, and its other objects."""
+    """A database's tables by oid, its sequences with their increment and cache size, its other objects, and any hypertable."""
 
     layouts: dict[int, Layout]
     sequences: dict[str, tuple[int, int]]
     objects: dict[str, str]
+    hypertable: str
 
 
 def read_contents(connection: Any) -> Contents:
@@ -88,11 +96,31 @@ def read_contents(connection: Any) -> Contents:
     query = TABLES.replace("{is_stored}", "attgenerated = ''" if connection.info.server_version >= 120000 else "true")
     layouts = {oid: Layout(*rest) for oid, *rest in connection.execute(query)}
     sequences = {name: (increment, cache) for name, increment, cache in connection.execute(SEQUENCES)}
-    return Contents(layouts, sequences, dict(connection.execute(OBJECTS).fetchall()))
+    return Contents(layouts, sequences, dict(connection.execute(OBJECTS).fetchall()), _find_hypertable(connection))
+
+
+def list_data_paths(connection: Any) -> list[str]:
+    """Return the folders that hold the server's data."""
+    query = "SELECT current_setting('data_directory') UNION SELECT pg_tablespace_location(oid) FROM pg_tablespace"
+    return [path for (path,) in connection.execute(query) if path]
+
+
+def list_undeletable(connection: Any, tables: list[str]) -> dict[str, str]:
+    """Return table -> its replica identity, for those of the tables in which a publication may forbid DELETE."""
+    return dict(connection.execute(WITHOUT_IDENTITY, [tables]).fetchall())
+
+
+def _find_hypertable(connection: Any) -> str:
+    """Return a hypertable, or "". The image of TimescaleDB installs its extension in every database, also where it is not used."""
+    if not connection.execute("SELECT to_regclass('_timescaledb_catalog.hypertable')").fetchone()[0]:
+        return ""
+    return str(connection.execute("SELECT min(table_name::text) FROM _timescaledb_catalog.hypertable").fetchone()[0] or "")
 
 
 def find_obstacle(connection: Any) -> Refusal | None:
     """Return what keeps the rows of a database from being written back."""
+    if hypertable := _find_hypertable(connection):
+        return HYPERTABLE._replace(problem=HYPERTABLE.problem.format(hypertable))
     for query, refusal in OBSTACLES.items():
         for (name,) in connection.execute(f"SELECT name::text FROM ({query} LIMIT 1) found(name)"):
             return refusal._replace(problem=refusal.problem.format(name))

@@ -6,15 +6,17 @@ import contextlib
 import errno
 import importlib
 import time
-from collections.abc import Callable, Sequence
+import traceback
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.recording.state import journal
+from splitbrain.harness.recording.state.halting import ApplicationHalt
 from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
 from splitbrain.harness.recording.state.ownership import Project
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, Restorable, RestoreError
@@ -38,6 +40,13 @@ DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
 T = TypeVar("T")
 
 
+class Ending(NamedTuple):
+    """What the last restore has left, as clauses: `losses` about data that is not back, and `remarks` about anything else."""
+
+    losses: list[str]
+    remarks: list[str]
+
+
 class ProjectState:
     """The data of an attached project. Its methods block, and are called by one thread at a time, which is not the event loop's.
 
@@ -52,6 +61,7 @@ class ProjectState:
         if not isinstance(application, ContainerApplication):
             raise SetupError("data is restored only in Docker containers", UNTOUCHED, "run the application with Docker Compose")
         self._project, self._last = Project(application, run_id, mounts), 0
+        self._application, self._halt = application, ApplicationHalt(self._project, application.notes.append)
         self._parts: dict[Part, Restorable] = {}
         self._journal: Journal | None = None
         self.notes: list[str] = []  # which files are not restored; to be shown before the user agrees
@@ -66,6 +76,7 @@ class ProjectState:
             if FILES in MODULES:
                 files = self._parts[Part(FILES)] = import_kind(FILES).open_state(self._project)
                 self.notes = files.notes
+            self._halt.choose_containers()
         except BaseException:
             self.close()
             raise
@@ -73,6 +84,16 @@ class ProjectState:
     def describe(self) -> list[str]:
         """Return a phrase for each database and volume that would be overwritten."""
         return [phrase for part in self._parts for phrase in self._call(part, self._parts[part].describe)]
+
+    def describe_ending(self) -> list[str]:
+        """Return the sentences about the copies and the last restart, which the user must read before agreeing."""
+        reasons = [self._call(part, state.explain_no_copy) for part, state in self._parts.items()]
+        return [f"No complete copy is possible: {reason}." for reason in reasons if reason] + self._halt.describe()
+
+    def follow_containers(self) -> None:
+        """Learn the ids, addresses and mounts of the containers that were recreated."""
+        self._application.follow_recreated()
+        self._project.refresh()
 
     def begin(self) -> None:
         """Save checkpoint 0 on disk. Raise SetupError if that cannot be done."""
@@ -84,7 +105,8 @@ class ProjectState:
         try:
             for index, (part, state) in enumerate(self._parts.items()):
                 self._call(part, partial(begin_part, index, state))
-            draft.commit(Manifest(project.ids, project.list_named_sources(), list(self._parts), time.time(), project.compose_projects))
+            mounts, storage = project.list_named_sources(), identify_storage(project)
+            draft.commit(Manifest(project.ids, mounts, list(self._parts), time.time(), project.compose_projects, storage))
             self._journal = draft
         except RestoreError as error:
             raise SetupError(error.seen, UNTOUCHED, error.way_out) from error
@@ -113,26 +135,24 @@ class ProjectState:
         """Return a clause that says why a difference between two checkpoints cannot be restored, or ""."""
         return next(filter(None, (state.explain_unrestorable(first, last) for state in self._parts.values())), "")
 
-    def close(self) -> list[str]:
-        """Put back checkpoint 0, and return what was left behind. The journal is removed, unless `splitbrain heal` still needs it."""
-        kept, self._journal, left, is_restored = self._journal, None, list[str](), True
+    def close(self, before_restart: Callable[[], object] = lambda: None) -> Ending:
+        """Put back checkpoint 0, and restart the application. The journal is removed only if all the data has been verified."""
+        kept, self._journal = self._journal, None
         with contextlib.ExitStack() as stack:
             stack.callback(self._project.engine.close)
             for close in [state.close for state in self._parts.values()] + [store.close for store in self.opened.stores]:
                 stack.callback(close)
             if not kept:
-                return []
+                return Ending([], [])
             stack.callback(kept.close)
-            for part, state in self._parts.items():
-                try:
-                    left += self._call(part, state.finish)
-                except SplitbrainError as error:
-                    remedy = f"{error.way_out}, then " if error.way_out else ""
-                    left.append(f"the data is not as before the run: {error.seen}; {remedy}run `splitbrain heal`")
-                    is_restored = False
-            if is_restored:
-                kept.remove()
-        return left
+            with contextlib.suppress(SplitbrainError):  # the parts then say what cannot be reached
+                self.follow_containers()
+            with self._halt.hold():
+                ending = restore_parts((self._name(part), state.finish) for part, state in self._parts.items())
+                if not ending.losses:
+                    kept.remove()
+                before_restart()
+        return Ending(ending.losses, ending.remarks + self._halt.problems)
 
     def _open_database(self, target: str, container: str, locate: Callable[[], Server]) -> Store | None:
         service = self._project.application.get_service(container)
@@ -140,7 +160,7 @@ class ProjectState:
             self.unrestored[service] = f"{service} is observed, but its data is not restored"
             return None
         try:
-            state = self._parts[Part(target, container)] = import_kind(target).open_state(self._project.build_site(container, locate))
+            state = self._parts[Part(target, container)] = import_kind(target).open_state(self._halt.build_site(container, locate))
         except StepError as error:
             raise SetupError(f"Splitbrain {error}", UNTOUCHED, error.hint) from error
         except OSError as error:
@@ -155,10 +175,34 @@ class ProjectState:
             with contextlib.suppress(OSError, msgspec.DecodeError):
                 if (manifest := journal.read_manifest(folder)) and (shared := manifest.containers.keys() & self._project.ids.keys()):
                     problem = f"the run {folder.name} has not put back the data of {min(shared)}"
-                    raise SetupError(problem, UNTOUCHED, f"run `splitbrain heal`, or delete {folder} to keep the data as it is now")
+                    raise SetupError(
+                        problem, UNTOUCHED, f"run `splitbrain heal {folder.name}`, or delete {folder} to keep the data as it is now"
+                    )
 
     def _call(self, part: Part, function: Callable[[], T]) -> T:
-        return call_patiently(self._project.application.get_service(part.container) if part.container else "a volume", function)
+        return call_patiently(self._name(part), function)
+
+    def _name(self, part: Part) -> str:
+        return self._application.get_service(part.container) if part.container else "a volume"
+
+
+def restore_parts(restores: Iterable[tuple[str, Callable[[], list[str]]]]) -> Ending:
+    """Call the last restore of each named part. Whatever goes wrong in one, the others still get theirs."""
+    ending = Ending([], [])
+    for subject, restore in restores:
+        try:
+            ending.remarks.extend(call_patiently(subject, restore))
+        except SplitbrainError as error:
+            ending.losses.append(f"{error.seen} (hint: {error.way_out})" if error.way_out else error.seen)
+        except Exception as error:  # its text may quote the user's data
+            frame = traceback.extract_tb(error.__traceback__)[-1]
+            ending.losses.append(f"Splitbrain failed to restore {subject}: {type(error).__name__} in {frame.name}, line {frame.lineno}")
+    return ending
+
+
+def identify_storage(project: Project) -> dict[str, list[str]]:
+    """Return container -> its writable volumes and folders. A recreated container with the same ones has the same data."""
+    return {name: sorted(mount.source for mount in mounts if mount.source) for name, mounts in project.mounts.items()}
 
 
 def import_kind(kind: str) -> Any:
@@ -168,7 +212,7 @@ def import_kind(kind: str) -> Any:
 
 def call_patiently(subject: str, function: Callable[[], T]) -> T:
     """Call a function again while its server is unavailable, and in the end raise RestoreError."""
-    deadline = Deadline(PATIENCE_S)
+    deadline = None
     while True:
         try:
             return function()
@@ -177,6 +221,7 @@ def call_patiently(subject: str, function: Callable[[], T]) -> T:
         except OSError as error:
             if error.filename or error.errno in DISK_ERRORS:
                 raise RestoreError(f"the copy of {subject} cannot be used: {error}", way_out="make room in the state folder") from error
+            deadline = deadline or Deadline(PATIENCE_S)  # from the first failure, since a call may take long
             if not deadline.left():
                 raise RestoreError(f"{subject} was unavailable for {deadline.limit_s:g} s: {error}") from error
         time.sleep(RETRY_S)

@@ -34,6 +34,8 @@ class Site(NamedTuple):
     check_paths  raises SetupError if a path in its container is on a bind mount or an external volume that the user has not named
     run_program  runs a program in its container, which is named `container`; None if that is not possible
     list_hosts   returns the addresses at which such a program may reach the server
+    report       takes a sentence for the user about what the last restore has done
+    is_application_halted  whether all services of the application are halted, and will start without their memory
     """
 
     service: str
@@ -43,6 +45,8 @@ class Site(NamedTuple):
     run_program: RunProgram | None = None
     container: str = ""
     list_hosts: Callable[[], list[str]] = lambda: ["127.0.0.1"]
+    report: Callable[[str], None] = lambda sentence: None
+    is_application_halted: Callable[[], bool] = lambda: False
 
 
 class Restorable(Protocol):

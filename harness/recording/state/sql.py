@@ -1,8 +1,8 @@
-"""Saves and restores a SQL server.
+"""Saves and restores the rows of a SQL server between trials.
 
 The observer supplies exact images of the rows that change, so a checkpoint costs what has changed. Where it has missed something (TRUNCATE,
 very many rows, a restart), the table is compared with the copy of checkpoint 0. The end of a run, and `heal`, compare every table that way,
-so the final state does not depend on the observer.
+so the final state does not depend on the observer (sql_recovery.py).
 """
 
 from __future__ import annotations
@@ -10,11 +10,10 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
-from urllib.parse import quote
 
 import msgspec
 
@@ -23,7 +22,7 @@ from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.recording.state.journal import create_private
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreError, Site
-from splitbrain.harness.recording.state.sql_server import Blocked, Conflict, Counters, Schema, SqlServer
+from splitbrain.harness.recording.state.sql_server import Blocked, Conflict, Counters, Refusal, Rejected, Schema, SqlServer
 from splitbrain.harness.recording.state.timeline import Copy, Difference, TableId, Timeline, write_copy
 from splitbrain.harness.scenarios.stores.changes import RowChange, Table
 from splitbrain.harness.scenarios.stores.ledger import Name
@@ -50,22 +49,24 @@ class Index(msgspec.Struct):
 
 
 class SqlState:
-    """The `Store`, `Restorable` and `Recovery` of a SQL server. With a `folder`, it recovers from that. It closes the server."""
+    """The rows and counters of a SQL server at each checkpoint. It closes the server."""
 
-    def __init__(self, site: Site, server: SqlServer, folder: Path | None = None) -> None:
-        self.service, self._server = site.service, server
+    def __init__(self, site: Site, server: SqlServer) -> None:
+        self.service, self._site, self._server = site.service, site, server
         self.unseen, self.views = server.store.unseen, server.store.views
         self._checkpoints: dict[int, Checkpoint] = {}
         self._schema = Schema(frozenset(), {}, {})
         self._doubted: set[Name] = set()  # the tables that must be compared with the copy
+
+    def check_server(self) -> None:
+        """Raise SetupError, and close the server, if it must not or cannot be restored."""
+        server = self._server
         try:
             with server.hold():
                 if refusal := server.find_obstacle():
                     raise SetupError(f"{self.service} {refusal.problem}", UNTOUCHED, refusal.hint)
-            site.check_paths(server.list_data_paths())
+            self._site.check_paths(server.list_data_paths())
             self._refuse_outsiders()
-            if folder:
-                self._load(folder)
         except RestoreError as error:
             server.close()
             raise SetupError(error.seen, UNTOUCHED, error.way_out) from error
@@ -119,6 +120,7 @@ class SqlState:
         self._timeline = Timeline(folder / ROWS, copies, server.digest)
         with create_private(folder / INDEX) as file:
             file.write(msgspec.msgpack.encode(Index(self._checkpoints[0], copies)))
+        server.save_details()
 
     def save(self, checkpoint: int) -> None:
         """Save the present state. The counters are read after the rows, so that none is behind them."""
@@ -133,22 +135,8 @@ class SqlState:
         self._catch_up()
         self._refuse_outsiders()
         self._timeline.move(checkpoint)
-        started, conflicts, unseen = time.monotonic(), 0, dict(self.unseen)
-        while True:
-            try:
-                self._overwrite(self._checkpoints[checkpoint])
-                break
-            except Conflict as conflict:
-                self._doubted.add(conflict.table[:2])
-                if (conflicts := conflicts + 1) == MAX_CONFLICTS:
-                    raise RestoreError(f"{self._name_table(conflict.table[:2])} keeps changing while it is restored") from None
-            except Blocked:
-                if (waited_s := time.monotonic() - started) > 3 * TRANSACTION_WAIT_S:
-                    problem = f"open transactions have kept {self.service} from being restored for {waited_s:.0f} s"
-                    raise RestoreError(problem, way_out="stop the services that use it, and end its prepared transactions") from None
-                if waited_s > TRANSACTION_WAIT_S:
-                    self._server.end_transactions(TRANSACTION_WAIT_S)
-                time.sleep(POLL_S)
+        wanted, unseen = self._checkpoints[checkpoint], dict(self.unseen)
+        self._write_patiently(partial(self._find_whole_surplus, wanted.schema), wanted.counters)
         self._catch_up(unseen)
         return self._compare_schemas(self._checkpoints[checkpoint].schema, self._schema)
 
@@ -158,52 +146,39 @@ class SqlState:
             return f"this state of {self.service} could not be saved"
         return next(iter(self._compare_schemas(self._checkpoints[first].schema, self._checkpoints[last].schema)), "")
 
-    def finish(self) -> list[str]:
-        """Put back checkpoint 0, and compare every table with its copy."""
-        self._doubted |= self._schema.tables.keys()
-        left, wanted = self.restore(0), self._checkpoints[0].counters
-        ahead = [name for name, value in self._server.read_counters().items() if wanted.get(name, value) != value]
-        return left + [f"the counter of {self._name_table(name, '')} has advanced, which only leaves a gap in its ids" for name in ahead]
+    def _write_patiently(self, find_surplus: Callable[[], Difference], counters: Counters) -> None:
+        """Undo a surplus and set the counters, as soon as no transaction is in the way. The surplus is found anew for each attempt."""
+        started, conflicts = time.monotonic(), 0
+        while True:
+            try:
+                with self._server.exclude_writers(self._checkpoints[0].schema.databases):
+                    self._catch_up()
+                    present = self._server.read_counters()
+                    self._server.write(find_surplus(), self._find_moved(counters, present), present)
+                return
+            except Conflict as conflict:
+                self._doubted.add(conflict.table[:2])
+                if (conflicts := conflicts + 1) == MAX_CONFLICTS:
+                    raise Rejected(f"{self._name_table(conflict.table[:2])} keeps changing while it is restored") from None
+            except Blocked:
+                if (waited_s := time.monotonic() - started) > 3 * TRANSACTION_WAIT_S:
+                    problem = f"open transactions have kept {self.service} from being restored for {waited_s:.0f} s"
+                    raise RestoreError(problem, way_out="stop the services that use it, and end its prepared transactions") from None
+                if waited_s > TRANSACTION_WAIT_S:
+                    self._server.end_transactions(TRANSACTION_WAIT_S)
+                time.sleep(POLL_S)
 
-    def describe_changes(self) -> list[str]:
-        """Return a line for each table and counter that differs from checkpoint 0."""
-        self._catch_up()
-        lines = []
-        for table, counts in sorted(self._find_surplus().items()):
-            added, removed = (sum(max(sign * count, 0) for count in counts.values()) for sign in (1, -1))
-            lines.append(f"{self._name_table(table[:2])}: {format_count(added, 'row')} new or changed, {removed} gone or changed")
-        if moved := self._find_moved(self._checkpoints[0].counters, self._server.read_counters()):
-            lines.append(f"{self.service}: {format_count(len(moved), 'counter')} of ids moved")
-        return lines + self._server.list_repairs() + self._compare_schemas(self._checkpoints[0].schema, self._schema)
+    def _find_whole_surplus(self, schema: Schema) -> Difference:
+        """Return the surplus. Raise RestoreError if a table of the schema cannot take its rows, since a trial needs them all."""
+        for table in self._list_unfit(schema):
+            verb = "has other columns now" if table[:2] in self._schema.tables else "was dropped or renamed"
+            problem = f"{self._name_table(table[:2])} {verb}, and no change of a schema is undone between trials"
+            raise RestoreError(problem, way_out="let the tests apply their migrations before their first request")
+        return self._find_surplus()
 
-    def save_current(self, folder: Path) -> None:
-        """Write a script for each database that leads from checkpoint 0 to the present state."""
-        self._catch_up()
-        surplus, present = self._find_surplus(), self._server.read_counters()
-        moved = {name: present[name] for name in self._find_moved(self._checkpoints[0].counters, present)}
-        for database in {name[0] for name in (*surplus, *moved)}:
-            lacking = {table: {image: -n for image, n in counts.items()} for table, counts in surplus.items() if table.database == database}
-            counters = {name: value for name, value in moved.items() if name[0] == database}
-            with create_private(folder / f"{quote(database, safe='')}.sql") as file:
-                file.writelines(line + b"\n" for line in self._server.write_script(database, lacking, counters))
-
-    def _load(self, folder: Path) -> None:
-        try:
-            index = msgspec.msgpack.decode((folder / INDEX).read_bytes(), type=Index)
-        except (msgspec.DecodeError, FileNotFoundError) as error:
-            raise RestoreError(f"the copy {folder / INDEX} is damaged") from error
-        self._server.use_folder(folder)
-        self._checkpoints[0], self._timeline = index.checkpoint, Timeline(folder / ROWS, index.copies, self._server.digest)
-
-    def _overwrite(self, checkpoint: Checkpoint) -> None:
-        with self._server.exclude_writers(self._checkpoints[0].schema.databases):
-            self._catch_up()
-            if lost := [table for name, table in self._list_tables(checkpoint.schema) if self._schema.tables.get(name) != table]:
-                verb = "has other columns now" if lost[0][:2] in self._schema.tables else "was dropped or renamed"
-                problem = f"{self._name_table(lost[0][:2])} {verb}, and no change of a schema is undone"
-                raise RestoreError(problem, way_out="give the table its earlier name and columns")
-            present = self._server.read_counters()
-            self._server.write(self._find_surplus(), self._find_moved(checkpoint.counters, present), present)
+    def _list_unfit(self, schema: Schema) -> list[TableId]:
+        """Return the tables of a schema that are gone, or have other columns now."""
+        return [table for name, table in self._list_tables(schema) if self._schema.tables.get(name) != table]
 
     def _list_tables(self, schema: Schema) -> Iterator[tuple[Name, TableId]]:
         """Yield the tables that may be overwritten. The user was not asked about a database that is younger than the run."""
@@ -241,14 +216,10 @@ class SqlState:
         return changes
 
     def _refuse_outsiders(self) -> None:
-        deadline = Deadline(OUTSIDER_WAIT_S, fixed=True)
-        while refusal := self._server.find_outsider():
-            if not deadline.left():
-                raise RestoreError(f"{self.service} {refusal.problem}", way_out=refusal.hint)
-            time.sleep(5 * POLL_S)
+        refuse_outsiders(self.service, self._server.find_outsider)
 
     def _compare_schemas(self, old: Schema, new: Schema) -> list[str]:
-        """Return a clause for each database and table that differs, or else for each other object."""
+        """Return a clause for each database and table that differs, and then for each other object."""
         if old is new:
             return []
 
@@ -263,7 +234,16 @@ class SqlState:
         for name in sorted(old.objects.keys() | new.objects.keys()):
             if name[0] not in databases and old.objects.get(name) != new.objects.get(name):
                 others.append(tell(f"{name[1]} in {self.service}/{name[0]}", name in old.objects, name in new.objects))
-        return clauses or others
+        return clauses + others
 
     def _name_table(self, name: Name, kind: str = "the table ") -> str:
         return f"{kind}{self._server.name_table(name)} in {self.service}/{name[0]}"
+
+
+def refuse_outsiders(service: str, find_outsider: Callable[[], Refusal | None]) -> None:
+    """Raise RestoreError if something outside the project stays connected to a server."""
+    deadline = Deadline(OUTSIDER_WAIT_S, fixed=True)
+    while refusal := find_outsider():
+        if not deadline.left():
+            raise RestoreError(f"{service} {refusal.problem}", way_out=refusal.hint)
+        time.sleep(5 * POLL_S)

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.recording.state.timeline import Difference, TableId
 from splitbrain.harness.scenarios.stores.changes import Store
 from splitbrain.harness.scenarios.stores.ledger import Images, Ledger, Name
@@ -28,6 +29,10 @@ class Refusal(NamedTuple):
 
     problem: str
     hint: str
+
+
+class Rejected(RestoreError):
+    """The server does not take some rows back, or not unchanged."""
 
 
 class Blocked(Exception):
@@ -76,6 +81,18 @@ class SqlServer(Protocol):
     def read_counters(self) -> Counters:
         """Return the counters of all databases."""
 
+    def is_ahead(self, name: Name, counter: tuple[int, bool], other: tuple[int, bool]) -> bool:
+        """Return True if a counter would give a later id next than it would with the other value."""
+
+    def format_csv(self, image: bytes) -> bytes:
+        """Return a row as CSV. NULL is an empty field without quotes."""
+
+    def save_details(self) -> None:
+        """Write to the journal's folder what neither the images nor a dump hold."""
+
+    def restore_details(self) -> list[str]:
+        """Put that back once the rows are right, and return a clause for what stays different."""
+
     def find_obstacle(self) -> Refusal | None:
         """Return what could not be restored, or which privilege is missing."""
 
@@ -89,7 +106,7 @@ class SqlServer(Protocol):
         """Note the journal's folder, for what `write` must record ahead."""
 
     def list_repairs(self) -> list[str]:
-        """Return a line for each thing that an interrupted `write` has left undone, and that `exclude_writers` makes good."""
+        """Return a line for each thing that `exclude_writers` or `restore_details` would put right."""
 
     def exclude_writers(self, databases: Collection[str]) -> AbstractContextManager[None]:
         """Raise Blocked if a transaction has written and not ended. Keep new ones from writing, if the server can, until `write`."""

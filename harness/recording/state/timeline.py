@@ -91,20 +91,20 @@ class Timeline:
         if (sums[0], sums[1] % MODULUS) == (copy.rows + sum(since.values()), total % MODULUS):
             return
         # Compare with the copy by hashes, so that only the rows that differ are in memory.
-        missing, found = Counter(map(_hash, self._read_copy(table))), Counter[bytes]()
+        missing, found = Counter(map(_hash, self.read_copy(table))), Counter[bytes]()
         for image in read_rows():
             if missing.get(key := _hash(image)):
                 missing[key] -= 1
             else:
                 found[image] += 1
-        for image in self._read_copy(table) if (missing := +missing) else ():
+        for image in self.read_copy(table) if (missing := +missing) else ():
             if missing.get(key := _hash(image)):
                 missing[key] -= 1
                 found[image] -= 1
         found.subtract(since)
         self.add(table, found)
 
-    def _read_copy(self, table: TableId) -> Iterator[bytes]:
+    def read_copy(self, table: TableId) -> Iterator[bytes]:
         """Yield a table's images at checkpoint 0. In the end, raise RestoreError if they are not those that were written."""
         copy, rows, total = self._copies.get(table, Copy()), 0, 0
         with self._path.open("rb") as file:

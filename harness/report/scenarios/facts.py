@@ -86,6 +86,7 @@ class Facts(msgspec.Struct):
     command: str = ""
     recorded: Recorded | None = None
     pairs: int = 0  # of recorded requests
+    unrestored_run: str = ""
 
     @property
     def only(self) -> str:

@@ -11,7 +11,7 @@ from splitbrain.harness.report.scenarios.facts import Facts, read_finding, sanit
 from splitbrain.harness.report.scenarios.summary import describe_faults
 from splitbrain.harness.report.summary import WIDTH
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import Recorded
+from splitbrain.harness.store.trials import Recorded, describe_unrestored
 
 WHOLE_RUN = "the whole run"
 
@@ -34,6 +34,9 @@ def adapt_outline(outline: Outline, results: Results, facts: Facts, recorded: Re
         advice = "run without --trial to test every request" if recorded.only else "this covers only the recorded requests: record more"
     else:
         headline, advice = outline.headline, "resolve the reason above, and run again"
+    if facts.unrestored_run:
+        outline = outline._replace(alarm=describe_unrestored(facts.unrestored_run))
+        advice = "before you use the project again, resolve what is left behind, and run the command in the first line"
     distinct = f"{sum(not each.problem for each in recorded.groups)} distinct, and {format_count(facts.pairs, 'pair')}"
     tested = f"{total - untested.total()} of {format_count(total, 'recorded write')} ({distinct})"
     coverage: list[Part] = [
@@ -61,5 +64,6 @@ def _list_cases(outline: Outline, results: Results, facts: Facts, recorded: Reco
         else:
             yield ReportedCase(route, "system-out", "no new bug")
     if has_no_verdict or results.left_behind or (results.valid is False and not any(routes for routes, _ in findings)):
-        text = "\n".join([outline.headline, *results.left_behind])
-        yield ReportedCase(WHOLE_RUN, "error", text, outline.headline, str(results.valid))
+        headline = outline.alarm or outline.headline
+        text = "\n".join([headline, *results.left_behind])
+        yield ReportedCase(WHOLE_RUN, "error", text, headline, str(results.valid))

@@ -1,0 +1,75 @@
+"""Copies and restores the users and roles of MySQL and MariaDB, which a dump of the databases leaves out."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any
+
+from splitbrain.harness.scenarios import queries
+from splitbrain.harness.scenarios.stores.mysql_table import fetch, quote
+
+HEADING = "-- account "
+# The image of MariaDB draws the password of `healthcheck`, and keeps it in a file. After a new volume, the old one would be wrong.
+NAMES = "SELECT user, host FROM mysql.user WHERE user <> 'healthcheck' ORDER BY host <> '', user, host"
+PUBLIC = "ROLE PUBLIC"  # MariaDB's role of everybody, which is neither created nor dropped
+Accounts = dict[str, list[str]]  # such as "USER `ann`@`%`" -> the statement that creates it, and then its grants
+
+
+def dump_accounts(connection: Any) -> bytes:
+    """Return a script with one statement on each line, and a heading for each account."""
+    lines = []
+    for account, statements in _read_accounts(connection).items():
+        lines += [f"{HEADING}{account}\n", *(f"{statement};\n" for statement in statements)]
+    return "".join(lines).encode()
+
+
+def restore_accounts(connection: Any, script: bytes) -> None:
+    """Make the accounts those of a script. A statement that fails is skipped, and the caller compares the result."""
+    wanted = _parse_script(script)
+    user, _, host = fetch(connection, "SELECT CURRENT_USER()")[0][0].rpartition("@")
+    own = f"USER {quote(user)}@{quote(host)}"
+    for account, statements in _read_accounts(connection).items():
+        if statements == wanted.get(account):
+            continue
+        if account == own and own in wanted:  # without it, nobody could finish an interrupted restore
+            _try(connection, wanted[own][0].replace("CREATE", "ALTER", 1))
+        elif account == PUBLIC:
+            _try(connection, "REVOKE ALL PRIVILEGES, GRANT OPTION FROM PUBLIC")
+        elif account != own:
+            _try(connection, f"DROP {account}")
+    for _ in range(2):  # an account may need a role that comes after it
+        present = _read_accounts(connection)
+        for account, statements in wanted.items():
+            if statements != present.get(account):
+                for statement in statements:
+                    _try(connection, statement)
+
+
+def _read_accounts(connection: Any) -> Accounts:
+    _try(connection, "SET print_identified_with_as_hex = ON")  # MySQL's password hashes are binary
+    is_mariadb = "MariaDB" in connection.get_server_info()
+    accounts = {}
+    for user, host in fetch(connection, NAMES):
+        if is_mariadb and not host:
+            name = user if user == "PUBLIC" else quote(user)
+            account, creation = f"ROLE {name}", f"CREATE ROLE {name}"
+        else:
+            name = f"{quote(user)}@{quote(host)}"
+            account, creation = f"USER {name}", fetch(connection, f"SHOW CREATE USER {name}")[0][0]
+        grants = sorted(grant for (grant,) in fetch(connection, f"SHOW GRANTS FOR {name}"))
+        if grants or account != PUBLIC:
+            accounts[account] = [creation, *grants]
+    return accounts
+
+
+def _parse_script(script: bytes) -> Accounts:
+    accounts = {}
+    for section in f"\n{script.decode()}".split(f"\n{HEADING}")[1:]:
+        account, *lines = section.rstrip("\n").split("\n")
+        accounts[account] = [line.removesuffix(";") for line in lines]
+    return accounts
+
+
+def _try(connection: Any, statement: str) -> None:
+    with contextlib.suppress(queries.import_driver("mariadb").DatabaseError):
+        connection.query(statement)

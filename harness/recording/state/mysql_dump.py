@@ -1,0 +1,165 @@
+"""Copies a MySQL or MariaDB server with its dump program, and loads that copy with its client.
+
+These servers cannot rename a database, so it is dropped first, and the client goes on after an error. Their dumps round FLOAT values and
+lose the types within JSON. The restore of the rows, which follows every load, corrects both.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.recording.state import mysql_accounts, mysql_catalog
+from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES, Exit
+from splitbrain.harness.recording.state.restorable import RestoreError, Site
+from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, Dumper, Write, read_chunks
+from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Refusal
+from splitbrain.harness.scenarios import queries
+from splitbrain.harness.scenarios.stores.mysql import SETTINGS
+from splitbrain.harness.scenarios.stores.mysql_activity import SYSTEM_DATABASES
+from splitbrain.harness.scenarios.stores.mysql_table import fetch, quote
+
+LOCK_WAIT_S = 30
+# A program only warns about an option with `loose` that it does not know.
+COMMON_OPTIONS = (
+    "--no-defaults",
+    "--default-character-set=utf8mb4",
+    "--max-allowed-packet=1G",
+    "--loose-get-server-public-key",
+    "--loose-skip-ssl-verify-server-cert",  # the connection stays in the container
+)
+DUMP_OPTIONS = (
+    "--single-transaction",
+    "--routines",
+    "--events",
+    "--hex-blob",
+    "--no-tablespaces",
+    "--skip-comments",
+    "--loose-set-gtid-purged=OFF",  # otherwise the script does not load into the same server, nor reach its replicas
+    "--loose-column-statistics=0",
+)
+LOAD_OPTIONS = ("--binary-mode", "--comments", "--force")
+COUNTERS = re.compile(rb"^(\) ENGINE=\w+) AUTO_INCREMENT=\d+|^(?:SELECT|DO) SETVAL\(.*", re.MULTILINE)
+BROKEN_VIEW = re.compile(r"\b(?:1356|1449)\b")  # the errors for a view whose table or definer is gone
+SESSIONS = """SELECT id FROM information_schema.processlist
+WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'event_scheduler', 'mysql.session') AND command NOT LIKE 'Binlog Dump%'"""
+
+
+class MysqlDumper(Dumper):
+    """The `Dumper` for MySQL and MariaDB."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        self._pymysql = queries.import_driver("mariadb")
+        self._client = self._dump_program = ""
+        self._login: list[str] = []
+        self._env: dict[str, str] = {}
+
+    def find_programs(self) -> None:
+        with self._connect() as connection:
+            port, base_folder = fetch(connection, "SELECT @@port, @@basedir")[0]
+            is_mariadb = "MariaDB" in connection.get_server_info()
+        self._dump_program = self._find_program(["mariadb-dump", "mysqldump"] if is_mariadb else ["mysqldump"], base_folder)
+        self._client = self._find_program(["mariadb", "mysql"] if is_mariadb else ["mysql"], base_folder)
+        options = self.site.locate().options
+        self._env = {"MYSQL_PWD": options.get("password", "")}
+        ended = Exit(0)
+        for host in self.site.list_hosts():  # root@localhost is another account than root@%
+            self._login = [*COMMON_OPTIONS, f"--host={host}", f"--port={port}", f"--user={options.get('user') or 'root'}"]
+            # A lesser account of the same name would leave out what it cannot see.
+            ended = self._run([self._client, *self._login, "--execute=SELECT COUNT(*) FROM mysql.user"], self._env)
+            if ended.code == 0:
+                return
+        self._check(self._client, ended)
+
+    def find_outsider(self) -> Refusal | None:
+        with self._connect() as connection:
+            return mysql_catalog.find_outsider(connection, self.site.is_inside, [connection.thread_id()])
+
+    def list_data_paths(self) -> list[str]:
+        with self._connect() as connection:
+            return mysql_catalog.list_data_paths(connection)
+
+    def end_sessions(self) -> None:
+        with self._connect() as connection:
+            for (thread,) in fetch(connection, SESSIONS):
+                with contextlib.suppress(self._pymysql.OperationalError):  # it has ended
+                    connection.query(f"KILL {thread}")
+
+    def list_databases(self) -> list[str]:
+        with self._connect() as connection:
+            rows = fetch(connection, f"SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN {SYSTEM_DATABASES}")
+        return sorted(name for (name,) in rows if not name.startswith("#mysql50#"))  # a stray folder, such as lost+found
+
+    def read_definition(self, database: str) -> bytes:
+        text = bytearray()
+        self._check(self._dump_program, self._dump(database, ["--no-data"], text.extend))
+        return COUNTERS.sub(rb"\1", text)
+
+    def dump(self, database: str, write: Write, skips_broken_views: bool = False) -> None:
+        ended = self._dump(database, ["--force"] if skips_broken_views else [], write)
+        errors = [line for line in ended.errors.splitlines() if line and "warning" not in line.lower()]
+        if skips_broken_views and errors and all(map(BROKEN_VIEW.search, errors)):
+            return
+        self._check(self._dump_program, ended)
+
+    def load(self, database: str, script: Path, is_retry: bool) -> str:
+        self.drop(database)
+        ended = self._run([self._client, *self._login, *LOAD_OPTIONS], self._env, stdin=read_chunks(script))
+        if ended.code or re.search(r"^ERROR", ended.errors, re.MULTILINE):  # with --force, the exit code may be 0 after errors
+            return ended.errors or f"{self._client} exited with code {ended.code}"
+        return ""
+
+    def drop(self, database: str) -> None:
+        self.end_sessions()
+        with self._connect() as connection:
+            connection.query(_build_drop(database))
+
+    def dump_accounts(self) -> bytes:
+        with self._connect() as connection:
+            return mysql_accounts.dump_accounts(connection)
+
+    def restore_accounts(self, script: bytes) -> None:
+        with self._connect() as connection:
+            mysql_accounts.restore_accounts(connection, script)
+
+    def describe_loading(self, files: dict[str, str]) -> list[str]:
+        client = shlex.join(["docker", "exec", "-i", "-e", "MYSQL_PWD", self.site.container, self._client, *self._login, *LOAD_OPTIONS])
+        lines = ["# First export MYSQL_PWD. Warnings about options, and errors about accounts that exist, are harmless."]
+        for database, name in files.items():
+            lines.append(f"{client} -e {shlex.quote(f'SET foreign_key_checks = 0; {_build_drop(database)}')}")
+            lines.append(f"{client} < {shlex.quote(name)}")
+        return [*lines, f"{client} < {ACCOUNTS}"]
+
+    def _find_program(self, names: list[str], base_folder: str) -> str:
+        """Return the first of these programs that is beside the server or on the PATH."""
+        for program in [*(posixpath.join(base_folder, "bin", name) for name in names), *names]:
+            if self._run([program, "--no-defaults", "--version"], {}).code not in NOT_FOUND_CODES:
+                return program
+        raise self._build_missing_error(names[0])
+
+    def _dump(self, database: str, options: list[str], write: Write) -> Exit:
+        return self._run([self._dump_program, *self._login, *DUMP_OPTIONS, *options, "--databases", "--", database], self._env, write)
+
+    @contextlib.contextmanager
+    def _connect(self) -> Iterator[Any]:
+        """Yield a connection that may write."""
+        try:
+            with contextlib.closing(queries.connect_mysql(self.site.locate(), "", COPY_TIMEOUT_S, autocommit=True)) as connection:
+                connection.query("SET SESSION TRANSACTION READ WRITE")
+                connection.query(f"SET {SETTINGS}, lock_wait_timeout = {LOCK_WAIT_S}, foreign_key_checks = 0")
+                yield connection
+        except self._pymysql.Error as error:
+            code, message = queries.describe_mysql_error(error)
+            if code in queries.MYSQL_UNAVAILABLE or isinstance(error, self._pymysql.InterfaceError):
+                raise ConnectionError(message or "the connection was lost") from error
+            raise RestoreError(f"{self.site.service} rejected a statement with the error {code}: {message}") from error
+
+
+def _build_drop(database: str) -> str:
+    return f"DROP DATABASE IF EXISTS {quote(database)}"

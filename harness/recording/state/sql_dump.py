@@ -1,0 +1,205 @@
+"""The complete copy of a SQL server: a script for each database, by the server's own dump program, and one for its accounts.
+
+The server's own client loads these files without Splitbrain. An index beside them has a checksum of each, so that no database is dropped
+for a damaged file, and a digest of each database's definition, which shows whether its schema has changed since.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import quote
+
+import msgspec
+
+from splitbrain.harness.recording.state.journal import create_private
+from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES, Exit
+from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError, Site
+from splitbrain.harness.recording.state.sql_server import Refusal
+
+FOLDER, INDEX, ACCOUNTS, ERRORS = "dump", "index.json", "accounts.sql", "load-errors.txt"
+MAX_PARALLEL_PROGRAMS, MAX_NAME_CHARS, MAX_ERROR_CHARS, CHUNK_BYTES = 4, 100, 300, 1 << 20
+Write = Callable[[bytes], object]
+
+
+class DumpError(RestoreError):
+    """A program of the server is missing or has failed."""
+
+
+class Dumper(ABC):
+    """A server's own programs, and the statements of an administrator. It keeps no connection, so it needs no particular database."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+
+    @abstractmethod
+    def find_programs(self) -> None:
+        """Find the dump program and the client, and how they log in. Raise DumpError if they cannot be used."""
+
+    @abstractmethod
+    def find_outsider(self) -> Refusal | None:
+        """Return a client, replica or source of the server that is not known to be part of the project."""
+
+    @abstractmethod
+    def list_data_paths(self) -> list[str]:
+        """Return the folders of its container that hold its data."""
+
+    @abstractmethod
+    def end_sessions(self) -> None:
+        """End the sessions of all clients, and with them their locks. Replicas stay connected."""
+
+    @abstractmethod
+    def list_databases(self) -> list[str]:
+        """Return the databases that are not the server's own."""
+
+    @abstractmethod
+    def read_definition(self, database: str) -> bytes:
+        """Return all of a database that the copy of its rows and counters does not cover, always as the same text."""
+
+    @abstractmethod
+    def dump(self, database: str, write: Write, skips_broken_views: bool = False) -> None:
+        """Write the script that creates a database."""
+
+    @abstractmethod
+    def load(self, database: str, script: Path, is_retry: bool) -> str:
+        """Replace a database by its script. Return the client's errors, or "" if it had none."""
+
+    @abstractmethod
+    def drop(self, database: str) -> None:
+        """Drop a database."""
+
+    @abstractmethod
+    def dump_accounts(self) -> bytes:
+        """Return the script that creates the users and roles, always as the same text."""
+
+    @abstractmethod
+    def restore_accounts(self, script: bytes) -> None:
+        """Make the users and roles those of a script, as far as the server allows that now."""
+
+    @abstractmethod
+    def describe_loading(self, files: dict[str, str]) -> list[str]:
+        """Return the shell commands that load ACCOUNTS and each database's file."""
+
+    def _run(self, argv: Sequence[str], env: dict[str, str], write: Write = len, stdin: Iterable[bytes] = ()) -> Exit:
+        if self.site.run_program is None:
+            return Exit(NOT_FOUND_CODES[0])
+        return self.site.run_program(argv, env, write, stdin)
+
+    def _build_missing_error(self, program: str) -> DumpError:
+        return DumpError(f"the container of {self.site.service} has no {program}", way_out="use an image that has it")
+
+    def _check(self, program: str, ended: Exit) -> None:
+        """Raise DumpError if a program has failed. This is not for loading, whose errors quote rows."""
+        if ended.code in NOT_FOUND_CODES:
+            raise self._build_missing_error(program)
+        if ended.code:
+            lines = [line for line in ended.errors.splitlines() if line and "warning" not in line.lower()]
+            reason = lines[0][:MAX_ERROR_CHARS] if lines else f"exit code {ended.code}"
+            raise DumpError(f"{program} failed in {self.site.service}: {reason}")
+
+
+class DumpedFile(msgspec.Struct, frozen=True):
+    """A script's name and SHA-256."""
+
+    name: str
+    checksum: str
+
+
+class Index(msgspec.Struct, frozen=True):
+    """What a complete copy holds. `files` and `definitions` are by database."""
+
+    accounts: DumpedFile
+    files: dict[str, DumpedFile]
+    definitions: dict[str, str]
+
+
+class CompleteCopy:
+    """The complete copy in a part's folder. Raises FileNotFoundError if there is none."""
+
+    def __init__(self, part_folder: Path) -> None:
+        self.folder = part_folder / FOLDER
+        try:
+            self.index = msgspec.json.decode((self.folder / INDEX).read_bytes(), type=Index)
+        except msgspec.DecodeError as error:
+            raise RestoreError(f"the copy {self.folder / INDEX} is damaged") from error
+
+    def verify(self, file: DumpedFile) -> Path:
+        """Return the path of a script. Raise RestoreError if it is not as it was written."""
+        path = self.folder / file.name
+        if not path.is_file() or _describe_file(path) != file:
+            raise RestoreError(f"the copy {path} is damaged")
+        return path
+
+    def record_errors(self, errors: str) -> Path:
+        """Keep a client's errors in this private folder, since they may quote rows. Return the file."""
+        path = self.folder / f"{secrets.token_hex(2)}-{ERRORS}"
+        with create_private(path) as file:
+            file.write(errors.encode())
+        return path
+
+
+def write_complete_copy(dumper: Dumper, part_folder: Path) -> None:
+    """Write the scripts, and then the index that makes them a `CompleteCopy`."""
+    folder = part_folder / FOLDER
+    names = write_scripts(dumper, folder)
+    files = {database: _describe_file(folder / name) for database, name in names.items()}
+    index = Index(_describe_file(folder / ACCOUNTS), files, digest_definitions(dumper, list(names)))
+    with create_private(folder / INDEX) as file:
+        file.write(msgspec.json.encode(index))
+
+
+def write_scripts(dumper: Dumper, folder: Path, skips_broken_views: bool = False) -> dict[str, str]:
+    """Dump the whole server into a new folder, with instructions. Return database -> the name of its file."""
+    # The number keeps names apart that were cut, or that differ only in letter case.
+    numbered = enumerate(dumper.list_databases(), 1)
+    names = {database: f"{number}-{quote(database, safe='')[:MAX_NAME_CHARS]}.sql" for number, database in numbered}
+
+    def write_script(database: str) -> None:
+        with create_private(folder / names[database]) as file:
+            dumper.dump(database, file.write, skips_broken_views)
+
+    folder.mkdir(mode=0o700, exist_ok=True)
+    with ThreadPoolExecutor(MAX_PARALLEL_PROGRAMS) as pool:
+        accounts = pool.submit(dumper.dump_accounts)
+        list(pool.map(write_script, names))
+    with create_private(folder / ACCOUNTS) as file:
+        file.write(accounts.result())
+    lines = [
+        f"# A complete copy of {dumper.site.service}. It is not masked.",
+        "# To load it, stop the application, and run these commands in this folder. They replace the databases.",
+        *dumper.describe_loading(names),
+    ]
+    with create_private(folder / INSTRUCTIONS) as file:
+        file.write("\n".join([*lines, ""]).encode())
+    return names
+
+
+def digest_definitions(dumper: Dumper, databases: Sequence[str], may_fail: bool = False) -> dict[str, str]:
+    """Return database -> the digest of its definition. With `may_fail`, that is "" for a database that cannot be dumped."""
+
+    def digest(database: str) -> str:
+        try:
+            return hashlib.sha256(dumper.read_definition(database)).hexdigest()
+        except DumpError:
+            if may_fail:
+                return ""
+            raise
+
+    with ThreadPoolExecutor(MAX_PARALLEL_PROGRAMS) as pool:
+        return dict(zip(databases, pool.map(digest, databases), strict=True))
+
+
+def read_chunks(path: Path) -> Iterator[bytes]:
+    """Yield a file's bytes in pieces."""
+    with path.open("rb") as file:
+        while chunk := file.read(CHUNK_BYTES):
+            yield chunk
+
+
+def _describe_file(path: Path) -> DumpedFile:
+    with path.open("rb") as file:
+        return DumpedFile(path.name, hashlib.file_digest(file, "sha256").hexdigest())
