@@ -26,6 +26,8 @@ def detect_redis(container: Container) -> Instance | None:
         return None
     program = argv[0].rpartition("/")[2]
     words = [*argv, *container.words(), *container.split(container.env.get("REDIS_ARGS", ""))]
+    # Entry points split this variable at spaces, and interpret neither quotes nor `$` in it.
+    words += container.env.get(f"{PROGRAMS[program].upper()}_EXTRA_FLAGS", "").split()
     is_sentinel = program.endswith("sentinel") or "[sentinel]" in argv or "--sentinel" in words
     title_port = next((found[1] for word in argv[1:2] if (found := TITLE_ADDRESS.fullmatch(word))), "")
     default_port = (*container.ports, 26379 if is_sentinel else 6379)[0]

@@ -8,6 +8,7 @@ import sys
 import pytest
 import redis
 
+from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.scenarios.application import Application
@@ -154,3 +155,32 @@ def test_a_read_only_sql_server_is_left_to_its_primary(sql_ports, program):
     containers = build_container("copy", program, **login), build_container("main", program, **login)
     with open_all(LoopbackApplication(*containers, **sql_ports)) as opened:
         assert [(store.service, store.take_changes()) for store in opened.stores] == [("main", [])] and not opened.unseen
+
+
+@pytest.mark.parametrize(
+    "prefix",
+    [
+        "/rosetta/rosetta /usr/bin/postgres",
+        "/run/rosetta/rosetta /usr/bin/postgres postgres",
+        "/usr/bin/qemu-x86_64 /usr/bin/postgres /usr/bin/postgres",
+        "qemu-aarch64-static -0 postgres /usr/bin/postgres",
+        "/usr/libexec/qemu-binfmt/x86_64-binfmt-P /usr/bin/postgres postgres",
+    ],
+)
+def test_a_server_under_emulation_is_detected(prefix):
+    container = build_container("db", f"{prefix} -p 5433")
+    [system] = detect_systems({"db": container})
+    assert system.target == "postgres" and container.processes[0][1:] == ("-p", "5433")
+
+
+def test_a_virtual_machine_is_not_an_emulated_program():
+    assert not detect_systems({"vm": build_container("vm", "qemu-system-x86_64 -name postgres")})
+
+
+def test_the_password_in_valkeys_extra_flags():
+    [system] = detect_systems({"kv": build_container("kv", "valkey-server *:6379", VALKEY_EXTRA_FLAGS="--requirepass a$b#c")})
+    assert system.instances["kv"].options["password"] == "a$b#c"
+
+
+def test_the_new_main_class_of_neo4j():
+    assert "Neo4j" in list_reasons(build_container("graph", "java org.neo4j.server.Neo4jCommunity"))["graph"]

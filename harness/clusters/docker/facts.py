@@ -16,13 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import msgspec
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.attached.facts import (
     add_named_files,
 )
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
-from splitbrain.harness.clusters.attached.sockets import parse_listening_ports
+from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
@@ -39,11 +40,17 @@ def inspect_containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Conta
     with engine.translate_errors("inspecting the containers"):
         inspections = {node.name: engine.api.inspect_container(node.label) for node in nodes}
         processes_by_node = {name: _processes(engine, each) for name, each in inspections.items()}
-        ports = _ports(engine, processes_by_node)
+        tables = _read_tables(engine, processes_by_node)
     facts = {}
     for node in nodes:
-        each = _container(node, inspections[node.name], tuple(processes_by_node[node.name].values()), ports.get(node.name, ()))
+        each = _container(
+            node, inspections[node.name], tuple(processes_by_node[node.name].values()), parse_listening_ports(tables[node.name])
+        )
         facts[node.name] = add_named_files(each, partial(_read_small_file, engine, inspections[node.name]["Id"]))
+    owners = {address: name for name, container in facts.items() for address in container.networks.values() if address}
+    # A container without an address has another's socket table.
+    for name, called in trace_calls({name: tables[name] for name in owners.values()}, owners).items():
+        facts[name] = msgspec.structs.replace(facts[name], calls=tuple(sorted(facts[peer].name for peer in called)))
     return facts
 
 

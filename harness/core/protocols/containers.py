@@ -15,6 +15,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.util.emulators import strip_emulator
+
 RECENT_START_S = 300.0  # a server that has been silent for longer since its start is not waited for
 SHELL_SCRIPT_FLAG = re.compile(r"-[a-z]*c")  # the option before a shell's script: -c, -ec, -lc
 SHELL_VARIABLE = re.compile(r"\$\$?(?:\{(\w+)(?::?[-=?]([^}]*))?\}|(\w+))")
@@ -25,7 +27,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
 
     name       the name by which its owner knows it; `service` is its service in a compose project
     command    entry point and arguments, as one list
-    processes  the argv of each process in it, or the title of a process that sets its own
+    processes  the argv of each process in it, or the title of a process that sets its own; without the words of an emulator
     ports      TCP ports that its processes listen on
     files      path -> content of the small JSON and HCL files that its processes' arguments name
     networks   network name -> its address there
@@ -36,6 +38,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     sidecars   the other containers of its pod
     logs       the command that shows its log, if that is not `docker logs NAME`
     started    when it was last started, as Unix time; 0 if that is unknown
+    calls      the names of the containers to which it had a connection; only Docker tells this
     """
 
     name: str
@@ -55,6 +58,10 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     sidecars: tuple[Container, ...] = ()
     logs: str = ""
     started: float = 0.0
+    calls: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))
 
     def process(self, *programs: str) -> tuple[str, ...] | None:
         """Return the argv of the first process that runs one of these programs, or None."""

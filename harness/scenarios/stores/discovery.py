@@ -48,14 +48,23 @@ OTHER_DATABASES = {  # a program or main class that no target detects -> its pro
     "org.apache.cassandra.service.CassandraDaemon": "Cassandra",
     "org.elasticsearch.bootstrap.Elasticsearch": "Elasticsearch",
     "org.neo4j.server.CommunityEntryPoint": "Neo4j",
+    "org.neo4j.server.Neo4jCommunity": "Neo4j",
+    "com.neo4j.server.enterprise.EnterpriseEntryPoint": "Neo4j",
     "qdrant": "Qdrant",
+    "rethinkdb": "RethinkDB",
     "scylla": "ScyllaDB",
     "sqlservr": "SQL Server",
+    "surreal": "SurrealDB",
     "tidb-server": "TiDB",
     "tnslsnr": "Oracle Database",
     "typesense-server": "Typesense",
+    "weaviate": "Weaviate",
     "yb-tserver": "YugabyteDB",
 }
+OTHER_SERVERS = (  # brokers and object stores that no target detects; what they get is seen as messages
+    *("kafka.Kafka", "kafka.docker.KafkaDockerWrapper", "redpanda", "org.apache.pulsar.PulsarStandaloneStarter", "activemq.jar"),
+    *("org.apache.activemq.artemis.boot.Artemis", "mosquitto", "nsqd", "beanstalkd", "minio", "weed"),
+)
 TOOLS = ("mailpit", "grafana", "grafana-server")  # their SQLite files are not the application's data
 SQLITE_SETTING = re.compile(r"(?:jdbc:)?sqlite3?(?:\+\w+)?:.*|(?:django\.db\.backends\.)?sqlite3?|\S+\.sqlite3?", re.IGNORECASE)
 DATABASE_URL = re.compile(
@@ -275,9 +284,14 @@ def _find_other_data(application: Application, main: Container, open_files: Sequ
 
 def list_other_databases(main: Container) -> list[str]:
     """Return the databases that a container or its sidecars run, and that no target detects."""
-    processes = (argv for each in (main, *main.sidecars) for argv in each.processes)
-    programs = {word.rpartition("/")[2] for argv in processes for word in _list_program_words(argv)}
+    programs = list_programs(main)
     return sorted(product for program, product in OTHER_DATABASES.items() if program in programs)
+
+
+def list_programs(main: Container) -> set[str]:
+    """Return the names of the programs and main classes that a container or its sidecars may be running."""
+    processes = (argv for each in (main, *main.sidecars) for argv in each.processes)
+    return {word.rpartition("/")[2] for argv in processes for word in _list_program_words(argv)}
 
 
 def _list_program_words(argv: tuple[str, ...]) -> tuple[str, ...]:

@@ -14,12 +14,13 @@ import contextlib
 import re
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import redis
 
 from splitbrain.harness.scenarios.queries import TIMEOUT_S, Server, convert_value
+from splitbrain.harness.scenarios.redis_login import log_in
 from splitbrain.harness.scenarios.stores.changes import MAX_CHANGED_ROWS, Role, RowChange, Table
 from splitbrain.harness.scenarios.stores.redis_keys import compare_values, name_table
 from splitbrain.harness.scenarios.templates import StepError
@@ -37,6 +38,7 @@ READERS: dict[bytes, tuple[str, str, tuple[Any, ...]]] = {  # type -> the comman
     b"stream": ("XLEN", "XRANGE", ("-", "+")),
 }
 COUNTERS = re.compile(rb"^(expired_keys|evicted_keys|cmdstat_[^:]+):(?:calls=)?(\d+)", re.MULTILINE)
+EXPIRING_FIELDS = re.compile(rb"(?:subexpiry|keys_with_volatile_items)=[1-9]")  # in INFO of Redis 7.4 and of Valkey 9
 SEE_HINT = "read it in a Python `see` function, and write a `rule` for it"
 
 
@@ -46,12 +48,14 @@ class Copy(NamedTuple):
     value     the reply that holds all of it; None if it was not read
     deadline  when it expires, by time.monotonic; 0 if it does not
     floor     for a long stream, the id of the first entry in `value`; the earlier ones are left out
+    field_deadlines  the deadline of each field of a hash that has its own
     """
 
     kind: bytes
     value: Any
     deadline: float = 0.0
     floor: bytes = b""
+    field_deadlines: Mapping[bytes, float] = {}
 
 
 ABSENT, UNREAD = Copy(b"none", ()), Copy(b"", None)
@@ -71,12 +75,14 @@ class Link:
 
     def call(self, *command: Any) -> Any:
         """Return the reply to one command."""
+        log_in(self.connection)
         self.connection.send_command(*command)
         return self.connection.read_response()
 
     def call_all(self, commands: Sequence[tuple[Any, ...]], may_refuse: bool = True) -> list[Any]:
         """Return the replies to some commands, with None for each that met another type of key or, if that is allowed, was refused."""
         if commands:
+            log_in(self.connection)
             self.connection.send_packed_command(self.connection.pack_commands(commands))
         replies = []
         for _ in commands:
@@ -288,7 +294,26 @@ class RedisStore:
                 copies[key] = self._copies.get(database, {}).get(key, ABSENT)
             elif key not in floors or len(value) <= MAX_MEMBERS:
                 copies[key] = Copy(kind, value, _find_deadline(now, ms), floors.get(key, b""))
-        return copies
+        return copies | self._read_field_deadlines(database, copies)
+
+    def _read_field_deadlines(self, database: int, copies: Mapping[bytes, Copy]) -> dict[bytes, Copy]:
+        """Return the hashes among some copies with the deadlines of their fields, if the server has any such deadline."""
+        hashes = {key: copy.value[::2] for key, copy in copies.items() if copy.kind == b"hash"}
+        if not hashes or not EXPIRING_FIELDS.search(self._link.call("INFO", "keyspace")):
+            return {}
+        now = time.monotonic()
+        replies = self._link.call_all([("HPTTL", key, "FIELDS", len(fields), *fields) for key, fields in hashes.items()])
+        found = {}
+        for (key, fields), lives in zip(hashes.items(), replies, strict=True):
+            known = self._copies.get(database, {}).get(key, ABSENT).field_deadlines
+            deadlines = {}
+            for field, ms in zip(fields, lives or (), strict=False):
+                if ms >= 0:
+                    deadlines[field] = _find_deadline(now, ms)
+                elif ms == -2 and field in known:  # it has gone since its value was read
+                    deadlines[field] = known[field]
+            found[key] = copies[key]._replace(field_deadlines=deadlines)
+        return found
 
     def _find_floor(self, database: int, key: bytes) -> bytes:
         """Return the id from which a long stream is observed: that of the last entry that was seen, or else of its last one."""
@@ -313,6 +338,7 @@ class RedisStore:
                     known[key] = new
                 if has_expired and 0 < old.deadline <= now and not _has_same_value(old, new):
                     old = ABSENT
+                old = _drop_expired_fields(old, new, now)
                 if _has_same_value(old, new):
                     continue
                 table = name_table(database, key)
@@ -333,6 +359,19 @@ class RedisStore:
 def _find_deadline(now: float, ms: int | None) -> float:
     """Convert the reply to PTTL: -1 for a key that does not expire, and -2 for one that is gone."""
     return 0.0 if ms in (None, -1) else now + max(ms or 0, 0) / 1000
+
+
+def _drop_expired_fields(old: Copy, new: Copy, now: float) -> Copy:
+    """Return an earlier copy without the fields that have expired since. Reads omit those even before the server counts them."""
+    due = {field for field, deadline in old.field_deadlines.items() if deadline <= now}
+    if not due:
+        return old
+    present = dict(zip(new.value[::2], new.value[1::2], strict=True)) if new.kind == b"hash" else {}
+    kept = []
+    for field, value in zip(old.value[::2], old.value[1::2], strict=True):
+        if field not in due or present.get(field) == value:
+            kept += [field, value]
+    return old._replace(value=kept) if kept else ABSENT
 
 
 def _has_same_value(old: Copy, new: Copy) -> bool:
