@@ -2,14 +2,19 @@
 
 import contextlib
 import random
+import re
+import shutil
+import subprocess
 
 import bson
 import pymongo
 import pytest
 
+from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.target import Recipe
 from splitbrain.harness.recording.state import mongodb as restoring
-from splitbrain.harness.recording.state.restorable import Site
+from splitbrain.harness.recording.state.restorable import RestoreError, Site
 from splitbrain.harness.scenarios.queries import Server
 from tests.harness.mongod import ROOT, running  # noqa: F401
 from tests.targets.loopback_nodes import needs_micromamba
@@ -114,3 +119,86 @@ def test_refusals(mongod):
     mongod.client.shop.create_collection("series", timeseries={"timeField": "at"})
     with pytest.raises(SetupError, match=r"shop\.series in db is a time series"):
         restoring.open_state(build_site(mongod))
+
+
+def add_schema(mongod):
+    shop = mongod.client.shop
+    shop.create_collection("users", collation={"locale": "en"}, validator={"name": {"$type": "string"}})
+    shop.users.insert_one({"name": 7}, bypass_document_validation=True)
+    shop.users.create_index([("name", 1), ("age", -1)], unique=True, collation={"locale": "simple"})
+    shop.create_collection("log", capped=True, size=4096).insert_many([{"_id": 2}, {"_id": 1}])
+    shop.create_collection("view", viewOn="users")
+    for name in ("a b+c/d%", "ü" * 100):
+        shop[name].insert_one({})
+    shop["system.js"].insert_one({"_id": "twice", "value": bson.Code("function (n) { return 2 * n }")})
+    mongod.client.admin.notes.insert_one({})
+    drop_accounts(mongod)
+    shop.command("createRole", "clerk", privileges=[], roles=["read"])
+    shop.command("createUser", "ann", pwd=ROOT["password"], roles=["clerk"])
+
+
+def drop_accounts(mongod):
+    mongod.client.shop.command("dropAllUsersFromDatabase")
+    mongod.client.shop.command("dropAllRolesFromDatabase")
+
+
+def drop_schema(mongod):
+    drop_accounts(mongod)
+    mongod.client.drop_database("shop")
+    mongod.client.admin.notes.drop()
+
+
+def read_with_system(mongod):
+    client = mongod.client
+    others = [client.shop["system.js"], client.other["system.js"], client.admin.notes, client.admin.system.users, client.admin.system.roles]
+    return read_all(mongod), [list(collection.find().sort("_id")) for collection in others], sorted(client.admin.list_collection_names())
+
+
+def test_functions_accounts_and_the_admin_database_come_back(mongod, tmp_path):
+    add_schema(mongod)
+    original = read_with_system(mongod)
+    with contextlib.closing(restoring.open_state(build_site(mongod))) as state:
+        state.begin(tmp_path)
+        drop_schema(mongod)
+        mongod.client.other["system.js"].insert_one({"_id": "new"})
+        mongod.client.shop.command("createUser", "tester", pwd=ROOT["password"], roles=[])
+        assert state.finish() == []
+    assert read_with_system(mongod) == original
+
+
+def test_mongorestore_loads_the_copy(mongod, tmp_path):
+    program = local_programs(Recipe(conda=("mongo-tools=100.13.0",), binaries=("mongorestore",)), False, print)["mongorestore"]
+    add_schema(mongod)
+    original = read_with_system(mongod)
+    with contextlib.closing(restoring.open_state(build_site(mongod))) as state:
+        assert state.explain_no_copy() == ""
+        state.begin(tmp_path)
+    drop_schema(mongod)
+    options = re.search("mongorestore (.*) /tmp", (tmp_path / "HOW-TO-LOAD.txt").read_text())[1].split()
+    for _ in range(2):  # into an empty server, and over the data
+        subprocess.run([program, *options, "--password", ROOT["password"], tmp_path / "dump"], check=True)
+        assert read_with_system(mongod) == original
+
+
+def test_a_collection_that_cannot_come_back_costs_only_itself(mongod, tmp_path):
+    for name in "abc":
+        mongod.client.shop[name].insert_one({"_id": f"document of {name}"})
+    with contextlib.closing(restoring.open_state(build_site(mongod))) as state:
+        state.begin(tmp_path)
+        mongod.client.drop_database("shop")
+        (tmp_path / "contents").write_bytes((tmp_path / "contents").read_bytes().replace(b"document of b", b"document of x"))
+        with pytest.raises(RestoreError, match=r"1 collection of db could not be put back, such as shop\.b"):
+            state.finish()
+    assert sorted(read_all(mongod)) == ["shop.a", "shop.c"]
+
+
+def test_an_earlier_copy_leaves_alone_what_it_lacks(mongod, tmp_path):
+    mongod.client.admin.notes.drop()
+    with contextlib.closing(restoring.open_state(build_site(mongod))) as state:
+        state.begin(tmp_path)
+    shutil.rmtree(tmp_path / "dump")
+    add_schema(mongod)
+    with contextlib.closing(restoring.recover(build_site(mongod), tmp_path)) as recovery:
+        assert recovery.restore() == []
+    assert read_all(mongod) == {}
+    assert mongod.client.shop["system.js"].find_one() and mongod.client.admin.notes.find_one()

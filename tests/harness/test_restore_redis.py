@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -13,18 +14,36 @@ import redis
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.recording.state import redis as restoring
+from splitbrain.harness.recording.state import redis_copy
+from splitbrain.harness.recording.state.programs import Exit
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
 from splitbrain.harness.recording.state.versions import Versions
 from splitbrain.harness.scenarios.queries import Server
+from splitbrain.harness.scenarios.stores.redis import Link
+from splitbrain.harness.scenarios.templates import StepError
+from testkit.url_servers import wait_until
 from tests.targets.loopback_nodes import needs_micromamba
 from tests.targets.store_servers import fetch_program, start_redis, start_redis_replica
 
 DATABASES = (0, 3)
+LIBRARY = "#!lua name={}\nredis.register_function('answer', function() return {} end)"
+SEARCH_SERVER = os.environ.get("REDIS_WITH_SEARCH", "").split()  # such as `redis-server --loadmodule redisearch.so`
 cluster = pytest.mark.cluster
 
 
 def build_site(port, is_inside=lambda host: host == "127.0.0.1", check_paths=lambda paths: None, **login):
-    return Site("cache", lambda: Server("redis", "cache", "127.0.0.1", port, login), is_inside, check_paths)
+    return Site("cache", lambda: Server("redis", "cache", "127.0.0.1", port, login), is_inside, check_paths, run_here, "cache-1")
+
+
+def run_here(argv, env, write, stdin=()):
+    done = subprocess.run(argv, env=os.environ | env, input=b"".join(stdin), capture_output=True, check=False)
+    write(done.stdout)
+    return Exit(done.returncode, done.stderr.decode())
+
+
+def follow_instructions(folder):
+    command = re.search("docker exec -i cache-1 (.*)", (folder / "HOW-TO-LOAD.txt").read_text())[1]
+    subprocess.run(["sh", "-c", command], cwd=folder, check=True)
 
 
 @contextlib.contextmanager
@@ -228,3 +247,120 @@ def test_refusals(tmp_path):
             refuse("has a replica outside", server.port, is_inside=lambda host: False)
             refuse("is a replica", replica.port)
         assert server.keys() == ["a"] and server.get("a") == "2"
+
+
+@cluster
+@pytest.mark.parametrize("way", ["finish", "heal", "redis-cli", "RDB file"])
+def test_keys_and_functions_come_back(tmp_path, way):
+    rng = random.Random(3)
+    with start_redis() as server:
+        site, calls = build_site(server.port), [connect(server.port, each) for each in DATABASES]
+        for _ in range(100):
+            write_randomly(calls, rng)
+        server.function_load(LIBRARY.format("old", 1))
+        original = read_all(server.port, exact=True)
+        with begin(server.port, tmp_path) as state:
+            if way == "RDB file":
+                with contextlib.closing(Link(site.locate())) as link:
+                    redis_copy.dump_rdb(site, link, tmp_path)
+                    redis_copy.write_instructions(site, link, tmp_path)
+            server.flushall()
+            server.set("new", 1)
+            server.function_flush()
+            server.function_load(LIBRARY.format("new", 2))
+            if way == "finish":
+                assert state.finish() == []
+            elif way == "heal":
+                with contextlib.closing(restoring.recover(site, tmp_path)) as recovery:
+                    assert "cache: functions changed" in recovery.describe_changes()
+                    assert recovery.restore() == []
+            else:
+                follow_instructions(tmp_path)
+        assert read_all(server.port, exact=True) == original and server.fcall("answer", 0) == 1
+        assert server.info()["role"] == "master" and "dump.rdb" not in os.listdir(server.config_get("dir")["dir"])
+
+
+@cluster
+def test_a_key_that_cannot_come_back_costs_only_itself(tmp_path):
+    with start_redis() as server:
+        server.mset({"a": 1, "b": 2, "c": 3})
+        with begin(server.port, tmp_path) as state:
+            server.flushall()
+            server.execute_command("ACL", "SETUSER", "default", "resetkeys", "%R~*", "~a", "~c")
+            with pytest.raises(RestoreError, match="1 key of cache could not be put back, such as b"):
+                state.finish()
+        assert server.mget("a", "b", "c") == ["1", None, "3"]
+
+
+@cluster
+def test_evicted_keys_are_an_error(tmp_path):
+    with start_redis("--maxmemory-policy", "allkeys-random") as server:
+        server.mset({f"k:{number}": os.urandom(100_000) for number in range(60)})
+        with begin(server.port, tmp_path) as state:
+            server.config_set("maxmemory", "5mb")
+            with pytest.raises(RestoreError, match="is full, and evicted"):
+                state.finish()
+
+
+@cluster
+def test_a_lost_search_index_without_a_copy_is_an_error(tmp_path, monkeypatch):
+    call_all = Link.call_all
+
+    def list_indexes_from_a_key(link, commands, **options):
+        return call_all(link, [("SMEMBERS", "indexes") if command == ("FT._LIST",) else command for command in commands], **options)
+
+    monkeypatch.setattr(Link, "call_all", list_indexes_from_a_key)
+    with start_redis() as server:
+        server.sadd("indexes", "products")
+        with contextlib.closing(restoring.open_state(build_site(server.port)._replace(run_program=None))) as state:
+            assert "search indexes of cache cannot be copied" in state.explain_no_copy()
+            state.begin(tmp_path)
+            server.flushdb()
+            with pytest.raises(RestoreError, match="search indexes of cache were not put back"):
+                state.finish()
+
+
+@cluster
+@pytest.mark.skipif(not SEARCH_SERVER, reason="REDIS_WITH_SEARCH is not set, and neither Debian nor conda-forge has RediSearch 2")
+@pytest.mark.parametrize("change", ["FLUSHDB", "FT.ALIASDEL alias", "FT.DROPINDEX people DD", "FT.CREATE new SCHEMA n TAG"])
+def test_search_indexes_come_back(tmp_path, change):
+    with start_redis(*SEARCH_SERVER[1:], "--appendonly", "yes", "--masterauth", "unused", program=SEARCH_SERVER[0]) as server:
+        call = connect(server.port)
+        call("FT.CREATE", "people", "SCHEMA", "name", "TEXT", "PHONETIC", "dm:en")
+        call("FT.ALIASADD", "alias", "people")
+        server.hset("person:1", "name", "John")
+        with begin(server.port, tmp_path) as state:
+            assert state.explain_no_copy() == ""
+            call(*change.split())
+            assert state.finish() == []
+        assert call("FT._LIST") == [b"people"] and call("FT.SEARCH", "alias", "Jon", "NOCONTENT") == [1, b"person:1"]
+
+
+@cluster
+@pytest.mark.parametrize("login", [{"password": "unused"}, {"user": "app", "password": "unused"}])
+def test_a_login_that_the_server_does_not_want(login):
+    with start_redis() as server:
+        restoring.open_state(build_site(server.port, **login)).close()
+        server.config_set("requirepass", "another")
+        with pytest.raises(StepError, match="cannot log in"):
+            restoring.open_state(build_site(server.port, **login))
+
+
+@cluster
+@needs_micromamba
+def test_an_expired_hash_field_is_no_change(tmp_path):
+    with start_redis(program=fetch_program("valkey-server")) as server:
+        server.hset("some", mapping={"brief": 1, "long": 2, "lasting": 3})
+        server.hset("all", "brief", 1)
+        for key, field, ms in (("some", "brief", 700), ("all", "brief", 700), ("some", "long", 999_000)):
+            server.execute_command("HPEXPIRE", key, ms, "FIELDS", 1, field)
+        with begin(server.port, tmp_path) as state:
+            wait_until(lambda: not server.exists("all") and server.hlen("some") == 2)
+            assert state.take_changes() == []
+            server.hdel("some", "long")
+            assert len(state.take_changes()) == 1
+            state.restore(0)
+            wait_until(lambda: not server.exists("all") and server.hlen("some") == 2)
+            assert state.take_changes() == []
+            assert state.finish() == []
+        assert server.hgetall("some") == {"long": "2", "lasting": "3"} and not server.hgetall("all")

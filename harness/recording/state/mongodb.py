@@ -1,4 +1,4 @@
-"""Saves and restores a MongoDB server: its documents as undecoded BSON, its collections, views and indexes.
+"""Saves and restores a MongoDB server: its documents as undecoded BSON, its collections, views, indexes and stored functions.
 
 All documents are copied once. After that, only the places that were written are read (scenarios/stores/mongodb_writes.py): the documents
 that the oplog names, or on a standalone server their collections. A capped collection is one value, since its order matters.
@@ -12,16 +12,16 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 import bson
-from bson import json_util
 from bson.raw_bson import RawBSONDocument
 from pymongo import DeleteOne, InsertOne, ReplaceOne, WriteConcern
 from pymongo.errors import BulkWriteError, OperationFailure
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state.journal import create_private
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.recording.state import mongodb_accounts
+from splitbrain.harness.recording.state.mongodb_dump import DUMP_FOLDER, write_collection, write_instructions
 from splitbrain.harness.recording.state.mongodb_server import check_server, find_outsider
 from splitbrain.harness.recording.state.observed import ObservedState
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreError, Site
@@ -33,6 +33,8 @@ from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, Oplog, Top
 MAX_DOCUMENTS, WRITE_BATCH = 2_000_000, 200
 PASSING_ERRORS = (26, 43, 91, 175, 11600, 11602)  # a collection or a cursor has just gone, or the server is shutting down
 OPTIONS, INDEXES, WHOLE = b"options", b"indexes", b"whole"  # no id looks like these
+FUNCTIONS = "system.js"  # only its documents are restored, since some versions refuse to drop it
+MAX_ROUNDS = 3  # of the last restore: a client may write meanwhile, and one view may be in the way of another
 
 Key = tuple[str, bytes]  # `database.collection`, and a document's id or one of the above
 Plan = dict[str, dict[bytes, bytes | None]]  # collection -> the second part of a key -> the digest that it is to have
@@ -45,6 +47,7 @@ class Collections:
         self.site, self.server, self.versions = site, site.locate(), Versions[Key, bytes]()
         self.archive: Archive
         self.client: Any = None
+        self.is_complete = True  # the copies of earlier versions lack system.js and the database admin, which must then be left alone
         self._parts: dict[str, set[bytes]] = {}  # the keys that each collection has now
         self._catalog: dict[str, dict[str, Any]] = {}
         self._position = self._process = None
@@ -64,11 +67,7 @@ class Collections:
                 except OperationFailure as error:
                     if error.code in (*PASSING_ERRORS, mongodb.AUTHENTICATION_FAILED):
                         raise
-                    # Its text may quote a document.
-                    reason = (error.details or {}).get(
-                        "codeName"
-                    ) or f"error {(error.details or {}).get('writeErrors', [{}])[0].get('code')}"
-                    raise RestoreError(f"{self.site.service} refused a command: {reason}") from error
+                    raise RestoreError(f"{self.site.service} refused a command: {_name_error(error)}") from error
         except BaseException:
             self.close()
             raise
@@ -81,12 +80,14 @@ class Collections:
 
     def list_collections(self) -> dict[str, dict[str, Any]]:
         """Return name -> description for the application's collections and views."""
-        return {
-            f"{database}.{each['name']}": each
-            for database in sorted(set(self.client.list_database_names()).difference(INTERNAL_DATABASES))
-            for each in self.client.get_database(database, CODEC).list_collections()
-            if not each["name"].startswith(("system.", "tmp.agg_out."))
-        }
+        skipped = ("config", "local") if self.is_complete else INTERNAL_DATABASES
+        found = {}
+        for database in sorted(set(self.client.list_database_names()).difference(skipped)):
+            for listed in self.client.get_database(database, CODEC).list_collections():
+                is_internal = listed["name"].startswith(("system.", "tmp.agg_out."))
+                if not is_internal or (listed["name"] == FUNCTIONS and self.is_complete):
+                    found[f"{database}.{listed['name']}"] = listed
+        return found
 
     def get_collection(self, name: str) -> Any:
         """Return the driver's object for `database.collection`."""
@@ -114,7 +115,7 @@ class Collections:
             elif new:
                 for ids in _split(writes.documents.get(name, ())):
                     found |= dict.fromkeys(ids) | self._read(name, {"_id": {"$in": list(map(decode_id, ids))}})
-            if new and (is_listed or OPTIONS in found):
+            if new and new["name"] != FUNCTIONS and (is_listed or OPTIONS in found):
                 indexes = self.get_collection(name).list_indexes() if new["type"] == "collection" else ()
                 by_name = {each["name"]: each for each in sorted(indexes, key=lambda each: each["name"])}
                 found |= {OPTIONS: self._add(new["options"]), INDEXES: self._add(by_name)}
@@ -141,6 +142,17 @@ class Collections:
                 raise RestoreError(why)
         for name, parts in plan.items():
             self._write_collection(name, parts)
+
+    def dump(self, folder: Path) -> None:
+        """Write all that was last read, for mongorestore."""
+        folder.mkdir(mode=0o700, exist_ok=True)
+        collections: dict[str, dict[bytes, bytes]] = {}
+        for (name, part), digest in self.versions.present.items():
+            collections.setdefault(name, {})[part] = digest
+        for name, parts in collections.items():
+            options = self._decode(parts.pop(OPTIONS, None))
+            indexes = self._decode(parts.pop(INDEXES, None))
+            write_collection(folder, name, options, indexes.values(), map(self.archive.read, parts.values()))
 
     def explain_unrestorable(self, name: str, options: bytes | None) -> str:
         """Return why a collection with these options cannot be restored, or ""."""
@@ -179,10 +191,12 @@ class Collections:
         documents = {part: digest for part, digest in parts.items() if part not in (OPTIONS, INDEXES, WHOLE)}
         if whole := parts.get(WHOLE):
             _run(collection, (InsertOne(RawBSONDocument(each)) for each in _split_documents(self.archive.read(whole))))
-        self._write_documents(collection, documents, set() if is_new else self._parts[name])
-        if missing := [each for index, each in wanted.items() if not _is_same_index(each, present.get(index))]:
-            simple = {"collation": {"locale": "simple"}}  # without one of its own, an index would get the collection's
-            collection.database.command("createIndexes", collection.name, indexes=[simple | each for each in missing])
+        try:
+            self._write_documents(collection, documents, set() if is_new else self._parts[name])
+        finally:  # a refused document does not cost the indexes
+            if missing := [each for index, each in wanted.items() if not _is_same_index(each, present.get(index))]:
+                simple = {"collation": {"locale": "simple"}}  # without one of its own, an index would get the collection's
+                collection.database.command("createIndexes", collection.name, indexes=[simple | each for each in missing])
 
     def _write_documents(self, collection: Any, documents: Mapping[bytes, bytes | None], present: set[bytes]) -> None:
         """Replace documents where they are, which keeps their order, unless a unique index is in the way."""
@@ -230,12 +244,23 @@ class MongoState(ObservedState):
         databases = ", ".join(sorted({name.partition(".")[0] for name in self._kinds})) or "none yet"
         return [f"all MongoDB databases in {self.service} ({databases}; {len(self._kinds)} collections)"]
 
+    def explain_no_copy(self) -> str:
+        with self._data.connect():
+            if not mongodb_accounts.can_read_accounts(self._data.client):
+                return f"the users and roles of {self.service} cannot be copied, since its login lacks the role root"
+        return ""
+
     def begin(self, folder: Path) -> None:
         data = self._data
         data.archive = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True)))
         with data.connect():
             data.refresh(is_thorough=True)
             data.refresh()  # what has changed during the copy
+            self._dump = folder / DUMP_FOLDER
+            data.dump(self._dump)
+            if mongodb_accounts.can_read_accounts(data.client):
+                mongodb_accounts.dump_accounts(data.client, self._dump)
+            write_instructions(self._site, data.client, folder)
         data.archive.write_index(list(data.versions.present.items()))
         data.versions.save(0)
 
@@ -258,7 +283,8 @@ class MongoState(ObservedState):
         return next(filter(None, (self._data.explain_unrestorable(key[0], self._data.versions.get(key, last)) for key in created)), "")
 
     def finish(self) -> list[str]:
-        return _put_back(self._data)
+        _put_back(self._data, self._dump)
+        return []
 
     def close(self) -> None:
         self._stack.close()
@@ -271,6 +297,8 @@ class MongoRecovery:
         with contextlib.ExitStack() as on_error:
             data = self._data = on_error.enter_context(contextlib.closing(Collections(site)))
             data.archive = on_error.enter_context(contextlib.closing(Archive(folder, is_new=False)))
+            self._dump = folder / DUMP_FOLDER
+            data.is_complete = self._dump.exists()
             for key, digest in data.archive.read_index(list[tuple[Key, bytes]]):
                 data.put(key, digest)
             data.versions.save(0)
@@ -283,6 +311,9 @@ class MongoRecovery:
             other = [f"{part.decode()} {changes.pop(part)}" for part in (OPTIONS, INDEXES, WHOLE) if part in changes]
             counts = [f"{count} documents {change}" for change, count in sorted(Counter(changes.values()).items())]
             lines.append(f"{self._data.site.service}: {name}: {', '.join(counts + other)}")
+        with self._data.connect():
+            if mongodb_accounts.compare_accounts(self._data.client, self._dump):
+                lines.append(f"{self._data.site.service}: users or roles changed")
         return lines
 
     def save_current(self, folder: Path) -> None:
@@ -291,16 +322,15 @@ class MongoRecovery:
         with self._data.connect():
             for name, listed in self._data.list_collections().items():
                 if name in names:
-                    collection, is_view = self._data.get_collection(name), listed["type"] == "view"
-                    (parent := folder / quote(collection.database.name, safe="")).mkdir(mode=0o700, exist_ok=True)
-                    with create_private(parent / f"{quote(collection.name, safe='')}.bson") as file:
-                        file.writelines(() if is_view else collection.find_raw_batches())
-                    described = {"options": listed["options"], "indexes": [] if is_view else list(collection.list_indexes())}
-                    with create_private(parent / f"{quote(collection.name, safe='')}.metadata.json") as file:
-                        file.write(json_util.dumps(described, json_options=json_util.CANONICAL_JSON_OPTIONS).encode())
+                    collection = self._data.get_collection(name)
+                    indexes = () if listed["type"] == "view" else collection.list_indexes()
+                    write_collection(folder, name, listed["options"], indexes, collection.find_raw_batches())
+            if mongodb_accounts.compare_accounts(self._data.client, self._dump):
+                mongodb_accounts.dump_accounts(self._data.client, folder)
 
     def restore(self) -> list[str]:
-        return _put_back(self._data)
+        _put_back(self._data, self._dump)
+        return []
 
     def close(self) -> None:
         self._stack.close()
@@ -314,14 +344,59 @@ class MongoRecovery:
 open_state, recover = MongoState, MongoRecovery
 
 
-def _put_back(data: Collections) -> list[str]:
-    """Restore checkpoint 0 after comparing everything, and check the result."""
+def _put_back(data: Collections, dump: Path) -> None:
+    """Restore as much of checkpoint 0 as possible, and raise RestoreError if that is not all."""
+    problems = [_put_back_collections(data), _put_back_accounts(data, dump)]
+    if any(problems):
+        raise RestoreError("; ".join(filter(None, problems)))
+
+
+def _put_back_collections(data: Collections) -> str:
+    """Compare everything, and restore each collection by itself. Return a clause if some are not back, or ""."""
+    reasons: dict[str, str] = {}
     with data.connect():
         data.refresh(is_thorough=True)
-        for _ in range(2):  # the application may have written meanwhile
-            data.write(data.plan(0), 0)
+        for _ in range(MAX_ROUNDS):
+            for name, parts in data.plan(0).items():
+                try:
+                    data.write({name: parts}, 0)
+                except RestoreError as error:
+                    reasons[name] = error.seen
+                except OperationFailure as error:
+                    reasons[name] = f"the server answered {_name_error(error)}"
             data.refresh()
-    return [f"{name} in {data.site.service} is not as before the run" for name in sorted(data.plan(0))]
+            if not (left := sorted(data.plan(0))):
+                return ""
+    why = reasons.get(left[0], "it still differs after it was written")
+    return f"{format_count(len(left), 'collection')} of {data.site.service} could not be put back, such as {left[0]}: {why}"
+
+
+def _put_back_accounts(data: Collections, dump: Path) -> str:
+    """Restore the users and roles. Return a clause if they are not back, or ""."""
+    with data.connect():
+        changed = mongodb_accounts.compare_accounts(data.client, dump)
+    if not changed:
+        return ""
+    why = "they still differ after they were written"
+    for name, documents in changed.items():
+        try:
+            with data.connect():
+                mongodb_accounts.restore_accounts(data.client, name, documents)
+        except RestoreError as error:
+            why = error.seen
+        data.close()
+    with data.connect():
+        data.client.admin.drop_collection(mongodb_accounts.SCRATCH)
+        if not mongodb_accounts.compare_accounts(data.client, dump):
+            return ""
+    return f"the users and roles of {data.site.service} could not be put back: {why}"
+
+
+def _name_error(error: OperationFailure) -> str:
+    """Return an error's name or number. Its text may quote a document."""
+    details = error.details or {}
+    [first, *_] = details.get("writeErrors") or [details]
+    return str(details.get("codeName") or f"error {first.get('code')}")
 
 
 def _is_same_index(first: Mapping[str, Any], second: Mapping[str, Any] | None) -> bool:
@@ -329,8 +404,20 @@ def _is_same_index(first: Mapping[str, Any], second: Mapping[str, Any] | None) -
 
 
 def _run(collection: Any, operations: Iterable[Any]) -> None:
+    """Run all operations, also those after one that is refused, and then raise the first error."""
+    errors = []
     for batch in _split(operations):
-        collection.bulk_write(batch, bypass_document_validation=True)
+        while batch:
+            try:
+                collection.bulk_write(batch, bypass_document_validation=True)
+                break
+            except BulkWriteError as error:
+                if not error.details["writeErrors"]:
+                    raise
+                errors.append(error)
+                batch = batch[error.details["writeErrors"][0]["index"] + 1 :]
+    if errors:
+        raise errors[0]
 
 
 def _split(items: Iterable[Any]) -> Iterator[list[Any]]:

@@ -17,8 +17,16 @@ from typing import Any, NamedTuple
 import redis
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state.journal import create_private
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.recording.state import redis_copy
 from splitbrain.harness.recording.state.observed import ObservedState
+from splitbrain.harness.recording.state.redis_definitions import (
+    Definitions,
+    load_definitions,
+    plan_libraries,
+    read_definitions,
+    save_definitions,
+)
 from splitbrain.harness.recording.state.redis_server import Command, check_server, find_outsider, read_max_bytes, read_time, transact
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreError, Site
 from splitbrain.harness.recording.state.versions import Archive, Versions, compute_digest
@@ -30,10 +38,8 @@ TRIAL_MS, REPLICA_WAIT_MS = 60_000, 2000
 JITTER_MS = 100  # of a deadline that is computed from PTTL, before Redis 7
 # These change a stream without a notice.
 GROUP_COMMANDS = tuple(b"cmdstat_" + name for name in (b"xreadgroup", b"xack", b"xclaim", b"xautoclaim", b"xgroup", b"xsetid", b"xnack"))
-OTHER_COMMANDS = (  # they change something that is not a key
-    *("function|load", "function|delete", "function|flush", "function|restore", "config|set", "acl|setuser", "acl|deluser"),
-    *("ft.create", "ft.alter", "ft.dropindex"),
-)
+OTHER_COMMANDS = ("config|set", "acl|setuser", "acl|deluser")  # they change settings, which are not restored
+MAX_ROUNDS = 3  # of the last restore, since a client may write meanwhile
 
 Key = tuple[int, bytes]  # its logical database and name
 
@@ -55,6 +61,7 @@ class Keyspace:
         self.archive: Archive
         self._silent: dict[Key, bytes] = {}  # the streams and the values of modules, with their types
         self._written: dict[Key, tuple[Entry, Entry]] = {}  # what was put back, and what it became: DUMP has no fixed order of members
+        self._emptied: set[Entry] = set()  # hashes that the server has accepted and dropped, since all their fields have expired
         self._deadlines: dict[Key, int] = {}
         self._used: set[int] = set()  # the databases that have had keys
         self._is_connected = self._is_current = False
@@ -122,6 +129,8 @@ class Keyspace:
         for key in {*targets, *due}:
             target, entry = self.versions.get(key, checkpoint), present.get(key)
             target = None if target and target.deadline and target.deadline + shift <= now else target
+            if target in self._emptied:
+                target = None
             if target and entry and key not in due:
                 is_ours = self._written.get(key) == (target, entry)
                 if is_ours and (shift or self._is_same_time(entry.deadline, target.deadline)):
@@ -148,10 +157,30 @@ class Keyspace:
             for key, _, dump, deadline in results:
                 if (target := plan[key]) and dump:
                     self._written[key] = target, Entry(compute_digest(dump), len(dump), deadline)
+                elif target and not target.deadline:
+                    self._emptied.add(target)
         if plan and (replicas := link.call("INFO", "replication").count(b"state=online")):
             link.call_all([("WAIT", replicas, REPLICA_WAIT_MS)])
         evicted = self.tracker.read_counters()[b"evicted_keys"] - self.counters[b"evicted_keys"] if plan else 0
         return f"{self.site.service} is full, and evicted {evicted} keys while it was restored" if evicted > 0 else ""
+
+    def read_definitions(self) -> Definitions:
+        """Return the present functions and search indexes."""
+        return read_definitions(self.tracker.link, self.tracker.read_counters())
+
+    def list_load_commands(self, definitions: Definitions) -> Iterator[Command]:
+        """Yield the commands that give any server the present keys and these functions."""
+        yield ("FLUSHALL",)
+        if definitions.libraries:
+            yield ("FUNCTION", "FLUSH")
+        for code in definitions.libraries.values():
+            yield ("FUNCTION", "LOAD", code)
+        selected = 0
+        for key, entry in self.versions.present.items():
+            if key[0] != selected:
+                selected = key[0]
+                yield ("SELECT", selected)
+            yield self._build_command(key, entry, 0)
 
     def explain_size(self, key: Key) -> str:
         """Return the clause for a value that is larger than `max_bytes`."""
@@ -203,6 +232,8 @@ class RedisState(ObservedState):
     def __init__(self, site: Site) -> None:
         self._times: dict[int, int] = {}  # the server's time at each checkpoint
         self._first_counters = Counter[bytes]()
+        self._definitions: dict[int, Definitions] = {}  # by checkpoint
+        self._folder: Path
         with contextlib.ExitStack() as on_error:
             self._keys = on_error.enter_context(contextlib.closing(Keyspace(site)))
             with self._keys.connect():
@@ -215,6 +246,12 @@ class RedisState(ObservedState):
     def describe(self) -> list[str]:
         return [f"all Redis keys in {self.service} ({self._count} now)"]
 
+    def explain_no_copy(self) -> str:
+        with self._keys.connect():
+            if self._keys.read_definitions().indexes and (why := redis_copy.explain_no_rdb(self._site, self._keys.tracker.link)):
+                return f"the search indexes of {self.service} cannot be copied: {why}"
+        return ""
+
     def begin(self, folder: Path) -> None:
         keys = self._keys
         keys.archive, keys.versions = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True))), Versions()
@@ -225,10 +262,19 @@ class RedisState(ObservedState):
             raise RestoreError(keys.explain_size(large), way_out="raise its proto-max-bulk-len and client-query-buffer-limit")
         keys.archive.write_index(list(keys.versions.present.items()))
         self._first_counters = keys.counters
+        self._folder = folder
+        save_definitions(folder, self._definitions[0])
+        with keys.connect():
+            link = keys.tracker.link
+            redis_copy.write_commands(link, folder / redis_copy.COMMANDS_FILE, keys.list_load_commands(self._definitions[0]))
+            if self._definitions[0].indexes and not redis_copy.explain_no_rdb(self._site, link):
+                redis_copy.dump_rdb(self._site, link, folder)
+            redis_copy.write_instructions(self._site, link, folder)
 
     def save(self, checkpoint: int) -> None:
         with self._keys.connect():
             self._times[checkpoint] = self._keys.refresh()
+            self._definitions[checkpoint] = read_definitions(self._keys.tracker.link, self._keys.counters)
         self._keys.versions.save(checkpoint)
 
     def restore(self, checkpoint: int) -> None:
@@ -237,30 +283,44 @@ class RedisState(ObservedState):
             shift = max(now - self._times.get(checkpoint, now), 1)
             plan = self._keys.plan(checkpoint, now, shift)
             problem = (plan and find_outsider(self._site, self._keys.tracker.link)) or self._keys.write(plan, shift)
+            problem = problem or self._restore_definitions(self._definitions[checkpoint])
         if problem:
             raise RestoreError(problem)
         self.take_changes()
 
     def explain_unrestorable(self, first: int, last: int) -> str:
+        before, after = self._definitions.get(first), self._definitions.get(last)
+        if before and after and before.indexes - after.indexes:
+            return f"it removed a search index of {self.service}, which is put back only at the end"
         for key in self._keys.versions.list_changed(first, last):
             if any((entry := self._keys.versions.get(key, each)) and entry.size > self._keys.max_bytes for each in (first, last)):
                 return self._keys.explain_size(key)
         return ""
 
     def finish(self) -> list[str]:
-        left = _put_back(self._keys)
+        _put_back(self._keys, self._folder)
         called = {name.decode().lower().removeprefix("cmdstat_") for name in self._keys.counters - self._first_counters}
         commands = [name.replace("|", " ").upper() for name in OTHER_COMMANDS if name in called]
-        return left + [f"{command} was run on {self.service}, and was not undone" for command in commands]
+        return [f"{command} was run on {self.service}, and was not undone" for command in commands]
 
     def close(self) -> None:
         self._stack.close()
+
+    def _restore_definitions(self, wanted: Definitions) -> str:
+        """Put back the functions for a trial. Return a clause if it would lack a search index, or ""."""
+        link = self._keys.tracker.link
+        present = read_definitions(link, self._keys.counters)
+        link.call_all(plan_libraries(present, wanted), may_refuse=False)
+        if wanted.indexes - present.indexes:
+            return f"a search index of {self.service} was removed, as by a flush, and is put back only at the end"
+        return ""
 
 
 class RedisRecovery:
     """The `Recovery` for one server."""
 
     def __init__(self, site: Site, folder: Path) -> None:
+        self._folder = folder
         with contextlib.ExitStack() as on_error:
             self._keys = on_error.enter_context(contextlib.closing(Keyspace(site)))
             self._keys.archive = on_error.enter_context(contextlib.closing(Archive(folder, is_new=False)))
@@ -275,19 +335,38 @@ class RedisRecovery:
             change = "added" if not entry else "changed" if key in self._keys.versions.present else "removed"
             counts.setdefault(name_table(*key), Counter())[change] += 1
         lines = ((table, ", ".join(f"{count} {change}" for change, count in sorted(each.items()))) for table, each in counts.items())
-        return sorted(f"{self._keys.site.service}: keys {table}: {text}" for table, text in lines)
+        changes = sorted(f"keys {table}: {text}" for table, text in lines)
+        if wanted := load_definitions(self._folder):
+            with self._keys.connect():
+                present = self._keys.read_definitions()
+            if present.libraries != wanted.libraries:
+                changes.append("functions changed")
+            if not wanted.has_same_indexes(present):
+                changes.append("search indexes may have changed")
+        return [f"{self._keys.site.service}: {change}" for change in changes]
 
     def save_current(self, folder: Path) -> None:
-        """Write the commands that undo `restore`, for `redis-cli --pipe`."""
+        """Write the commands that undo `restore`, for `redis-cli --pipe`, and an RDB file if it would replace search indexes."""
         keys = sorted(self._plan())
-        with self._keys.connect(), create_private(folder / "load-with-redis-cli--pipe.resp") as file:
-            for (database, name), _, dump, deadline in self._keys.read(keys):
-                file.writelines(
-                    self._keys.tracker.link.connection.pack_commands([("SELECT", database), _build_restore(name, dump, deadline)])
-                )
+        with self._keys.connect():
+            site, link = self._keys.site, self._keys.tracker.link
+            present = self._keys.read_definitions()
+            restored = load_definitions(self._folder) or present
+
+            def list_commands() -> Iterator[Command]:
+                yield from plan_libraries(restored, present)
+                for (database, name), _, dump, deadline in self._keys.read(keys):
+                    yield ("SELECT", database)
+                    yield _build_restore(name, dump, deadline)
+
+            redis_copy.write_commands(link, folder / "load-with-redis-cli--pipe.resp", list_commands())
+            if present.indexes and not restored.has_same_indexes(present) and not redis_copy.explain_no_rdb(site, link):
+                redis_copy.dump_rdb(site, link, folder)
+                redis_copy.write_instructions(site, link, folder)
 
     def restore(self) -> list[str]:
-        return _put_back(self._keys)
+        _put_back(self._keys, self._folder)
+        return []
 
     def close(self) -> None:
         self._stack.close()
@@ -300,11 +379,69 @@ class RedisRecovery:
 open_state, recover = RedisState, RedisRecovery
 
 
-def _put_back(keys: Keyspace) -> list[str]:
-    """Restore checkpoint 0 with its deadlines. Every key is compared, so that this does not depend on the notices."""
+def _put_back(keys: Keyspace, folder: Path) -> None:
+    """Restore as much of checkpoint 0 as possible, and raise RestoreError if that is not all."""
+    problems = []
+    if wanted := load_definitions(folder):
+        problems += [_put_back_indexes(keys, wanted, folder), _put_back_libraries(keys, wanted)]
+    problems.append(_put_back_keys(keys))
+    if any(problems):
+        raise RestoreError("; ".join(filter(None, problems)))
+
+
+def _put_back_indexes(keys: Keyspace, wanted: Definitions, folder: Path) -> str:
+    """Restore the search indexes. Return a clause if they are not back, or ""."""
     with keys.connect():
-        keys.refresh(is_thorough=True)
-        return list(filter(None, [keys.write(keys.plan(0, keys.refresh(), 0), 0)]))
+        present = keys.read_definitions()
+        if wanted.has_same_indexes(present):
+            return ""
+        keys.tracker.link.call_all([("FT.DROPINDEX", name) for name in present.indexes - wanted.indexes])
+        why = redis_copy.load_rdb(keys.site, keys.tracker.link, folder) if wanted.indexes else ""
+    keys.close()  # replication may have ended our connections
+    with keys.connect():
+        if not why and keys.read_definitions().indexes == wanted.indexes:
+            return ""
+    return f"the search indexes of {keys.site.service} were not put back: {why or 'the server lists others'}"
+
+
+def _put_back_libraries(keys: Keyspace, wanted: Definitions) -> str:
+    """Restore the functions. Return a clause if they are not back, or ""."""
+    with keys.connect():
+        keys.tracker.link.call_all(plan_libraries(keys.read_definitions(), wanted))
+        if keys.read_definitions().libraries == wanted.libraries:
+            return ""
+    return f"{keys.site.service} refused to take back its functions"
+
+
+def _put_back_keys(keys: Keyspace) -> str:
+    """Restore the keys with their deadlines. Return a clause if some are not back, or ""."""
+    why = ""
+    with keys.connect():
+        keys.refresh(is_thorough=True)  # so that this does not depend on the notices
+        plan = keys.plan(0, keys.refresh(), 0)
+        for _ in range(MAX_ROUNDS):
+            why = _write_what_is_accepted(keys, plan) or why
+            if not (plan := keys.plan(0, keys.refresh(), 0)):
+                return ""
+    count, example = format_count(len(plan), "key"), name_table(*min(plan))
+    return f"{count} of {keys.site.service} could not be put back, such as {example}: {why or 'a client keeps writing'}"
+
+
+def _write_what_is_accepted(keys: Keyspace, plan: Mapping[Key, Entry | None]) -> str:
+    """Carry out a plan, and halve it where it fails, so that a bad key costs only itself. Return the first problem, or ""."""
+    try:
+        return keys.write(plan, 0)
+    except RestoreError as error:
+        problem = error.seen
+    except redis.ResponseError as error:
+        if str(error).startswith("BUSY") or isinstance(error, redis.ReadOnlyError):  # no other key would fare better
+            raise
+        problem = f"the server answered {str(error)[:200]!r}"
+    if len(plan) > 1:
+        items = sorted(plan.items(), key=lambda item: item[1] is not None)  # removals make room
+        for half in (items[: len(items) // 2], items[len(items) // 2 :]):
+            _write_what_is_accepted(keys, dict(half))
+    return problem
 
 
 def _build_restore(name: bytes, dump: Any, deadline: int) -> Command:

@@ -92,3 +92,8 @@ def read_time(link: Link) -> int:
     """Return the server's Unix time in ms."""
     seconds, microseconds = link.call("TIME")
     return int(seconds) * 1000 + int(microseconds) // 1000
+
+
+def pair_up(reply: Sequence[Any]) -> dict[bytes, Any]:
+    """Return a reply of alternating names and values as a mapping."""
+    return dict(zip(reply[::2], reply[1::2], strict=True))
