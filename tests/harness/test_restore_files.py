@@ -257,3 +257,75 @@ def test_what_is_data_in_a_containers_own_file_system():
     data = ["/home/git/data", "/app/media", "/usr/share/redmine/files/2026", "/usr/src/app/storage", "/var/lib/gitea", "/library"]
     other = ["/tmp/a", "/app/__pycache__", "/usr/local/lib/python3", "/home/git/.ssh", "/app/var/cache/x", "/var/log", "/app/puma.pid"]
     assert list(filter(NOT_DATA.match, data + other)) == other
+
+
+def test_tar_loads_the_complete_copy(data):
+    rng = random.Random(0)
+    for _ in range(200):
+        write_randomly(data, rng, lambda: None)
+    original = read_all(data)
+    with begin(LocalHelper(data)):
+        shutil.rmtree(data)
+    subprocess.run(["tar", "--xattrs", "--delay-directory-restore", "-xpf", "journal/0.tar"], cwd=data.parent, check=True)
+    assert read_all(data) == original
+
+
+@pytest.mark.parametrize("way", ["finish", "heal"])
+def test_a_new_container_takes_the_place_of_a_holder(data, way):
+    helper = LocalHelper(data)
+    with open(data / "ledger", "wb", buffering=0) as ledger, begin(helper) as state:
+        ledger.write(b"new")
+        helper.containers = {":/": "web"}
+        if way == "finish":
+            assert state.finish() == []
+        else:
+            state.close()
+            with contextlib.closing(FilesRecovery(data.parent / "journal", lambda roots: helper)) as recovery:
+                assert recovery.restore() == []
+    assert helper.halted == [":/"] and (data / "ledger").read_bytes() == b""
+
+
+@pytest.mark.parametrize("marker", ["PG_VERSION", "ibdata1", "WiredTiger", "meta.properties"])
+def test_the_folder_of_a_server_is_never_written(data, marker):
+    (data / "db").mkdir()
+    (data / "db" / marker).touch()
+    with begin(LocalHelper(data)) as state:
+        (data / "db" / "table").touch()
+        (data / "upload").touch()
+        state.restore(0)
+        assert state.finish() == [] and (data / "db" / "table").exists() and not (data / "upload").exists()
+        assert state.notes == [f"files in web:/data/db are not restored, since {marker} marks it as the folder of a server"]
+
+
+def test_a_server_that_starts_during_the_run_must_be_stopped_first(data):
+    with begin(helper := LocalHelper(data)) as state:
+        (data / "db").mkdir()
+        (data / "db" / "PG_VERSION").touch()
+        with open(data / "db" / "table", "w"):
+            state.restore(0)
+            (data / "upload").touch()
+            with pytest.raises(RestoreError, match="web:/data/db is the folder of a running server"):
+                state.finish()
+            assert (data / "db" / "PG_VERSION").exists() and not (data / "upload").exists() and not helper.halted
+        assert state.finish() == [] and not os.listdir(data)
+
+
+def test_a_file_that_cannot_come_back_costs_only_itself(data):
+    contents = data.parent / "journal" / "contents"
+    for name in "abc":
+        (data / name).write_text(f"text of {name}")
+    with begin(LocalHelper(data)) as state:
+        for name in "abc":
+            (data / name).unlink()
+        contents.write_bytes(contents.read_bytes().replace(b"text of b", b"text of x"))
+        with pytest.raises(RestoreError, match="1 path could not be put back, such as web:/data/b"):
+            state.finish()
+    assert sorted(os.listdir(data)) == ["a", "c"]
+
+
+def test_a_new_log_is_named_and_is_no_loss(data):
+    with begin(LocalHelper(data)) as state:
+        (data / "new").mkdir()
+        with open(data / "new" / "web.log", "w"):
+            folder, log = state.finish()
+    assert "the new folder web:/data/new remains" in folder and "web:/data/new/web.log" in log

@@ -108,8 +108,10 @@ class Folders:
     def open_bases(self, roots: list[list[str]]) -> Iterator[None]:
         """Open the bases for one request, so that no file system stays busy."""
         with contextlib.ExitStack() as stack:
-            self.roots = roots
+            self.roots, self.bases = roots, {}
             for number, (base, container, _) in enumerate(roots):
+                if not base:  # it cannot be reached, and its keys are ignored
+                    continue
                 try:
                     self.bases[str(number)] = stack.enter_context(_open(base, os.O_RDONLY | os.O_DIRECTORY))
                     if container and container not in read_text(f"{os.path.dirname(base)}/cgroup"):  # its pid was reused
@@ -195,6 +197,9 @@ class Scanner:
         return keys, has_overflowed
 
     def _examine_key(self, key: str) -> None:
+        if key.partition("/")[0] not in self.folders.bases:
+            self._forget(key)
+            return
         with self._forget_if_gone(key), self.folders.open_parent(key) as (parent, name):
             self._examine(key, parent, name)
 

@@ -9,6 +9,8 @@ import socket
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
+from docker.errors import NotFound
+
 from splitbrain.harness.clusters.docker.engine import run_labels
 from splitbrain.harness.clusters.docker.helper import STDERR, UNCONFINED, FrameParser, attach_stdio, remove_container
 from splitbrain.harness.clusters.docker.images import helper_tag
@@ -16,7 +18,7 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.recording.state import files_agent
 from splitbrain.harness.recording.state.files_agent import Message
-from splitbrain.harness.recording.state.files_roots import Root
+from splitbrain.harness.recording.state.files_roots import Root, find_source, list_servers
 from splitbrain.harness.recording.state.ownership import Project
 from splitbrain.harness.scenarios.containers import ContainerApplication
 
@@ -68,22 +70,32 @@ class Channel:
 
 
 class Helper:
-    """The access to a project's roots through Docker. `containers` maps the id of each container to its service."""
+    """The access to a project's roots through Docker. A container that is recreated takes the place of the former one."""
 
     def __init__(self, project: Project, roots: Sequence[Root]) -> None:
         assert isinstance(project.application, ContainerApplication)
         self._project, self._application, self._engine, self._name = project, project.application, project.engine, ""
-        self._names = {identity: name for name, identity in project.ids.items()}
-        self.roots, self.containers = roots, {identity: self._application.get_service(name) for identity, name in self._names.items()}
+        self.roots = roots
+        self._sources: list[str] = []  # what the running helper has for each root
+
+    @property
+    def containers(self) -> dict[str, str]:
+        """The id of each container -> its service."""
+        return {identity: self._application.get_service(name) for identity, name in self._names.items()}
+
+    @property
+    def _names(self) -> dict[str, str]:
+        return {identity: name for name, identity in self._project.ids.items()}
 
     def connect(self) -> Channel:
         """Start the agent. Its container removes itself when the channel is closed, also by this process's death."""
         self.close()
         api, self._name = self._engine.api, f"sb-{self._project.run_id}-files-{secrets.token_hex(2)}"
+        self._sources = self._find_sources()
         mounts = [
-            {"Type": root.kind, "Source": root.source, "Target": f"/roots/{number}"}
-            for number, root in enumerate(self.roots)
-            if root.kind != "container"
+            {"Type": root.kind, "Source": source, "Target": f"/roots/{number}"}
+            for number, (root, source) in enumerate(zip(self.roots, self._sources, strict=True))
+            if source
         ]
         with self._engine.translate_errors("starting the helper for files"):
             host = api.create_host_config(
@@ -105,24 +117,35 @@ class Helper:
         return channel
 
     def locate(self) -> list[list[str]]:
-        """Return the roots as the agent sees them now."""
-        ids = {root.source: self._project.ids[root.source] for root in self.roots if root.kind == "container"}
-        with self._engine.translate_errors("inspecting the containers"):
-            pids = {name: self._engine.api.inspect_container(identity)["State"]["Pid"] for name, identity in ids.items()}
-        return [
-            [f"/proc/{pids[root.source]}/root", ids[root.source], root.top] if root.kind == "container" else [f"/roots/{at}", "", root.top]
-            for at, root in enumerate(self.roots)
-        ]
+        """Return the roots as the agent sees them now. One that cannot be reached has no base."""
+        sources = self._find_sources()
+        if self._name and sources != self._sources:
+            self.close()
+            raise ConnectionError("the project's mounts have changed")
+        places = []
+        for number, root in enumerate(self.roots):
+            if root.kind != "container":
+                places.append([f"/roots/{number}" if sources[number] else "", "", root.top])
+                continue
+            identity = self._project.ids.get(root.source, "")
+            pid = self._read_pid(identity) if identity else 0
+            places.append([f"/proc/{pid}/root" if pid else "", identity, root.top])
+        return places
 
     def explain_no_restart(self, container: str) -> str:
         """Return why the container with this id would not come back after a kill, or ""."""
-        return self._application.explain_no_reboot(self._names[container])
+        name = self._names[container]
+        if name in list_servers(self._project):
+            return "it is a server"
+        return self._application.explain_no_reboot(name)
 
     @contextlib.contextmanager
     def halt(self, containers: Collection[str]) -> Iterator[None]:
         """Keep these containers from running during a block, and then start them anew, also if this process dies."""
         with contextlib.ExitStack() as stack:
             for name in map(self._names.__getitem__, containers):
+                if not self._read_pid(self._project.ids[name]):  # it holds nothing, and stays stopped
+                    continue
                 is_entered = any(root.kind == "container" and root.source == name for root in self.roots)
                 stack.enter_context(self._project.halt(name, keep_mounted=is_entered))
             yield
@@ -133,3 +156,13 @@ class Helper:
             with contextlib.suppress(SplitbrainError), self._engine.translate_errors("removing the helper for files"):
                 remove_container(self._engine, self._name, volumes=False)
             self._name = ""
+
+    def _find_sources(self) -> list[str]:
+        self._project.follow_recreated()
+        return [find_source(self._project, root) for root in self.roots]
+
+    def _read_pid(self, identity: str) -> int:
+        """Return the pid of a container, or 0 if it is stopped or gone."""
+        with self._engine.translate_errors("inspecting the containers"), contextlib.suppress(NotFound):
+            return int(self._engine.api.inspect_container(identity)["State"]["Pid"])
+        return 0

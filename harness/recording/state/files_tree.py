@@ -7,7 +7,8 @@ A process does not notice when a file that it has open for writing is replaced. 
     any other locked file  holds its whole folder, which belongs to an embedded database or index
     any other file         is held
 
-Held files are copied only for checkpoint 0, and are put back only at the end, while their holders are halted.
+Held files are copied only for checkpoint 0, and are put back only at the end, while their holders are halted. The folder of a server
+is never written while that runs.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from __future__ import annotations
 import contextlib
 import re
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from splitbrain.harness.recording.state.files_agent import FILE, FOLDER, Entry, Message
@@ -25,6 +26,10 @@ from splitbrain.harness.recording.state.versions import Archive, Versions
 
 LOG = re.compile(r".*(?:[./_-]log|\.out|\.pid|/logs?/[^/]*)", re.DOTALL)
 BRIEF_S = 0.3  # a file that is open for less, such as an upload, is not held
+SERVER_FILES = (  # one of these marks the data folder of PostgreSQL, MySQL, MongoDB, Kafka, Redis, SQL Server, Neo4j or MinIO
+    *("PG_VERSION", "ibdata1", "aria_log_control", "WiredTiger", "meta.properties", "replication-offset-checkpoint", "appendonlydir"),
+    *("appendonly.aof", "master.mdf", "neostore", ".minio.sys"),
+)
 Plan = dict[str, Entry | None]
 
 
@@ -47,6 +52,9 @@ class Tree:
         self.held: dict[str, Hold] = {}
         self.ignored = {re.escape(f"{number}/{path}") + "(/.*)?" for number, root in enumerate(helper.roots) for path in root.excluded}
         self.logs: set[str] = set()  # the names of those that are ignored
+        self.open_files: dict[str, set[str]] = {}  # a container's id -> the held keys that it has open, other than SQLite's
+        self.unreachable: list[str] = []  # the titles of the roots that were given up
+        self._server_folders: set[str] = set()  # those in which a file is open
         self._channel: Channel | None = None
 
     def look(self, is_thorough: bool = False) -> set[str]:
@@ -74,6 +82,8 @@ class Tree:
                 time.sleep(BRIEF_S)
                 keys = {each["key"] for each in holders}
                 holders = [message for message, _ in self._call(channel, request) if message["key"] in keys]
+        self._forget_former_holders(is_everyone)
+        self._note_server_folders(holder["key"] for holder in holders)
         for holder in sorted(holders, key=lambda each: not each["is_locked"]):
             key, hold = holder["key"], self.find_hold(holder["key"])
             if hold:
@@ -91,6 +101,29 @@ class Tree:
             else:
                 pattern, title = re.escape(key), f"the file {self.name(key)}"
             self.held[pattern] = Hold(title, tuple(sorted({holder["container"], *(hold.containers if hold else ())})))
+            if not holder["is_sqlite"]:
+                self.open_files.setdefault(holder["container"], set()).add(holder["key"])
+
+    def ignore(self, folder: str) -> None:
+        """Neither read nor write a folder from now on."""
+        self.ignored.add(re.escape(folder) + "(/.*)?")
+        self.held = {pattern: hold for pattern, hold in self.held.items() if not pattern.startswith(re.escape(f"{folder}/"))}
+        self.logs = {name for name in self.logs if not name.startswith(f"{self.name(folder)}/")}
+
+    def give_up_unreachable(self) -> None:
+        """Ignore the roots that cannot be reached now, so that the others can be restored."""
+        for number in self._list_unreachable(self.helper.locate()):
+            self.unreachable.append(self.helper.roots[number].title)
+            self.ignore(str(number))
+
+    def find_server_folder(self, key: str) -> str:
+        """Return the folder of a running server that has a key, or ""."""
+        return next((folder for folder in sorted(self._server_folders) if f"{key}/".startswith(f"{folder}/")), "")
+
+    def list_holds(self, keys: Iterable[str]) -> list[Hold]:
+        """Return what holds any of some changed keys. Reading changes SQLite's shared memory, which is not data."""
+        holds = (self.find_hold(key) for key in keys if not key.endswith("-shm"))
+        return sorted({hold for hold in holds if hold})
 
     def find_hold(self, key: str) -> Hold | None:
         """Return what holds a key, or None."""
@@ -141,6 +174,28 @@ class Tree:
             self._channel = None
         self.helper.close()
 
+    def _forget_former_holders(self, is_everyone: bool) -> None:
+        """Forget the holders that cannot be halted, such as a container that was recreated. Those that still hold are added again."""
+        containers = self.helper.containers
+        holders = {container for hold in self.held.values() for container in hold.containers}
+        if is_everyone:
+            kept = {container for container in holders & containers.keys() if not self.helper.explain_no_restart(container)}
+            self._server_folders.clear()
+        else:
+            kept = {"", *containers}
+        for pattern, hold in self.held.items():
+            self.held[pattern] = hold._replace(containers=tuple(container for container in hold.containers if container in kept))
+
+    def _note_server_folders(self, open_keys: Iterable[str]) -> None:
+        for folder in open_keys:
+            while folder:
+                if any(f"{folder}/{name}" in self.versions.present for name in SERVER_FILES):
+                    self._server_folders.add(folder)
+                folder = folder.rpartition("/")[0]
+
+    def _list_unreachable(self, places: list[list[str]]) -> list[int]:
+        return [number for number, (base, _, _) in enumerate(places) if not base and not self.is_ignored(str(number))]
+
     @contextlib.contextmanager
     def _connect(self) -> Iterator[Channel]:
         """Yield the channel. After an error, what the agent knows may differ from what we know, so it is ended."""
@@ -153,7 +208,10 @@ class Tree:
             raise
 
     def _call(self, channel: Channel, request: Message) -> Iterator[tuple[Message, bytes]]:
-        channel.send({**request, "roots": self.helper.locate()})
+        places = self.helper.locate()
+        if down := self._list_unreachable(places):
+            raise ConnectionRefusedError(f"the container of {self.helper.roots[down[0]].title} is not running")
+        channel.send({**request, "roots": places})
         return self._read_answers(channel)
 
     def _read_answers(self, channel: Channel) -> Iterator[tuple[Message, bytes]]:

@@ -13,10 +13,11 @@ from typing import Any, NamedTuple
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import PROJECT
+from splitbrain.harness.clusters.docker.attach import PROJECT, find_project
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.record import record_halt
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.recording.state.host_paths import find_host_path
 from splitbrain.harness.recording.state.programs import run_in_container
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, Site
 from splitbrain.harness.scenarios.application import Application
@@ -32,12 +33,16 @@ class Mount(NamedTuple):
 
     source   a volume's name, a folder of Docker's host, or "" for a tmpfs
     foreign  what it is, such as "the bind mount /srv/data", if it is neither the project's own nor named by the user; otherwise ""
+    subpath  the folder of the volume that is mounted, or "" for all of it
+    host_path  the folder of this machine that is mounted, or ""
     """
 
     path: str
     kind: str
     source: str
     foreign: str
+    subpath: str = ""
+    host_path: str = ""
 
 
 class Project:
@@ -49,6 +54,8 @@ class Project:
     def __init__(self, application: Application, run_id: str, named: Sequence[str] = ()) -> None:
         self.application, self.run_id, self.named, self.engine = application, run_id, tuple(named), Engine()
         self.databases: set[str] = set()  # the containers whose data is restored through their server
+        self.data_paths: dict[str, set[str]] = {}  # where the server in each of those keeps its data
+        self.unrecognized: dict[str, str] = {}  # a container that was found to run an unknown server -> a clause that says so
         self._halted: set[str] = set()
         parts = [name.partition(":/") for name in named]
         self.folders = [(service, posixpath.normpath(f"/{path.lstrip('/')}")) for service, mark, path in parts if mark]
@@ -66,7 +73,7 @@ class Project:
             self.compose_projects: tuple[str, ...] = tuple(sorted(projects))  # for the manifest, by which `heal --compose` finds a copy
             self._projects = projects - {""}
             self.mounts = {
-                name: [self._classify(mount) for mount in each.get("Mounts") or () if mount.get("RW", True)]
+                name: [self._classify(mount, each) for mount in each.get("Mounts") or () if mount.get("RW", True)]
                 for name, each in inspected.items()
             }
         self._hosts = {"", "localhost", *inspected, *(each["Config"]["Hostname"] for each in inspected.values())}
@@ -74,6 +81,21 @@ class Project:
             for network, settings in (each["NetworkSettings"].get("Networks") or {}).items():
                 self._hosts |= {f"{name}.{network}", settings.get("IPAddress") or "", settings.get("GlobalIPv6Address") or ""}
         self._on_host = {name for name, each in inspected.items() if each["HostConfig"].get("NetworkMode") == "host"}
+
+    def follow_recreated(self) -> None:
+        """Refresh if a container was removed or recreated. This costs only one request if none was."""
+        names = self.application.containers
+        with self.engine.translate_errors("listing the containers"):
+            listed = self.engine.api.containers(all=True, filters={"name": list(names)})
+        ids = {name[1:]: container["Id"] for container in listed for name in container["Names"] if name[1:] in names}
+        if ids != self.ids:
+            self.refresh()
+
+    def owns_volume(self, name: str) -> bool:
+        """Return True if a volume exists, and is the project's own."""
+        with self.engine.translate_errors(f"inspecting the volume {name}"), contextlib.suppress(NotFound):
+            return not self._describe_foreign_volume(name)
+        return False
 
     @contextlib.contextmanager
     def halt(self, name: str, keep_mounted: bool) -> Iterator[None]:
@@ -93,13 +115,13 @@ class Project:
     def check_named(self) -> None:
         """Raise SetupError if the user has named a mount that no container has."""
         mounts = [mount for each in self.mounts.values() for mount in each]
-        if unknown := [name for name in self.named if ":/" not in name and not any(_is_named(mount.source, [name]) for mount in mounts)]:
+        if unknown := [name for name in self.named if ":/" not in name and not any(_is_named(mount, [name]) for mount in mounts)]:
             sources = ", ".join(sorted({mount.source for mount in mounts if mount.foreign})) or "none"
             raise SetupError(f"no container of the project writes to a mount {unknown[0]}", UNTOUCHED, f"those to name are: {sources}")
 
     def list_named_sources(self) -> tuple[str, ...]:
         """Return the named mounts as Docker has them, which does not depend on the current folder."""
-        sources = {mount.source for each in self.mounts.values() for mount in each if _is_named(mount.source, self.named)}
+        sources = {mount.source for each in self.mounts.values() for mount in each if _is_named(mount, self.named)}
         return (*sorted(sources), *(name for name in self.named if ":/" in name))
 
     def build_site(self, container: str, locate: Callable[[], Server]) -> Site:
@@ -124,12 +146,17 @@ class Project:
         with contextlib.suppress(ValueError):
             address = ipaddress.ip_address(host)
             address = getattr(address, "ipv4_mapped", None) or address
-            return address.is_loopback or str(address) in self._hosts
+            if address.is_loopback:
+                return True
+            host = str(address)
+        if host not in self._hosts:  # a container may have got another address
+            self.refresh()
         return host in self._hosts
 
     def check_paths(self, container: str, paths: Iterable[str]) -> None:
         """Raise SetupError if a path, or something below it, is on a mount that must not be overwritten."""
         for path in map(PurePosixPath, paths):
+            self.data_paths.setdefault(container, set()).add(str(path))
             above = [mount for mount in self.mounts[container] if path.is_relative_to(mount.path)]
             below = [mount for mount in self.mounts[container] if path in PurePosixPath(mount.path).parents]
             for mount in (*sorted(above, key=lambda mount: len(mount.path))[-1:], *below):
@@ -143,24 +170,48 @@ class Project:
             networks = self.engine.api.inspect_container(container)["NetworkSettings"].get("Networks") or {}
         return ["127.0.0.1", *(network["IPAddress"] for network in networks.values() if network.get("IPAddress"))]
 
-    def _classify(self, mount: dict[str, Any]) -> Mount:
+    def _classify(self, mount: dict[str, Any], container: dict[str, Any]) -> Mount:
         kind, source = mount.get("Type", "bind"), mount.get("Name") or mount.get("Source") or ""
-        foreign = "" if kind == "tmpfs" else self._describe_foreign_volume(source) if kind == "volume" else f"the bind mount {source}"
-        return Mount(mount["Destination"], kind, source, "" if _is_named(source, self.named) else foreign)
+        path, labels = mount["Destination"], container["Config"].get("Labels") or {}
+        found = Mount(path, kind, source, "")
+        if kind == "volume":
+            options = self.engine.api.inspect_volume(source).get("Options") or {}
+            found = found._replace(foreign=self._describe_foreign_volume(source), subpath=_read_subpath(container, path))
+            if "bind" in options.get("o", ""):
+                found = found._replace(host_path=find_host_path(options.get("device", ""), path, labels, self.named))
+        elif kind != "tmpfs":
+            host_path = find_host_path(source, path, labels, self.named)
+            found = found._replace(foreign=f"the bind mount {host_path}", host_path=host_path)
+        return found._replace(foreign="") if _is_named(found, self.named) else found
 
     def _describe_foreign_volume(self, name: str) -> str:
         volume = self.engine.api.inspect_volume(name)
         labels, options = volume.get("Labels") or {}, volume.get("Options") or {}
-        is_anonymous = ANONYMOUS in labels or (len(name) == 64 and not name.strip("0123456789abcdef"))
+        is_anonymous = ANONYMOUS in labels or has_generated_name(name)
         if not is_anonymous and labels.get(PROJECT) not in self._projects:
             return f"the external volume {name}"
         if volume.get("Driver") != "local" or (options.get("device") and options.get("type") != "tmpfs"):
             return f"the volume {name}, a mount of {options.get('device') or 'the driver ' + volume['Driver']}"
         for user in self.engine.api.containers(all=True, filters={"volume": name}):
-            if user["Id"] not in self.ids.values() and (user.get("Labels") or {}).get(PROJECT) not in self._projects:
+            if user["Id"] not in self.ids.values() and find_project(user.get("Labels")) not in self._projects:
                 return f"the volume {name}, shared with {user['Names'][0].lstrip('/')}"
         return ""
 
 
-def _is_named(source: str, named: Sequence[str]) -> bool:
-    return any(source in (name, os.path.abspath(name), os.path.realpath(name)) for name in named if name)
+def has_generated_name(volume: str) -> bool:
+    """Return True for the name of an anonymous volume."""
+    return len(volume) == 64 and not volume.strip("0123456789abcdef")
+
+
+def _read_subpath(container: dict[str, Any], path: str) -> str:
+    """Return the subpath of the volume at a path, which Docker shows only among the mounts that were asked for."""
+    for asked in container["HostConfig"].get("Mounts") or ():
+        if posixpath.normpath(asked["Target"]) == path:
+            subpath: str = (asked.get("VolumeOptions") or {}).get("Subpath") or ""
+            return posixpath.normpath(f"/{subpath}").lstrip("/")
+    return ""
+
+
+def _is_named(mount: Mount, named: Sequence[str]) -> bool:
+    spellings = {spelling for name in named if name for spelling in (name, os.path.abspath(name), os.path.realpath(name))}
+    return mount.source in spellings or (mount.kind == "bind" and mount.host_path in spellings)
