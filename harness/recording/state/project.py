@@ -76,6 +76,7 @@ class ProjectState:
             if FILES in MODULES:
                 files = self._parts[Part(FILES)] = import_kind(FILES).open_state(self._project)
                 self.notes = files.notes
+                self.unrestored |= {application.get_service(name): clause for name, clause in self._project.unrecognized.items()}
             self._halt.choose_containers()
         except BaseException:
             self.close()
