@@ -7,8 +7,10 @@ name: save this as `NAME`:
 Commands in inline code and in workflow files are not run, so tests/harness/test_doc_commands.py demands a reason for each.
 """
 
+import os
 import re
 import shlex
+import socket
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,6 +21,8 @@ EXPECTED = re.compile(r"(valid|invalid|unknown)\b|exit code (\d+)", re.IGNORECAS
 VERDICT_CODES = {"VALID": 0, "INVALID": 1, "UNKNOWN": 2}
 PROGRAMS = "splitbrain|pytest|pip|python3?|dask|docker|docker-compose|kubectl|kind|minikube|redis-server|git|sudo|systemctl|export|eval"
 COMMAND = rf"(?:{PROGRAMS}|\./dev) "
+COMPOSE_UP = re.compile(r"docker compose -p (\w+) -f (\S+) up ")
+LOOPBACK_PORT = re.compile(r"(?<=127\.0\.0\.1:)[1-9]\d+")
 EXIT_CODE_MARK = "==> exit code"
 
 
@@ -55,6 +59,28 @@ def find_unrun_commands(text: str) -> list[str]:
     inline = [" ".join(code.split()) for code in re.findall(r"`([^`]+)`", BLOCK.sub(r"\1", text))]
     in_workflows = [line for _, language, body in BLOCK.findall(text) if language == "yaml" for line in re.findall(r"\brun: (.+)", body)]
     return [code for code in inline if re.match(COMMAND, code)] + in_workflows
+
+
+def find_free_port():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return str(server.getsockname()[1])
+
+
+def isolate_steps(steps):
+    """Give compose projects and loopback ports unused names and numbers, so that the steps cannot reach those of the developer."""
+    text = "\n".join(step.text for step in steps if not step.name)
+    projects = {name for name, _ in COMPOSE_UP.findall(text)}
+    assert set(re.findall(r"--compose (\S+)", text)) <= projects, "the page must start each project that it attaches to"
+    assert set(re.findall(r"docker[ -]compose\b(?: -p \w+ )?", text)) <= {f"docker compose -p {name} " for name in projects}, (
+        "write `docker compose -p NAME`, with a project that the page starts"
+    )
+    ports = {port: find_free_port() for port in LOOPBACK_PORT.findall(text)}
+
+    def isolate(command):
+        command = re.sub(r"(docker compose -p|--compose) (\w+)", rf"\1 \g<2>docs{os.getpid()}", command)
+        return LOOPBACK_PORT.sub(lambda port: ports[port[0]], command)
+
+    return [step if step.name else step._replace(text=isolate(step.text)) for step in steps]
 
 
 def build_script(wanted):

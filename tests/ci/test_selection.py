@@ -16,7 +16,7 @@ from tests.ci.durations import PARTS, Row, read_durations, store_durations, stri
 from tests.ci.plugin import resolve_changed
 from tests.ci.selection import PERIOD_S, SUBJECTS, TOP, Case, Choice, choose_cases, count_periods, find_related, read_history, select_shard
 
-REQUIRED_LIMIT_S = 34 * 60  # what CI's 50 minutes leave after installation, lint and the quick tests, with a margin
+REQUIRED_LIMIT_S = 22 * 60  # what CI's 35 minutes leave after installation, lint, the README and the quick tests
 SOURCES = sorted(str(path.relative_to(TOP)) for package in tracing.PACKAGES for path in (TOP / package).rglob("*.py"))
 CASES = [Case(f"tests/test_{n // 10}.py::test_{n}", 10.0, cluster=True, smoke=n == 99, part=n % PARTS) for n in range(100)]
 
