@@ -10,8 +10,8 @@ import pytest
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.scenarios import attaching
-from tests.harness.test_store_discovery import LoopbackApplication, build_container
 
 
 def test_only_large_drivers_need_an_extra():
@@ -22,8 +22,8 @@ def test_only_large_drivers_need_an_extra():
 
 @pytest.mark.parametrize("attach", [Attach(compose="shop"), Attach(context="dev", namespace="shop")], ids=["compose", "pods"])
 async def test_all_of_an_applications_drivers_are_named_before_the_relay_starts(attach, monkeypatch):
-    application = LoopbackApplication(build_container("db", "postgres"), build_container("cache", "redis-server"))
-    application.open = lambda allow: pytest.fail("the relay was started")
+    containers = {name: Container(name=name, command=(name,), processes=((name,),)) for name in ("postgres", "redis-server")}
+    application = SimpleNamespace(containers=containers, open=lambda allow: pytest.fail("the relay was started"))
     monkeypatch.setattr(attaching, "Engine", lambda: SimpleNamespace(close=lambda: None))
     monkeypatch.setattr(attaching, "ensure_images", lambda *_: pytest.fail("an image was built"))
     for kind in ("ContainerApplication", "PodApplication"):

@@ -57,7 +57,7 @@ def record_until(project, end):
     return run_id, code
 
 
-@pytest.mark.parametrize("command", ["run {} --yes -- touch started", "run {}", "search redis {}", "look {}"])
+@pytest.mark.parametrize("command", ["run {} --yes -- touch started", "run {}", "run redis {}", "look {}"])
 def test_a_missing_driver_is_named(shop, command):
     words = command.format(f"--compose {shop.name}").split()
     code, output = run_command(*words, prelude="import sys; sys.modules['redis'] = None")
@@ -73,7 +73,10 @@ def test_closing_the_terminal_puts_the_data_back(shop):
 
 
 def test_heal_keeps_to_its_project_and_outlives_its_terminal(shop, tmp_path):
-    with start(tmp_path / "other", SERVICES) as other:
+    services = {name: {**service, "image": shop.inspect(name, "{{.Image}}")} for name, service in SERVICES.items()}
+    for service in services.values():
+        del service["build"]  # a second build would only take time
+    with start(tmp_path / "other", services) as other:
         own_run, _ = record_until(shop, lambda terminal: terminal.process.kill())
         other_run, _ = record_until(other, lambda terminal: terminal.process.kill())
         with open_terminal(build_command(["heal", "--compose", shop.name, "--yes"])) as terminal:

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.clusters.attached.records import list_records
+from splitbrain.harness.clusters.docker.attach import resolve_project
 from splitbrain.harness.clusters.docker.project_runs import find_halting_runs, read_project_runs
 from splitbrain.harness.clusters.kubernetes.record import RECORDS_FOLDER
 from splitbrain.harness.core.errors import SetupError, UsageError
@@ -120,7 +121,7 @@ def select_project(name: str) -> Scope:
             found.add(run_id, (), ())
         else:
             found.add(run_id, manifest.containers, manifest.projects)
-    project = found.resolve_name(name)
+    project = resolve_project(name, found.list_projects()) or name
     scope = Scope(f"the runs on {project}", clusters={"docker"})
     is_down = project not in found.project_of.values()
     for run_id, attachment in sorted(found.runs.items()):

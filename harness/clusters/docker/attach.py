@@ -110,7 +110,7 @@ def _list_containers(engine: Engine, attach: Attach) -> tuple[Containers, Contai
 
 def _in_project(all_containers: Containers, attach: Attach) -> Containers:
     projects = sorted({_labels(each)[PROJECT] for each in all_containers if PROJECT in _labels(each)})
-    project = attach.compose if attach.compose in projects else _project_name(attach.compose)
+    project = resolve_project(attach.compose, projects)
     members = [each for each in all_containers if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
     if not members:
         available = f"available: {', '.join(projects[:MAX_PROJECTS_SHOWN])}" if projects else "start it first: docker compose up -d"
@@ -275,6 +275,16 @@ def _name(container: dict[str, Any]) -> str:
     """Return a container's name, ignoring link aliases (which have a second slash), or the id of a dead container without a name."""
     names = [name.lstrip("/") for name in container.get("Names") or ()]
     return str(next((name for name in names if "/" not in name), names[0] if names else container["Id"][:12]))
+
+
+def map_projects(containers: Containers) -> dict[str, str]:
+    """Return each container's compose project by the container's name, with "" for none."""
+    return {_name(container): _labels(container).get(PROJECT, "") for container in containers}
+
+
+def resolve_project(text: str, projects: Collection[str]) -> str:
+    """Return the project that `--compose TEXT` means, which need not exist."""
+    return text if text in projects else _project_name(text)
 
 
 def is_created_by_run(labels: dict[str, str]) -> bool:

@@ -11,7 +11,7 @@ import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from splitbrain.harness.clusters.docker.attach import PROJECT, _name, _project_name
+from splitbrain.harness.clusters.docker.attach import map_projects
 from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, Engine
 from splitbrain.harness.clusters.docker.record import HALTED_LABEL, PROJECTS_LABEL
 
@@ -44,19 +44,13 @@ class ProjectRuns:
         recorded = {project for attachment in self.runs.values() for project in attachment.projects}
         return {*self.project_of.values(), *recorded} - {""}
 
-    def resolve_name(self, text: str) -> str:
-        """Return the project that `--compose TEXT` means, as in a run."""
-        if text in self.list_projects():
-            return text
-        return _project_name(text) or text
-
 
 def read_project_runs() -> ProjectRuns:
     """Return the attached runs that have an object on the Engine. Raise SetupError if no Engine answers."""
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the project's runs"):
         containers = engine.api.containers(all=True)
         records = engine.api.volumes(filters={"label": [ATTACHED]})["Volumes"] or []
-    found = ProjectRuns({_name(container): (container.get("Labels") or {}).get(PROJECT, "") for container in containers})
+    found = ProjectRuns(map_projects(containers))
     for listed in (*records, *containers):  # a helper names its run's containers too
         labels = listed.get("Labels") or {}
         if labels.get(ATTACHED) and labels.get(RUN):
