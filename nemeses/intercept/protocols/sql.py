@@ -8,8 +8,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from .exchange import MAX_TEXT, UNKNOWN_TABLES
-from .framing import MAX_KEPT
-from .framing import Text
+from .framing import MAX_KEPT, Text
 from .names import build_name, split_words
 from .sql_functions import is_read_only
 from .sql_tables import WRITES, find_tables
