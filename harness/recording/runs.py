@@ -72,6 +72,7 @@ class RecordedRun(ScenarioRun):
             log.left_behind.append(NOT_RESTORED)  # in case this process is killed
             log.unrestored_run = run_id
             campaign = ReplayCampaign(self._suite, application, self._settings, log, self._say, emit, state, wishes.accept)
+            self._names = campaign.names
             campaign.confirmer.describe_replay = self._describe_replay
             campaign.tracker.watch(state.opened)
             log.unseen = list(dict.fromkeys([*log.unseen, *state.unrestored.values()]))

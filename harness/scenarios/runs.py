@@ -12,9 +12,11 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -30,6 +32,8 @@ from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.attaching import open_application
 from splitbrain.harness.scenarios.campaign import Campaign, Settings
+from splitbrain.harness.scenarios.privacy.origins import NameMasker
+from splitbrain.harness.scenarios.privacy.stored_log import mask_log
 from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.store.events import EventLog
@@ -61,6 +65,7 @@ class ScenarioRun:
         source = Path(suite.source)
         self._text = normalize_text(source, source.read_bytes()).decode() if source.is_file() else ""
         self._secrets, self._begun = get_registered_secrets(), time.monotonic()
+        self._names = NameMasker()  # the campaign's, once there is one
 
     def prepare(self, run_id: str) -> Path:
         folder = create_run_folder(Path(self._plan.store), self._plan, run_id, is_latest=False)  # until it has attached
@@ -122,14 +127,19 @@ class ScenarioRun:
             events.phase("trials")
             storing = asyncio.create_task(self._store_regularly(folder))
             try:
-                async with self._open_campaign(application, run_id, events.emit) as campaign, view.display():
+                async with self._open_campaign(application, run_id, partial(self._emit, events)) as campaign, view.display():
                     await campaign.run()
             finally:
                 storing.cancel()
 
     @contextlib.asynccontextmanager
     async def _open_campaign(self, application: Application, run_id: str, emit: Emit) -> AsyncIterator[Campaign]:
-        yield Campaign(self._suite, application, self._settings, self._log, self._say, emit)
+        campaign = Campaign(self._suite, application, self._settings, self._log, self._say, emit)
+        self._names = campaign.names
+        yield campaign
+
+    def _emit(self, events: EventLog, kind: str, fields: Mapping[str, Any]) -> None:
+        events.emit(kind, {name: self._names.mask_sentence(value) if isinstance(value, str) else value for name, value in fields.items()})
 
     async def _store_regularly(self, folder: Path) -> None:
         while True:
@@ -140,7 +150,8 @@ class ScenarioRun:
 
     def _store(self, folder: Path, cut_short: str) -> None:
         """Store the log and the scenario file. Each time more secrets may be known, which are masked in both."""
-        write_trials(folder, msgspec.structs.replace(self._log, cut_short=cut_short, seconds=round(time.monotonic() - self._begun, 1)))
+        log = msgspec.structs.replace(self._log, cut_short=cut_short, seconds=round(time.monotonic() - self._begun, 1))
+        write_trials(folder, mask_log(log, self._names))
         if self._text and self._log.services:  # until then, the passwords in the containers are unknown
             replace_file(folder / "scenarios.toml", mask_distinctive(self._text))
 
