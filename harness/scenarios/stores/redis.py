@@ -201,7 +201,7 @@ class RedisStore:
 
     def describe_table(self, table: str) -> Table:
         """Return no keys, since a key's name is not among the columns."""
-        return Table()
+        return Table(kind="keys")
 
     def close(self) -> None:
         """Close the connections, which ends the tracking."""
