@@ -25,7 +25,7 @@ from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import inspect_containers, read_listening_ports
 from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.images import RELAY, helper_tag
-from splitbrain.harness.clusters.docker.inspector import Inspector
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
 from splitbrain.harness.clusters.docker.shared_namespaces import find_shared_namespaces
 from splitbrain.harness.clusters.docker.watch import read_last_line
@@ -36,6 +36,7 @@ from splitbrain.harness.scenarios.application import FIRST_EPHEMERAL_PORT, MAX_S
 
 # How long a service may take to exit after the relay has reset its connections: usually, and if one has done so before.
 LAST_LOOK_S, LONG_LAST_LOOK_S = 1.0, 6.0
+ADDRESS_TTL_S = 0.25  # no container is replaced by another server in less time
 
 
 class ContainerApplication(Application):
@@ -56,6 +57,7 @@ class ContainerApplication(Application):
             self._ids: dict[str, str] = {name: inspected["Id"] for name, inspected in inspections.items()}
             self._shared = find_shared_namespaces(engine)
         self._homes = {name: snapshot.homes for name, snapshot in self._snapshots.items()}
+        self._located: dict[str, tuple[float, ContainerSnapshot]] = {}  # each with the time at which it expires
         self._link, self._endpoints = AgentLink(), Endpoints(engine, run_id, os.getpid())
         self._loop, self._last_look_s = asyncio.get_running_loop(), LAST_LOOK_S
 
@@ -73,6 +75,18 @@ class ContainerApplication(Application):
 
     def _describe_log(self, name: str) -> str:
         return f"docker logs --tail 30 {name}"
+
+    def locate_container(self, name: str, port: int) -> tuple[str, int]:
+        """Return the present address. Once a container was stopped or recreated, its old one may lead to somebody else's server."""
+        self._find_endpoint(name, port)  # this chooses the route
+        if name not in self._located or time.monotonic() > self._located[name][0]:
+            snapshot = None
+            with self._engine.translate_errors(f"inspecting {name}"), contextlib.suppress(NotFound):
+                snapshot = self._inspector.inspect(name)
+            if not (snapshot and snapshot.running):
+                raise ConnectionError(f"{name} is not running")
+            self._located[name] = time.monotonic() + ADDRESS_TTL_S, snapshot
+        return self._endpoints.endpoint(name, port, self._located[name][1])
 
     def _find_endpoint(self, name: str, port: int) -> tuple[str, int]:
         if (name, port) not in self._endpoints.routes:

@@ -86,5 +86,5 @@ async def test_requests_are_recorded_at_every_usual_address(market, monkeypatch,
             for request, like in [(product, product), (order, refusal), *((each, each) for each in deposits)]:
                 assert describe_answer(await asyncio.to_thread(send_again, request, application)) == like.shape
         finally:
-            assert await asyncio.to_thread(state.close) == []
+            assert await asyncio.to_thread(state.close) == ([], [])
     assert describe_state(market) == before

@@ -53,7 +53,7 @@ class RowsRecovery(SqlState):
         """Return a line for each table and counter that differs from checkpoint 0."""
         self._catch_up()
         lines = []
-        for table, counts in sorted(self._find_surplus().items()):
+        for table, counts in sorted(self._find_fitting_surplus().items()):
             added, removed = (sum(max(sign * count, 0) for count in counts.values()) for sign in (1, -1))
             lines.append(f"{self._name_table(table[:2])}: {format_count(added, 'row')} new or changed, {removed} gone or changed")
         lines += [f"{self._name_table(table[:2])} is gone, or has other columns" for table in self._list_unfit(self._first.schema)]

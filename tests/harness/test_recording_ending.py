@@ -1,0 +1,79 @@
+"""The end of a recording: which services are restarted, and what the verdict says if the data is not back."""
+
+import contextlib
+from types import SimpleNamespace
+from unittest.mock import create_autospec
+
+import pytest
+
+from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.core.errors import LostError
+from splitbrain.harness.recording.state import halting
+from splitbrain.harness.recording.state.restorable import Site
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.scenarios.containers import ContainerApplication
+from tests.harness.simulated_recording import RecordedApplication, pay_carelessly
+
+
+async def pay(app, body):
+    await app.query("UPDATE accounts", lambda: app.account.update(balance=app.account["balance"] - 1))
+    return 200
+
+
+@pytest.mark.parametrize(("handler", "usual", "valid"), [(pay, True, "unknown"), (pay_carelessly, False, False)])
+def test_lost_data_leads_every_verdict(monkeypatch, handler, usual, valid):
+    app = RecordedApplication(pay=handler)
+    assert app.test(monkeypatch, "pay").valid is usual
+    for stored, shown in (("a1b2c3", "a1b2c3"), ("--all --yes", "RUN")):
+        app.log.unrestored_run = stored
+        results = check_trials(app.log, "run")
+        assert results.valid == valid
+        assert make_report(results).describe_headline() == f"run: your data was not put back: run `splitbrain heal {shown}`"
+
+
+def hold(monkeypatch, protected=(), stopped=(), failing=""):
+    """Halt a project of four services. Return the halt, and what has happened."""
+    events, names = [], ["web", "worker", "nginx", "db"]
+
+    def note(event):
+        if event == failing:
+            raise LostError("Docker refused")
+        events.append(event)
+
+    @contextlib.contextmanager
+    def halt_container(name, keep_mounted):
+        note(f"halt {name}")
+        yield
+        note(f"start {name}")
+
+    application = create_autospec(ContainerApplication, instance=True)
+    application.containers = dict.fromkeys(names, SimpleNamespace(on_restart=()))
+    application.get_service, application.list_proxies = str, lambda: {"nginx"}
+    application.is_running, application.wait_until_listening = lambda name: name not in stopped, lambda _: []
+    application.explain_no_reboot = lambda name: "it was started with --rm" if name in protected else ""
+    project = SimpleNamespace(application=application, ids=names, halt=halt_container, build_site=lambda *_: Site("db", *[None] * 3))
+    monkeypatch.setattr(halting, "list_servers", lambda _: {"db"})
+    halt = halting.ApplicationHalt(project, events.append)
+    halt.choose_containers()
+    with halt.hold():
+        events.append(f"restore {halt.build_site('db', None).is_application_halted()}")
+    return halt, events
+
+
+def test_only_the_application_is_restarted_and_only_after_the_restore(monkeypatch):
+    halt, events = hold(monkeypatch)
+    assert events == ["halt web", "halt worker", "restore True", "start worker", "start web"]
+    assert halt.describe()[0].endswith(": web, worker") and halt.problems == []
+
+
+def test_a_protected_or_stopped_container_is_left_alone(monkeypatch):
+    halt, events = hold(monkeypatch, protected=["web"], stopped=["worker"])
+    warning = "web is not restarted, since it was started with --rm; what it keeps in memory can undo the restore"
+    assert events == ["restore False", warning] and halt.describe()[-1] == f"{warning}."
+
+
+def test_a_container_that_fails_stops_neither_the_restore_nor_the_others(monkeypatch):
+    halt, events = hold(monkeypatch, failing="halt web")
+    assert events == ["halt worker", "restore False", "start worker"] and "web could not be halted" in halt.problems[0]
+    halt, events = hold(monkeypatch, failing="start worker")
+    assert (events[-1], halt.problems) == ("start web", ["worker did not start again: Docker refused"])
