@@ -3,6 +3,7 @@
 import asyncio
 import json
 import secrets
+import subprocess
 
 import pytest
 
@@ -10,6 +11,7 @@ from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.recording.state.project import ProjectState
 from splitbrain.harness.scenarios.attaching import open_application
+from splitbrain.harness.testing.compose import _choose_program
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import FOLDER, list_containers, run_docker, start_project
 from testkit.url_servers import wait_until
@@ -41,7 +43,11 @@ def project(tmp_path):
     services = {
         "web": {**python, "command": ["python3", "-c", SERVE, "/uploads"], "volumes": volumes},
         "worker": {**python, "command": ["python3", "-c", SERVE, "/created"]},
-        "redis": {"build": str(FOLDER / "redis"), "volumes": ["cache:/data"], "stop_signal": "SIGKILL"},
+        "redis": {
+            "build": str(FOLDER / "redis"),
+            "volumes": ["cache:/var/lib/redis"],
+            "stop_signal": "SIGKILL",
+        },
     }
     (folder / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {"uploads": {}, "cache": {}}}))
     with start_project("none", folder) as name:
@@ -64,7 +70,7 @@ async def test_files_are_restored_and_only_the_projects(project, tmp_path, monke
     def use(state):
         described = "\n".join(state.describe())
         assert all(each in described for each in ("web:/uploads (the volume", "web:/named", "web:/mnt", "worker:/created", "Redis"))
-        assert "unnamed" not in described and "cache" not in described and "/unnamed are not restored" in state.notes[0]
+        assert "unnamed" not in described and "cache" not in described and "/unnamed are not restored" in "".join(state.notes)
         state.begin()
         run("web", "rm /uploads/a; ln -s /etc /uploads/a2; echo 2 | tee /uploads/a /named/a /mnt/a /unnamed/a /cache-data/a /opt/a")
         run("worker", "rm /created/a; echo 22 > /created/a")
@@ -86,6 +92,75 @@ async def test_files_are_restored_and_only_the_projects(project, tmp_path, monke
             await asyncio.to_thread(use, state)
         finally:
             left = await asyncio.to_thread(state.close)
-    assert len(left) == 1 and "such as /opt/a" in left[0] and not application.left_behind
+    assert not left.losses and len(left.remarks) == 1 and "such as /opt/a" in left.remarks[0] and not application.left_behind
     assert read_all() == original and query("SELECT * FROM t") == ["[]", "[]"]
     assert run("web", "cat /unnamed/a /cache-data/a") == "2\n2" and not run_docker("ps", "-aq", f"--filter=name=sb-{run_id}")
+
+
+UNKNOWN_SERVER = """import fcntl, socket, sys, time
+listener, lock = socket.create_server(('', 9000)), open('/store/lock', 'w')
+fcntl.flock(lock, fcntl.LOCK_EX)
+while True:
+    print(1, file=lock, flush=True)
+    time.sleep(float(sys.argv[1]))
+"""
+
+
+async def test_a_new_container_a_shared_volume_and_unknown_servers(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    python = {"image": helper_tag(), "stop_signal": "SIGKILL"}
+    serve = f"import socket; listener = socket.create_server(('', 80))\n{SERVE}"
+    web = {"volumes": ["files:/files", "shared:/shared", "/anonymous"], "environment": {"STORE_HOST": "called"}}
+    services = {
+        "web": {**python, "command": ["python3", "-c", serve, "/files"], **web},
+        "called": {**python, "command": ["python3", "-c", UNKNOWN_SERVER, "999"], "volumes": ["/store"]},
+        "busy": {**python, "command": ["python3", "-c", UNKNOWN_SERVER, "0.1"], "volumes": ["/store"]},
+        "redis": {"build": str(FOLDER / "redis"), "volumes": ["shared:/import"], "stop_signal": "SIGKILL"},
+    }
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {"files": {}, "shared": {}}}))
+
+    def run(service, script):
+        return run_docker("exec", names[service], "sh", "-c", script)
+
+    def query(sql):
+        return run_docker("exec", names["web"], "python3", "-c", QUERY, "/files/shop.db", sql)
+
+    def read_all():
+        return run("web", "stat -c '%n %a %u %g %s' /shared /shared/* /anonymous/*"), query("SELECT * FROM t")
+
+    def change():
+        run("web", "rm /shared/a /anonymous/a")
+        query("INSERT INTO t VALUES (1)")
+
+    def use(state):
+        assert all("was not recognized" in state.unrestored[service] for service in ("called", "busy"))
+        assert "/store" not in "".join(state.describe())
+        state.begin()
+        change()
+        [archive] = (tmp_path / "state").rglob("0.tar")
+        lines = (archive.parent / "HOW-TO-LOAD.txt").read_text().splitlines()
+        subprocess.run(["sh", "-ec", "\n".join(line for line in lines if line.startswith(" "))], cwd=archive.parent, check=True)
+        assert read_all() == original
+        change()
+        run("called", "touch /store/new")
+        subprocess.run([*_choose_program(), "-p", project, "up", "-d", "--force-recreate", "-V", "web"], cwd=tmp_path, check=True)
+        wait_until(lambda: "shop.db" in run("web", "ls -l /proc/1/fd || true"))
+        state.restore(0)
+        assert read_all()[0] == original[0]
+
+    with start_project("none", tmp_path) as project:
+        names, run_id = {service: list_containers(project, service)[0] for service in services}, secrets.token_hex(3)
+        for service, path in (("web", "/files/shop.db"), ("called", "/store/lock"), ("busy", "/store/lock")):
+            run(service, f"until test -s {path}; do sleep 0.05; done")
+        run("web", "echo 1 | tee /shared/a /anonymous/a; chown 5:6 /shared/a")
+        original = read_all()
+        started = run_docker("inspect", "-f", "{{.State.StartedAt}}", names["called"], names["busy"])
+        async with open_application(Attach(compose=project), run_id, [], False, print) as application:
+            state = await asyncio.to_thread(ProjectState, application, run_id)
+            try:
+                await asyncio.to_thread(use, state)
+            finally:
+                ending = await asyncio.to_thread(state.close)
+        assert ending == ([], []) and read_all() == original
+        assert run("called", "ls /store").split() == ["lock", "new"]
+        assert run_docker("inspect", "-f", "{{.State.StartedAt}}", names["called"], names["busy"]) == started

@@ -47,7 +47,7 @@ def write_selection(tree: Tree, keys: Iterable[str], path: Path) -> None:
 
 def _list_empty_journals(tree: Tree) -> dict[str, Entry]:
     """Return empty journals for each SQLite file. They overwrite later ones, which SQLite would apply to the older file."""
-    journals = {}
+    journals: dict[str, Entry] = {}
     for key, entry in tree.versions.present.items():
         if entry.kind == FILE and entry.content and tree.read_chunk(entry.content[0]).startswith(SQLITE_HEADER):
             empty = entry._replace(size=0, content=(), same_as="")

@@ -139,7 +139,7 @@ def find_source(project: Project, root: Root) -> str:
 
 def _locate_server_data(project: Project, servers: Iterable[str]) -> dict[str, str]:
     """Return each place, in the form of `_locate`, where one of these containers may keep a server's data -> that container."""
-    places = {}
+    places: dict[str, str] = {}
     for name in servers:
         mounts = [mount for mount in project.mounts[name] if mount.source]
         for path in project.data_paths.get(name) or ["/"]:

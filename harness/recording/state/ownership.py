@@ -193,6 +193,8 @@ class Project:
         if volume.get("Driver") != "local" or (options.get("device") and options.get("type") != "tmpfs"):
             return f"the volume {name}, a mount of {options.get('device') or 'the driver ' + volume['Driver']}"
         for user in self.engine.api.containers(all=True, filters={"volume": name}):
+            if user["Names"][0].startswith(f"/sb-{self.run_id}-"):  # our own helper
+                continue
             if user["Id"] not in self.ids.values() and find_project(user.get("Labels")) not in self._projects:
                 return f"the volume {name}, shared with {user['Names'][0].lstrip('/')}"
         return ""
