@@ -37,6 +37,7 @@ from splitbrain.harness.scenarios.campaign import Campaign, Settings
 from splitbrain.harness.scenarios.confirming import Confirmer
 from splitbrain.harness.scenarios.observer import call_in_thread
 from splitbrain.harness.scenarios.points import RACES_PER_TURN, Learned, Plan, plan_cases
+from splitbrain.harness.scenarios.privacy.stored_log import mask_problem
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.trials import TrackedTrial
 from splitbrain.harness.store.trials import Message, Recorded, RequestGroup, ScenarioRecord, TrialLog
@@ -181,7 +182,7 @@ class ReplayCampaign(Campaign):
             problem = error.seen
         group.problem = problem
         if problem:
-            self._say(f"not tested: {group.route}: {problem}")
+            self._say(mask_problem(f"not tested: {group.route}: {problem}", self.names))
 
     async def _test_variants(self, members: Sequence[Footprint]) -> None:
         """Plan the races of the requests that end in another way than the tested one of their kind, when they are sent twice in turn."""
@@ -296,7 +297,7 @@ class ReplayCampaign(Campaign):
         record.problem = self.tracker.masker.mask_text(error.seen)
         if record.name in self._tested:
             self._tested[record.name].problem = record.problem
-        self._say(f"{record.name} is left out: {record.problem}")
+        self._say(mask_problem(f"{record.name} is left out: {record.problem}", self.names))
 
 
 def _is_unlikely_write(message: Message, trace: Sequence[Message], changed: Collection[str]) -> bool:

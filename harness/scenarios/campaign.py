@@ -170,7 +170,8 @@ class Campaign:
         )
         faults = ", then ".join(f"{each.fault} at {each.point}" for each in injections)
         progress = self._sweep.describe_progress() if self._is_planned() else "early"
-        self._say(f"  [{progress}] {plan.scenario.name}.{plan.steps[0]}: {faults}" + f": {why}" * bool(why))
+        tried = self.names.mask_sentence(f"{plan.scenario.name}.{plan.steps[0]}: {faults}")
+        self._say(f"  [{progress}] {tried}" + f": {why}" * bool(why))
         if injections[0].at_s is None:
             return why
         self._confirmer.keep(plan, trial)  # whatever was done to the application, its rules must hold

@@ -136,7 +136,7 @@ class Confirmer:
     async def _repeat(self, number: int, broken: Broken) -> TrackedTrial | None:
         """Repeat a trial as often as it needs, or until it comes right. Return the last repeat."""
         plan, repeat = self._kept[number][0], None
-        self._say(f'  confirming "{broken.rule}" ({plan.name})')
+        self._say(self._runner.tracker.names.mask_sentence(f'  confirming "{broken.rule}" ({plan.name})'))
         for left in reversed(range(broken.repeats)):
             is_over = left and plan.faults[0][0] == "race" and not self.learners[plan.scenario.name].has_late_work
             repeat = await self._repeat_once(number, broken, 0.0 if is_over else math.inf if _may_come_right(broken) else RECOVERY_S)

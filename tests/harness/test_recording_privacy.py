@@ -31,7 +31,7 @@ def build_app(handlers, **account):
 
 
 def assert_hidden(app, results, *values):
-    stored = msgspec.json.encode([app.log, results]).decode().lower()
+    stored = msgspec.json.encode([app.log, results, app.said]).decode().lower()
     assert [value for value in values if str(value).lower() in stored] == []
     unmasked = check_trials(app.live_log, "run")
     assert (results.valid, results.counts) == (unmasked.valid, unmasked.counts)

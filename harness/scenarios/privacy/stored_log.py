@@ -40,6 +40,11 @@ def mask_log(log: TrialLog, names: NameMasker) -> TrialLog:
     return _LogMasker(log, names).mask()
 
 
+def mask_problem(problem: str, names: NameMasker) -> str:
+    """Mask why a recorded request is not tested, which may quote the numbers in which its replay differed."""
+    return LONG_NUMBER.sub(ANY, names.mask_sentence(problem))
+
+
 class _LogMasker:
     """Masks one log once."""
 
@@ -83,8 +88,7 @@ class _LogMasker:
         return replace(recorded, groups=groups, only=generalize_name(self._mask_name(recorded.only)))
 
     def _mask_problem(self, problem: str) -> str:
-        masked = self._names.mask_sentence(problem)
-        return LONG_NUMBER.sub(ANY, masked) if self._log.recorded else masked  # it may quote the values in which a replay differed
+        return mask_problem(problem, self._names) if self._log.recorded else self._names.mask_sentence(problem)
 
     def _mask_title(self, scenario: str) -> str:
         """Mask a scenario's name if it was made from routes, and not written by the user."""
