@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 BLOCK_OPS = 4096  # ops processed at a time
 READS = frozenset({"read", "get"})
+ONE_READ_TYPES = frozenset({"G1a", "G1b", "dirty-update", "garbage-read"})  # each is about one value that a transaction read
 _NIL_UNKNOWN_HINT = Otherwise(
     {"nil": "unknown"}, "assumes that a null read really returned null; if its result was not recorded: -o nil=unknown"
 )
@@ -54,9 +55,9 @@ def suggest_register_assumptions(
     for text, _ in candidate_counts.most_common(1):
         value = msgspec.json.decode(text)
         hint = f"assumes that {what} starts as {_to_json(initial)}; if it starts as {text}: {format_option('initial', value)}"
-        yield Otherwise({"initial": value}, hint, _find_reads(history, verdict, text))
+        yield Otherwise({"initial": value}, hint, bears_on=_select_by_read(history, verdict, text))
     if nil == "value" and any(_reads_null(history, anomaly) for anomaly in verdict.anomalies):
-        yield _NIL_UNKNOWN_HINT._replace(concerns=_find_reads(history, verdict, "null"))
+        yield _NIL_UNKNOWN_HINT._replace(bears_on=_select_by_read(history, verdict, "null"))
     if what == "a register" and any(anomaly.key is None and _has_pairs(history, anomaly) for anomaly in verdict.anomalies):
         yield _KEYED_HINT
 
@@ -268,10 +269,19 @@ def _reads_null(history: History, anomaly: Anomaly) -> bool:
     return any(op.type == OK and op.f in READS and _strip_key(op.value, anomaly.key) is None for op in _get_quoted_ops(history, anomaly))
 
 
-def _find_reads(history: History, verdict: Verdict, text: str) -> frozenset[int]:
-    """Return the indices of the quoted completions that read the value with this JSON text."""
-    quoted = ((op, anomaly.key) for anomaly in verdict.anomalies for op in _get_quoted_ops(history, anomaly) if op.type == OK)
-    return frozenset(op.index for op, key in quoted if any(f == "r" and value == text for f, _, value in _iter_micro_ops(op, key)))
+def _select_by_read(history: History, verdict: Verdict, text: str) -> list[Anomaly]:
+    return [anomaly for anomaly in verdict.anomalies if _rests_on_read(history, text, anomaly)]
+
+
+def _rests_on_read(history: History, text: str, anomaly: Anomaly) -> bool:
+    """Return whether a quoted op read the value with this JSON text from a key that the anomaly is about."""
+    if anomaly.type in ONE_READ_TYPES and "value" in anomaly.witness:
+        return _to_json(anomaly.witness["value"]) == text
+    keys = [anomaly.key, *(edge.get(name) for edge in anomaly.witness.get("edges", ()) for name in ("key", "seen"))]
+    key_texts = {_to_json(key) for key in keys if key is not None}
+    mops = (mop for op in _get_quoted_ops(history, anomaly) if op.type == OK for mop in _iter_micro_ops(op, anomaly.key))
+    read_from = {key for f, key, value in mops if f == "r" and value == text}
+    return bool(read_from & key_texts if key_texts else read_from)
 
 
 def _has_pairs(history: History, anomaly: Anomaly) -> bool:

@@ -10,6 +10,9 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol, TypeVar
 
 from splitbrain.checkers.models import load_model_table
+from splitbrain.harness.check.doubts import PRINTED_HINT
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.verdict import add_hint
 from splitbrain.harness.history.history import History
 
 PAUSE_NS = 5_000_000_000  # Maelstrom waits 10 s before its final reads
@@ -24,6 +27,8 @@ class Read(Protocol):
     def ret(self) -> int: ...
     @property
     def process(self) -> int | str | None: ...
+    @property
+    def node(self) -> str | None: ...
 
 
 R = TypeVar("R", bound=Read)
@@ -44,6 +49,35 @@ def find_final_reads(history: History, reads: Sequence[R], writes: Iterable[int]
     if not final and is_eventual(expected) and (last_write := max(writes, default=None)) is not None:
         final = _keep_after_pause(history, [read for read in ordered if read.call > last_write], last_write)
     return sorted({read.process: read for read in final}.values(), key=lambda read: read.call)
+
+
+def needs_final_reads(context: CheckContext) -> bool:
+    """Return whether a file without final reads must show by its last reads that the replicas converged.
+
+    That is all that eventual consistency promises. Under other models it matters only if the file's format has dropped the marks.
+    """
+    return not context.is_run and not context.phases and (context.is_printed or is_eventual(context.expected))
+
+
+def find_closing_reads(reads: Sequence[R], writes: Iterable[int]) -> list[R]:
+    """Return the reads that could be final: the last of each node or process, if it follows all writes or overlaps the very last read."""
+    ordered = sorted(reads, key=lambda read: read.call)
+    last_write = max(writes, default=-1)
+    return keep_last_of_each([read for read in ordered if read.call > last_write or read.ret > ordered[-1].call])
+
+
+def keep_last_of_each(reads: Sequence[R]) -> list[R]:
+    """Return the last read of each node, or of each process if the reads name no nodes."""
+    ordered = sorted(reads, key=lambda read: read.call)
+    return list({str(read.process if read.node is None else read.node): read for read in ordered}.values())
+
+
+def explain_missing_final_read(observation: str, context: CheckContext) -> str:
+    """Return the reason why a closing read that is behind leaves the verdict unknown."""
+    problem = f"{observation}, but may only be stale: a final read is missing"
+    if context.is_printed:
+        return add_hint(f"{problem}; this file lacks the marks `:final? true`", PRINTED_HINT)
+    return add_hint(problem, f"mark final reads with `:final? true`, or pause for {PAUSE_NS // 10**9} s before them")
 
 
 def _keep_after_pause(history: History, reads: list[R], last_write: int) -> list[R]:

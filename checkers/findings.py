@@ -14,7 +14,7 @@ from typing import Any
 
 from splitbrain.checkers.final_reads import is_eventual
 from splitbrain.checkers.models import load_model_table, model_named, ruled_out, weakest
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import HINT_SEPARATOR, Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
@@ -82,8 +82,9 @@ class Findings:
                 or f"{self.expected} allows stale reads but not lost writes, and this checker cannot tell which these are: {allowed}",
                 "",
             )
-        reasons = [unknown, f"{self.expected} allows what was found: {allowed}" if allowed else "", said]
-        reason = "; ".join(reason for reason in reasons if reason)
+        problem, separator, hint = unknown.partition(HINT_SEPARATOR)  # a hint stays at the end
+        reasons = [problem, f"{self.expected} allows what was found: {allowed}" if allowed else "", said]
+        reason = "; ".join(reason for reason in reasons if reason) + separator + hint
         return Verdict("unknown" if unknown else True, reason, anomalies, counts, violated, facts=facts)
 
     def _get_reported(self, type_: str) -> list[Anomaly]:

@@ -48,6 +48,10 @@ class Causal:
     signature = signatures.CAUSAL
     starts: ClassVar[int] = 0  # the initial value
 
+    def name_unprinted(self, history: History, verdict: Verdict) -> str:
+        """Name what a printed history lacks to show a wrong link."""
+        return "the fields :position and :link" if verdict.valid is True else ""
+
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "keys", "ok" and "overlapping" (keys with concurrent ops).
 

@@ -27,7 +27,7 @@ from splitbrain.checkers.act_arrays import (
 )
 from splitbrain.checkers.counter import BACKWARDS, IMPOSSIBLE, OUTSIDE
 from splitbrain.checkers.counter.minimum import MinimumTracker
-from splitbrain.checkers.final_reads import is_eventual
+from splitbrain.checkers.final_reads import needs_final_reads
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly
@@ -174,7 +174,7 @@ def _find_possibly_final(counter: _Counter, context: CheckContext) -> Ints:
         starts = [phase.start for phase in context.phases if phase.name == "final"]
         return np.flatnonzero(table.time[call] >= min(starts)) if starts else call[:0]
     final = table.parse(done, "ext").member("final?").codes == TRUE
-    if is_eventual(context.expected):
+    if needs_final_reads(context):
         final |= (done > call[-1]) | (call > _list_add_ends(counter).max(initial=-1))
     return np.flatnonzero(final)
 

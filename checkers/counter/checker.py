@@ -19,7 +19,7 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error, require_int
 from splitbrain.checkers.counter import BACKWARDS, IMPOSSIBLE, OUTSIDE
 from splitbrain.checkers.counter.minimum import MinimumTracker
-from splitbrain.checkers.final_reads import PAUSE_NS, find_final_reads, is_eventual
+from splitbrain.checkers.final_reads import explain_missing_final_read, find_closing_reads, find_final_reads, is_eventual, needs_final_reads
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_excerpt, take_sample
@@ -216,14 +216,15 @@ def _find_file_final_reads(
     written = [act.ops[-1] for act, _ in adds]
     if final := find_final_reads(history, [bounded.read for bounded in bounded_reads], written, context.expected):
         return frozenset(read.call for read in final), ""
-    if not bounded_reads or not is_eventual(context.expected):
+    if not needs_final_reads(context):
         return frozenset(), ""
     # Eventual consistency has no deadline, so a wrong last read that is not a final read neither refutes nor confirms it.
-    last = bounded_reads[-1].read
-    if any(bounded.low <= bounded.read.given <= bounded.high and bounded.read.ret > last.call for bounded in bounded_reads):
-        return frozenset(), ""
-    hint = f"mark final reads with `:final? true`, or pause for {PAUSE_NS // 10**9} s before them"
-    return frozenset(), f"the last read (#{last.call}) is out of bounds, but may only be stale: a final read is missing ({hint})"
+    closing_calls = {read.call for read in find_closing_reads([bounded.read for bounded in bounded_reads], written)}
+    for read, low, high in bounded_reads:
+        if read.call in closing_calls and not low <= read.given <= high:
+            observation = f"the last read of process {read.process} (#{read.call}) is out of bounds"
+            return frozenset(), explain_missing_final_read(observation, context)
+    return frozenset(), ""
 
 
 def _format_read(read: Act, start: int) -> str:

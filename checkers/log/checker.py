@@ -41,7 +41,7 @@ from splitbrain.checkers.transactions.txns import format_value
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 SEVERITY = (
@@ -73,6 +73,13 @@ class Log:
             hint = "assumes that an aborted transaction rewinds its consumer; if it may go on from there: -o rewinds=false"
             yield Otherwise({"rewinds": False}, hint)
 
+    def name_unprinted(self, history: History, verdict: Verdict) -> str:
+        """Name the fields that a printed history lacks, if a seek or a rebalance could explain every violation."""
+        violations = [anomaly for anomaly in verdict.anomalies if not anomaly.allowed]
+        if verdict.valid is False and all(_may_have_moved(history, anomaly) for anomaly in violations):
+            return "the fields :seek-to-beginning? and :rebalance-log"
+        return ""
+
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "ops", "keys", "values" (those placed in a log), "acknowledged" and the metrics of
         progress.py.
@@ -101,6 +108,17 @@ class Log:
             **consumer_metrics(logs, unseen_values),
         }
         return findings.verdict(facts, _unknown_reason(logs, unseen_values, log_findings))
+
+
+def _may_have_moved(history: History, anomaly: Anomaly) -> bool:
+    """Return whether an anomaly is a jump of a consumer that may have been told to seek, or whose group may have been rebalanced."""
+    first, last = min(anomaly.ops), max(anomaly.ops)
+    process = history.ops[last].process
+    if anomaly.type == POLL_BACK:
+        return any(op.process == process and op.f == "assign" for op in history.ops[first:last])
+    if anomaly.type in (INT_POLL_BACK, INT_POLL_SKIP):
+        return any(op.process == process and op.f == "subscribe" for op in history.ops[:last])
+    return False
 
 
 def _add_cycles(logs: Logs, findings: Findings) -> None:

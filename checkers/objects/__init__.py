@@ -15,7 +15,11 @@ from collections.abc import Iterable
 
 from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.keys import split_keyed_txn
+from splitbrain.harness.history.values import encode_canonically
 
 
 def _describe_model(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[str] = (), never_guessed: bool = False) -> Model:
@@ -30,6 +34,19 @@ def _describe_model(model: str, *words: str, own: Iterable[str] = (), reads: Ite
     )
 
 
+def _choose_txn_model(history: History, expected: str) -> str:
+    """Return rw-register if an isolation level is expected, which only it can decide, and all written values differ, as it requires."""
+    from splitbrain.checkers.models import model_named, prohibited
+
+    level = model_named(expected)
+    if level == "strict-serializable" or not prohibited(level):
+        return ""
+    txns = (split_keyed_txn(op.value) for op in history.ops if op.is_client and op.type == INVOKE)
+    mops = [[f, txn.key, key, value] for txn in txns if txn is not None for f, key, value in txn.mops if f != "r"]
+    writes = {encode_canonically(mop) for mop in mops if mop[0] == "w"}
+    return "rw-register" if len(writes) == len(mops) else ""
+
+
 _DEQUE_OPS = [f"{verb}_{end}" for verb in ("push", "pop", "peek") for end in ("front", "back")]
 _LOCK_OPS = ("acquire", "release", "lock", "unlock")
 _COUNTER_OPS = ("add", "subtract", "sub", "increment", "inc", "incr", "decrement", "dec", "decr", "add-and-get", "get-and-add", "read")
@@ -41,6 +58,7 @@ MODELS = {
         words=frozenset({"txn", "read", "write"}),
         fits=lambda seen: seen.fs <= {"txn", "read", "write"} and seen.keyed_txns,
         never_guessed=True,  # by the names alone, since a database has such transactions too
+        instead=_choose_txn_model,
     ),
     "versioned-register": Model(
         "linearizable",

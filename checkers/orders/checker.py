@@ -65,6 +65,10 @@ class Orders(Invariant):
             summary.acknowledged += suspects.acknowledged[summary.of]
         return verdict
 
+    def name_unprinted(self, history: History, verdict: Verdict) -> str:
+        """Name what a printed history lacks to show a late order."""
+        return "the times of the operations" if verdict.valid is True and not history.ops[-1].time else ""
+
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the `grace` with which the late orders would be in time."""
         if needed_grace := max((ceil(anomaly.witness["late"]) for anomaly in verdict.anomalies if anomaly.type == LATE), default=0):

@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable
 from copy import copy
-from itertools import chain
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.final_reads import find_final_reads
+from splitbrain.checkers.final_reads import find_final_reads, needs_final_reads
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.models import load_model_table, weakest
 from splitbrain.checkers.set_full.classify import LOST, NEVER_READ, RESURRECTED, SEVERITY, STALE, Finding, classify_elements
+from splitbrain.checkers.set_full.convergence import judge_convergence
 from splitbrain.checkers.set_full.explanation import (
     NONLINEARIZABLE,
     RULED_OUT,
@@ -27,7 +27,7 @@ from splitbrain.checkers.set_full.explanation import (
     measure_staleness,
 )
 from splitbrain.checkers.set_full.final_state import count_at_end
-from splitbrain.checkers.set_full.operations import INFINITY, Read, SetOperations, find_last_reads, sets_by_key, show
+from splitbrain.checkers.set_full.operations import Read, SetOperations, find_last_reads, sets_by_key, show
 from splitbrain.checkers.set_full.order import find_contradiction
 from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.harness.check.final_state import ON_SOME_NODES
@@ -92,7 +92,7 @@ class SetFull:
         sets: list[tuple[Hashable, SetOperations, Sweep]] = []
         facts: Counter[str] = Counter()
         outcomes: Counter[str] = Counter()
-        unproved = history
+        unproved, undecided = history, ""
         if history.table is not None and self.mode != "set":
             from splitbrain.checkers.set_full.keyed import find_sound_sets
 
@@ -109,7 +109,12 @@ class SetFull:
             set_findings = classify_elements(set_ops, sweep, final)
             if context.unfinished and not promises_linearizability(context.expected):
                 # In an unfinished run, a missing element may only be late.
-                set_findings = [entry._replace(type=STALE, lasts=False) if entry.type == LOST else entry for entry in set_findings]
+                if any(entry.type == LOST for entry in set_findings):
+                    undecided = "the last read lacks some elements, but may only be stale: the run has no final reads"
+                set_findings = [entry for entry in set_findings if entry.type != LOST]
+            if set_findings and not final and needs_final_reads(context):
+                set_findings, doubt = judge_convergence(sweep, set_findings, context)
+                undecided = undecided or doubt
             loss_gaps += count_at_end(at_end, history, sweep, final, set_findings, context.nodes)
             findings += [_KeyFinding(key, set_ops, final, finding) for finding in set_findings]
             outcomes.update(set_ops.outcomes)
@@ -121,6 +126,8 @@ class SetFull:
             facts.update({"seen": len(sweep.seen), "proved": len(sweep.seen | sweep.gone)})
             facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), set_ops.prefiltered))
         verdict = self._build_verdict(history, findings, outcomes, facts, promises_linearizability(context.expected), context.expected)
+        if undecided and verdict.valid is not False:
+            verdict.valid, verdict.reason = "unknown", undecided
         at_end.lost = group_into_losses(loss_gaps, history)
         verdict.at_end = [at_end] if at_end.acknowledged else []
         if self.mode == "set-full" and verdict.valid is not False and promises_linearizability(context.expected):
@@ -219,9 +226,7 @@ def _describe_tolerated(counts: Counter[str], expected: str) -> str:
 def _select_final_reads(history: History, set_ops: SetOperations, context: CheckContext) -> list[Read]:
     """Return each node's last read in the final phase of a run; for a history file, each process's last final read."""
     if not context.phases and not context.is_run:
-        changes = (change for table in (set_ops.adds, set_ops.removes) for element_changes in table.values() for change in element_changes)
-        change_positions = (int(change.ret) if change.ret < INFINITY else change.call for change in changes)
-        final = find_final_reads(history, set_ops.reads, chain(change_positions, set_ops.last_left_out), context.expected)
+        final = find_final_reads(history, set_ops.reads, set_ops.iter_change_ends(), context.expected)
         return find_last_reads([read._replace(node=read.node or f"process {read.process}") for read in final])
     starts = [phase.start for phase in context.phases if phase.name == "final"]
     return find_last_reads([read for read in set_ops.reads if starts and history.ops[read.call].time >= min(starts)])

@@ -68,7 +68,7 @@ def classify_elements(set_ops: SetOperations, sweep: Sweep, final: Collection[Re
 
 def _classify_missing(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
     last_seen = sweep.find_last_seen(frozenset(sweep.missing))
-    missing_at_end = _find_missing_at_end(sweep, final)
+    missing_at_end = find_missing_at_end(sweep, final)
     on_some_node = (
         frozenset(missing_at_end).intersection(chain.from_iterable(read.elements for read in final)) if missing_at_end else missing_at_end
     )
@@ -95,7 +95,7 @@ def _classify_missing(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
     ]
 
 
-def _find_missing_at_end(sweep: Sweep, final: Collection[Read]) -> dict[Hashable, list[Read]]:
+def find_missing_at_end(sweep: Sweep, final: Collection[Read]) -> dict[Hashable, list[Read]]:
     """Map each element to the final reads that must have it and do not."""
     missed_by: dict[Hashable, list[Read]] = {}
     for read in sorted(final, key=lambda read: read.call):

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -67,6 +67,12 @@ class SetOperations:
         self.outcomes = {"ok": 0, "fail": 0, "info": 0}
         self.prefiltered = 0
         self.last_left_out: list[int] = []
+
+    def iter_change_ends(self) -> Iterator[int]:
+        """Yield the last known position of each add and remove."""
+        for changes in (*self.adds.values(), *self.removes.values()):
+            yield from (int(change.ret) if change.ret < INFINITY else change.call for change in changes)
+        yield from self.last_left_out
 
 
 def sets_by_key(history: History) -> dict[Any, SetOperations]:

@@ -36,6 +36,9 @@ from splitbrain.harness.history.history import History
 
 REVISION_ORDER, SHARED_REVISION = "revision-order", "shared-revision"
 SEVERITY = (PHANTOM, WRONG, GAP, RESUME, BOOKMARK, SPLIT, DUPLICATE, UNORDERED, FILTER, PREV, CREATE, SHARED_REVISION, REVISION_ORDER)
+# These rules can be broken by a delivered event or by a missing one. The less usual way has a kind, with its own description.
+DELIVERED_KINDS = {RESUME: "early-event", SPLIT: "split-delivery"}
+MISSING_KINDS = {BOOKMARK: "missed-event"}
 
 
 class Watch:
@@ -43,6 +46,10 @@ class Watch:
 
     name: ClassVar[str] = "watch"
     signature = signatures.WATCH
+
+    def name_unprinted(self, history: History, verdict: Verdict) -> str:
+        """Name what a printed history lacks to show a missed event."""
+        return "the revisions of the writes" if verdict.valid is True else ""
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, in O((events + revisions) * streams).
@@ -135,6 +142,7 @@ def _explain_violation(violation: Violation, model: WriteSequence) -> Anomaly:
                 "known_by": model.at[previous_revision][event.key].by if previous_revision in model.at else None,
             }
         message = f"{watch} delivered {_format_event(event)}{_explain_delivered(violation, model)}"
+        kind = DELIVERED_KINDS.get(violation.type)
     else:
         assert violation.missing is not None, "an event came or is missing"
         revision, key = violation.missing
@@ -149,7 +157,8 @@ def _explain_violation(violation: Violation, model: WriteSequence) -> Anomaly:
             f"{revision} (#{known_by})"
         )
         message += _explain_missing(violation)
-    return Anomaly(violation.type, message, sorted(set(ops)), witness=witness)
+        kind = MISSING_KINDS.get(violation.type)
+    return Anomaly(violation.type, message, sorted(set(ops)), kind=kind, witness=witness)
 
 
 def _explain_missing(violation: Violation) -> str:

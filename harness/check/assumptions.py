@@ -106,7 +106,7 @@ def format_option(name: str, value: Any) -> str:
 
 
 def _try_alternatives(case: Case, spec: CheckerSpec, request: CheckRequest, make_checker: CheckerFactory, verdict: Verdict) -> Verdict:
-    """Find, for each anomaly, the changes under which it disappears. Prefer the fewest remaining findings, then the fewest changes.
+    """Find, for each anomaly, the changes under which it disappears. Prefer the fewest similar findings, then the fewest changes.
 
     The result is wrapped in a verdict, as the fact `rests_on`, because it comes from a child process.
     """
@@ -121,17 +121,26 @@ def _try_alternatives(case: Case, spec: CheckerSpec, request: CheckRequest, make
         clearing_trials = [
             trial for trial in trials if _count_findings(trial.verdict) <= _count_findings(verdict) and _explains(trial, anomaly, verdict)
         ]
-        best = min(clearing_trials, key=lambda trial: (_count_findings(trial.verdict), len(trial.changed)), default=None)
+        best = min(clearing_trials, key=partial(_rank_trial, anomaly), default=None)
         rests_on.append([alternative.says for alternative in best.changed] if best is not None else [])
     return Verdict(True, facts={"rests_on": rests_on})
 
 
 def _list_untried_alternatives(case: Case, checker: Checker, request: CheckRequest, verdict: Verdict) -> Verdict:
     """Return the suggested alternatives without trying them, for when that takes too long."""
-    explanations = [
-        f"{alternative.says} (not tried: the check took too long)" for alternative in _iter_alternatives(case, checker, request, verdict)
+    alternatives = list(_iter_alternatives(case, checker, request, verdict))
+    rests_on = [
+        [f"{alternative.says} (not tried: the check took too long)" for alternative in alternatives if alternative.may_explain(anomaly)]
+        for anomaly in verdict.anomalies
     ]
-    return Verdict(True, facts={"rests_on": [explanations for _ in verdict.anomalies]})
+    return Verdict(True, facts={"rests_on": rests_on})
+
+
+def _rank_trial(anomaly: Anomaly, trial: Trial) -> tuple[int, int, int]:
+    """Return a sort key that is lowest for the best explanation. A change that only clears other findings does not improve it."""
+    remaining = trial.verdict.anomalies if trial.verdict.valid is False else []
+    similar = sum((other.type, other.key) == (anomaly.type, anomaly.key) for other in remaining)
+    return similar, len(trial.changed), _count_findings(trial.verdict)
 
 
 def _iter_trials(
@@ -206,7 +215,7 @@ def _explains(trial: Trial, anomaly: Anomaly, original: Verdict) -> bool:
     """Return whether the changed assumptions explain the anomaly. Unless they make the history valid, it may merely go unreported."""
     if trial.verdict.valid is True:
         return True
-    if not any(alternative.concerns is None or alternative.concerns.intersection(anomaly.ops) for alternative in trial.changed):
+    if not any(alternative.may_explain(anomaly) for alternative in trial.changed):
         return False
     # Only the first few of a type are reported, so others may have displaced this one.
     count = trial.verdict.counts.get(anomaly.type, 0)

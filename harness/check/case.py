@@ -7,6 +7,7 @@ cluster is needed.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple, NoReturn
@@ -23,6 +24,7 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.logs import RunLogs
 
 ALL_MODELS_HINT = "`splitbrain list models` lists the models; for your own, use --as FILE.py:Class"
+WITHOUT_PLAN = "this file lacks the plan and the events of its run"
 MAX_NODES = 100  # a node has a fixed address in a network of 254
 STATS = CheckerSpec("stats")  # counts operations; runs for every history
 
@@ -41,6 +43,9 @@ class CheckRequest(NamedTuple):
     consistency     the consistency model to check against
     failed_cas      what a failed compare-and-set says: "nothing", or that it "observes" another value
     require_faults  the option --require-faults, passed on in `CheckContext`
+    order           what shows real time in a file: its "lines", its "times", or "both", which must then give the same verdict
+    renamed         the operations to check under another name, each as OLD=NEW
+    skipped         the names of the operations to leave out
     """
 
     as_model: str = ""
@@ -52,6 +57,14 @@ class CheckRequest(NamedTuple):
     options: Mapping[str, Any] = MappingProxyType({})  # the checkers' options, from `-o`
     allow_code: bool = False  # allow importing code that is named by a run recorded elsewhere
     notes_route: bool = False  # add a note on whether the check took the fast path, and why
+    order: str = "both"
+    renamed: tuple[str, ...] = ()
+    skipped: tuple[str, ...] = ()
+
+    @property
+    def rewrites(self) -> bool:
+        """Whether it has options that apply only to a history file."""
+        return self.order != "both" or bool(self.renamed or self.skipped)
 
 
 class Case(NamedTuple):
@@ -64,6 +77,7 @@ class Case(NamedTuple):
     seed: int | None = None
     complete: bool = True  # False if `specs` may lack some of the run's checkers
     guessed: str = ""  # the model, if it was inferred from the operations
+    unsettled_keys: Sequence[Any] = ()  # the objects whose skipped init has an unknown outcome (op_names.py)
 
     def clients_only(self) -> Case:
         """Return a copy that checks only what clients observed, without the checkers that every run has or that only add statistics."""
@@ -80,18 +94,53 @@ def is_builtin_check(checker: object, spec: CheckerSpec, request: CheckRequest) 
 def read_case(path: Path, request: CheckRequest) -> Case:
     """Load a run's folder according to its plan, or any other path as a history file. Raise SplitbrainError or OSError."""
     if (path / "plan.toml").is_file() and not request.as_model:
+        if request.rewrites:
+            hint = f"leave them out, or check only its operations: {path / 'history.jsonl'}"
+            raise UsageError(f"{path} is a run, to which --order, --rename and --skip do not apply", way_out=hint)
         return _read_run_case(path, request)
+    is_of_run = path.name == "history.jsonl" and path.with_name("plan.toml").is_file()
+    if is_of_run and not request.as_model and request.format == "auto" and not request.rewrites:
+        # Only the plan says what the system promised. If it cannot be used, the verdict says that it is about the operations alone.
+        with suppress(UsageError):
+            return _read_run_case(path.parent, request)
     return _read_file_case(path, request)
+
+
+def _read_file(path: Path, request: CheckRequest) -> History:
+    """Read a history file, even one that is out of order if the user has said which order counts."""
+    from splitbrain.harness.history.raw_ops import OrderError, accept_any_order
+    from splitbrain.harness.history.read import read_history
+
+    if request.order == "both":
+        return read_history(path, request.format)
+    history = None
+    if path.is_file() or path.is_dir():  # a pipe cannot be read twice
+        with suppress(OrderError):
+            history = read_history(path, request.format)
+    if history is None:
+        with accept_any_order():  # arrays would decode their ops after this block
+            history = read_history(path, request.format, every_op=True)
+    if request.order == "times" and len(history) and not (history.ops[-1].time or any(op.time for op in history.ops)):
+        raise UsageError(f"{path} has no times to sort it by", way_out="leave out --order times")
+    return history
 
 
 def _read_file_case(path: Path, request: CheckRequest) -> Case:
     from splitbrain.harness.check.infer import explain_read_only_history, infer_model, normalize_op_names
+    from splitbrain.harness.check.op_names import apply_suite_names, apply_user_names
+    from splitbrain.harness.check.placeholders import clear_keyed_placeholders
     from splitbrain.harness.history.arrays.reading import add_arrays
-    from splitbrain.harness.history.read import read_history
 
-    history = read_history(path, request.format)
+    history = _read_file(path, request)
+    apply_user_names(history, dict(pair.split("=", 1) for pair in request.renamed), request.skipped)
+    unsettled_keys = []
     if ".py" not in request.as_model:  # a user's model has its own names of operations
+        is_standard = _has_standard_operations(request)
+        if is_standard:
+            unsettled_keys = apply_suite_names(history)
         normalize_op_names(history)
+        if is_standard:
+            clear_keyed_placeholders(history)
         add_arrays(history)
     name = request.as_model or infer_model(history)
     if ".py" in name and not request.as_model:  # never run code named by a history, which may be untrusted
@@ -107,9 +156,25 @@ def _read_file_case(path: Path, request: CheckRequest) -> Case:
     # A history `by_sessions` knows only the order within each session, so its default model may be a weaker one.
     default = model.by_sessions if history.by_sessions and model.by_sessions else model.consistency
     expected = request.consistency or str(history.header.get("consistency") or default)
-    specs = model.specs(history.by_sessions, expected)
     guessed = "" if request.as_model or "model" in history.header else name
-    return Case(str(path), history, [*specs, STATS], CheckContext(expected=expected), guessed=guessed)
+    if guessed and model.instead is not None:
+        guessed = model.instead(history, expected) or guessed
+        model = known_models()[guessed]
+    if guessed and "run" in history.header and not request.consistency:
+        history.notes.append(f"{WITHOUT_PLAN}, and was checked as {expected}: check the run's folder, or give --consistency")
+    specs = model.specs(history.by_sessions, expected)
+    context = CheckContext(expected=expected, is_printed=history.is_printed)
+    return Case(str(path), history, [*specs, STATS], context, guessed=guessed, unsettled_keys=unsettled_keys)
+
+
+def _has_standard_operations(request: CheckRequest) -> bool:
+    """Return False if a user's or a plugin's model may have its own meaning for `init` or for the argument of a read."""
+    if ".py" in str(request.options.get("model")):
+        return False
+    models = known_models()
+    if request.as_model in models:
+        return all(find("checkers", spec.name).__module__.startswith("splitbrain.checkers.") for spec in models[request.as_model].checkers)
+    return not any("init" in model.own | model.words for model in models.values())
 
 
 def _resolve_model(path: Path, name: str) -> Model:
@@ -139,7 +204,8 @@ def _is_checker_or_model(value: Any) -> bool:
 
 def _raise_unknown_model(path: Path, history: History) -> NoReturn:
     """Raise UsageError because the ops do not determine the model, naming the models that fit."""
-    from splitbrain.harness.check.infer import list_possible_models
+    from splitbrain.harness.check.infer import list_foreign_names, list_possible_models
+    from splitbrain.harness.check.op_names import suggest_renaming
 
     fs = sorted({op.f for op in history.ops[:5000] if op.is_client})
     shown_names = ", ".join(fs[:6]) + (", …" if len(fs) > 6 else "")
@@ -148,7 +214,8 @@ def _raise_unknown_model(path: Path, history: History) -> NoReturn:
         raise UsageError(message, way_out=f"choose one with --as {' | '.join(possible)}; {ALL_MODELS_HINT}")
     if fs == [""]:
         raise UsageError(f"{path}: its operations have no function name", way_out='add a field f to each, such as "read", "write" or "txn"')
-    raise UsageError(f"{path}: no model matches its operations ({shown_names})", way_out=f"name one with --as MODEL; {ALL_MODELS_HINT}")
+    hints = ["name one with --as MODEL", *map(suggest_renaming, list_foreign_names(fs)[:1]), ALL_MODELS_HINT]
+    raise UsageError(f"{path}: no model matches its operations ({shown_names})", way_out="; ".join(hints))
 
 
 def _read_run_case(folder: Path, request: CheckRequest) -> Case:

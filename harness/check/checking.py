@@ -12,12 +12,15 @@ from inspect import signature
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.check import keyed_txns, op_names, placeholders
 from splitbrain.harness.check.assumptions import annotate_assumptions, describe_guess
+from splitbrain.harness.check.both_orders import SORTED, confirm_by_times, sort_case
 from splitbrain.harness.check.budget import Job, run_jobs
-from splitbrain.harness.check.case import STATS, Case, CheckRequest, is_builtin_check, read_case
+from splitbrain.harness.check.case import STATS, WITHOUT_PLAN, Case, CheckRequest, is_builtin_check, read_case
 from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.conform import FILLED, KEY_ALONE
 from splitbrain.harness.check.discarded_data import withdraw_after_discard
+from splitbrain.harness.check.doubts import withdraw_if_in_doubt
 from splitbrain.harness.check.failed_writes import annotate_failed_writes
 from splitbrain.harness.check.first_check import check_soonest
 from splitbrain.harness.check.infer import infer_model
@@ -26,6 +29,7 @@ from splitbrain.harness.check.overlap_note import note_missing_overlap
 from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.check.run_facts import ERROR_FILE, add_run_facts
 from splitbrain.harness.check.run_failures import discard_if_tracer_lost, note_failures
+from splitbrain.harness.check.signature import get_signature
 from splitbrain.harness.check.statements import annotate_statements
 from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
 from splitbrain.harness.check.verify import check_conforming, find_misfit
@@ -35,6 +39,7 @@ from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.core.util.node_labels import read_node_labels
 from splitbrain.harness.core.verdict import Verdict, worst_verdict
+from splitbrain.harness.history.arrays.reading import add_arrays
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.kinds import HISTORY_RUN, SCENARIO_RUN, identify_run
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, combine_verdicts, make_error_results
@@ -42,6 +47,8 @@ from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, combine
 MAX_SMALL_HISTORY_LINES = 10_000
 DECODED = "needed objects"  # a fact that `_describe_route` takes from the checkers' processes
 INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict
+# How the notes begin without which a finding cannot be judged.
+INTERPRETATIONS = (FILLED, KEY_ALONE, SORTED, WITHOUT_PLAN, keyed_txns.NOTE_PREFIX, op_names.NOTE_PREFIX, placeholders.NOTE_PREFIX)
 _last_history: list[History | None] = [None]  # keeping a reference saves the time to free it before exit
 
 
@@ -81,7 +88,13 @@ def check_run(path: Path, request: CheckRequest, *, has_idle_core: bool = True) 
 def read_and_check(path: Path, request: CheckRequest, *, has_idle_core: bool = True) -> tuple[Case, Results]:
     """Return the case and its results, without waiting longer than necessary for missing kernels. Raise SplitbrainError or OSError."""
     precheck = partial(_check_builtin, request=request) if has_idle_core else None
-    return check_soonest(path, partial(read_case, path, request), partial(check_case, request=request), precheck)
+    check = partial(check_soonest, path, check=partial(check_case, request=request), precheck=precheck)
+    if request.order == "times":
+        return check(lambda: sort_case(read_case(path, request)))
+    case, results = check(partial(read_case, path, request))
+    if request.order == "lines" or case.context.is_run:  # a run writes each line as it happens
+        return case, results
+    return confirm_by_times(case, results, check)
 
 
 def _check_builtin(case: Case, request: CheckRequest) -> Results | None:
@@ -128,6 +141,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     results = combine_verdicts(case.path, verdicts, context.expected, notes)
     results.seed = case.seed
     deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
+    results = withdraw_if_in_doubt(case, results, deciding_checkers, verdicts)
     with _note_if_fails("the description of the rules", results.notes):
         add_user_rules(results, deciding_checkers, verdicts, asked=bool(request.consistency))
         add_user_reports(results, deciding_checkers)
@@ -143,7 +157,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
         with _note_if_fails("the search for overlapping operations", results.notes):
             results.notes += note_missing_overlap(history)
     if results.valid is False:  # its summary shows no notes
-        results.warnings += [note for note in history.notes if note.startswith((FILLED, KEY_ALONE))]
+        results.warnings += [note for note in history.notes if note.startswith(INTERPRETATIONS)]
     return results
 
 
@@ -170,11 +184,22 @@ def _find_misfits(case: Case, request: CheckRequest, checkers: Mapping[str, Chec
     """Rewrite the history to the checkers' signatures, here so that later steps see it too. Return the verdicts of the misfits."""
     misfits = {}
     for spec in case.specs:
-        if not spec.informs and (verdict := find_misfit(checkers[spec.name], case.history, case.context)) is not None:
+        if not spec.informs and (verdict := _fit_history(checkers[spec.name], case)) is not None:
             misfits[spec.name] = verdict
             if not case.context.is_run and (fitting := infer_model(case.history)) not in ("", request.as_model or case.guessed):
                 verdict.reason += "" if "model" in case.history.header else f"; its operations look like --as {fitting}"
     return misfits
+
+
+def _fit_history(checker: Checker, case: Case) -> Verdict | None:
+    """Do what `find_misfit` does, but try a file that does not fit again without the placeholders in its reads."""
+    misfit = find_misfit(checker, case.history, case.context)
+    if misfit is None or case.context.is_run or (declared := get_signature(checker)) is None:
+        return misfit
+    if not placeholders.clear_placeholders(case.history, declared):
+        return misfit
+    add_arrays(case.history)
+    return find_misfit(checker, case.history, case.context)
 
 
 def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:

@@ -20,6 +20,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from splitbrain.harness.check.keyed_txns import merge_independent_keys
+from splitbrain.harness.check.op_names import suggest_renaming
 from splitbrain.harness.check.signature import NULL, Operation, Shape, Signature, get_signature
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
@@ -57,6 +59,8 @@ def conform_history(checker: object, history: History, *, is_run: bool = False) 
     if (signature := get_signature(checker)) is None:
         return
     keyed = getattr(checker, "keyed", "auto")
+    if signature.others is not None and signature.others.late and merge_independent_keys(history):
+        add_arrays(history)
     if history.table is not None:
         from splitbrain.harness.history.arrays.call_classes import list_call_classes
         from splitbrain.harness.history.arrays.tokens import view_as_registers
@@ -78,11 +82,8 @@ def conform_history(checker: object, history: History, *, is_run: bool = False) 
     review = _Review(signature, list(history.calls()), keyed, is_run)
     review.check_late_values()
     if review.changes:
-        ops = list(history.ops)
-        history.ops, history.table, history.columns, history.txns = [review.changes.get(op.index, op) for op in ops], None, None, None
-        history.shared.clear()
+        history.replace_ops(review.changes.values())
         history.notes += [f"{what} ({len(indices)} in all, first #{indices[0]})" for what, indices in review.rewritten.items()]
-        history.route += "; Python rewrote some operations"
         if not is_run:
             add_arrays(history)
 
@@ -174,6 +175,7 @@ class _Review:
             return  # it had no effect and observed nothing
         if operation is None:
             known = ", ".join(self.operations)
+            known += "" if self.is_run else f"; {suggest_renaming(invoke.f)}"
             raise HistoryError(
                 f"op {invoke.index}: this model has no operation {invoke.f!r}",
                 way_out=f"available operations: {known}; or select another model with --as",
@@ -293,6 +295,8 @@ class _Review:
             result = "its argument, null, true, or false if it was refused" if operation.result is None else operation.result.text
             key = ", each as the v of [k, v]" if self.tuples else ', each as the v of {"key": k, "value": v}' if self.named else ""
             advice = "check what the client returns" if self.is_run else "check what the client recorded, or select another model with --as"
+            if not self.is_run and invoke.f not in (*self.operations, "txn", ""):  # it was taken for a transaction
+                advice = suggest_renaming(invoke.f)
             hint = f"{invoke.f} takes {operation.argument.text} and completes with {result}{key}; {advice}"
         return HistoryError(message, way_out=hint)
 

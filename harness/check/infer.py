@@ -82,6 +82,12 @@ def list_possible_models(fs: Collection[str]) -> list[str]:
     return [name for name, model in known_models().items() if fs and model.words.issuperset(fs)]
 
 
+def list_foreign_names(fs: Collection[str]) -> list[str]:
+    """Return the names that probably keep a history from matching a model: those that no model has, or else the uncommon ones."""
+    uncommon = [f for f in fs if f and f not in COMMON_NAMES]
+    return [f for f in uncommon if not any(f in model.own | model.words for model in known_models().values())] or uncommon
+
+
 def explain_read_only_history(history: History, model: str) -> str:
     """Return why a history of only reads cannot be checked, or "" if it can or has other operations.
 

@@ -14,7 +14,7 @@ import msgspec
 
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.seen import Seen
 
@@ -23,11 +23,19 @@ class Otherwise(NamedTuple):
     """An alternative to an assumption that a finding may depend on: the `options` that select it, and an explanation (`says`).
 
     `concerns`, if given, has the indices of the ops on which it has a bearing. It explains no anomaly that lacks all of them.
+    `bears_on`, if given, has the only anomalies that it may explain, which is more exact if an op uses several keys.
     """
 
     options: Mapping[str, Any]
     says: str
     concerns: frozenset[int] | None = None
+    bears_on: Sequence[Anomaly] | None = None
+
+    def may_explain(self, anomaly: Anomaly) -> bool:
+        """Return whether the assumption has a bearing on this anomaly."""
+        if self.concerns is not None and self.concerns.isdisjoint(anomaly.ops):
+            return False
+        return self.bears_on is None or anomaly in self.bears_on
 
 
 class Model(msgspec.Struct):
@@ -48,6 +56,7 @@ class Model(msgspec.Struct):
     rivals         if it was guessed, the models to try on an invalid history: name -> a condition such as "if it has no order"
     stricter       likewise for a valid history
     takes_models   its checkers also accept a user's model of an object, as their option `model`
+    instead        if it was guessed: instead(history, expected) names a model that can decide that consistency model, or is ""
     """
 
     consistency: str
@@ -63,6 +72,7 @@ class Model(msgspec.Struct):
     takes_models: bool = False
     rivals: dict[str, str] = {}
     stricter: dict[str, str] = {}
+    instead: Callable[[History, str], str] | None = None
 
     def specs(self, by_sessions: bool, expected: str) -> list[CheckerSpec]:
         """Return the checkers for a history that is expected to satisfy the consistency model `expected`.
@@ -92,7 +102,7 @@ class Phase(msgspec.Struct):
 
 
 class CheckContext(msgspec.Struct):
-    """What a checker knows beyond the history. For a file without a run, all fields but `expected` are empty.
+    """What a checker knows beyond the history. For a file without a run, all fields but `expected` and `is_printed` are empty.
 
     expected  the promised consistency model (a name in elle_models.tsv)
     nodes     the names of the nodes that clients talk to
@@ -102,6 +112,7 @@ class CheckContext(msgspec.Struct):
     events    the run's events (events.jsonl), in order
     is_run    False for a file given to `check`
     logs      node -> file -> lines; each file is read on access
+    is_printed  the file is a history.txt or a jepsen.log, which cannot mark final reads
     """
 
     expected: str = ""
@@ -113,6 +124,7 @@ class CheckContext(msgspec.Struct):
     is_run: bool = False
     require_faults: bool = False
     logs: Mapping[str, Mapping[str, Sequence[str]]] = {}
+    is_printed: bool = False
 
     @property
     def unfinished(self) -> bool:
@@ -137,6 +149,7 @@ class Checker(Protocol):
     options       the constructor keywords that users may set with `-o name=value`: name -> Option
     signature     the argument and result that each operation may have (signature.py); any other history gets the verdict `unknown`
     otherwise     if the verdict rests on assumptions: otherwise(history, verdict) yields an `Otherwise` for each one in doubt
+    name_unprinted  name_unprinted(history, verdict) names the fields that history.txt and jepsen.log lack and the verdict needs, or is ""
     demands       the options that require more than the promised model
     shrinks_like  the name of a checker whose histories are shrunk in the same way, for `explain --minimize`
     """

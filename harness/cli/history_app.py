@@ -37,6 +37,9 @@ Format = Annotated[
 FailedCas = Annotated[
     str, value("MODE", "What a failed compare-and-set implies: `nothing`, or `observes` that the value differed.", group=CHECKING)
 ]
+Order = Annotated[str, value("MODE", "What shows real time in a file: its `lines`, its `times`, or `both`.", group=CHECKING)]
+Rename = Annotated[list[str], value("OLD=NEW", "Check a file's operation under another name; repeatable.", group=CHECKING)]
+Skip = Annotated[list[str], value("NAME", "Leave out a file's operations with this name; repeatable.", group=CHECKING)]
 CheckerOptions = Annotated[
     list[str], value("KEY=VALUE", "Checker option; repeatable. See `splitbrain list checkers`.", "-o", "--option", group=CHECKING)
 ]
@@ -50,6 +53,9 @@ def check(
     consistency: Consistency = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
+    order: Order = "both",
+    rename: Rename = [],
+    skip: Skip = [],
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault could not be injected.", CHECKING)] = False,
     timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
     memory: CheckMemory = defaults.CHECK_MEMORY_MB,
@@ -76,6 +82,7 @@ def check(
     request = CheckRequest(
         as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, parse_json_options(option), allow_code
     )
+    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip))
     return check_command(paths, request, json, details, junit)
 
 
@@ -97,6 +104,9 @@ def explain(
     consistency: Consistency = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
+    order: Order = "both",
+    rename: Rename = [],
+    skip: Skip = [],
     timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
     memory: CheckMemory = defaults.CHECK_MEMORY_MB,
     allow_code: AllowCode = False,
@@ -114,6 +124,7 @@ def explain(
     from splitbrain.harness.cli.options import parse_json_options
 
     request = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
+    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip))
     return explain_command(path, request, OutputOptions(minimize, out, anomaly, most, patience, dot))
 
 
@@ -127,6 +138,9 @@ def open_(
     consistency: Consistency = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
+    order: Order = "both",
+    rename: Rename = [],
+    skip: Skip = [],
     timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
     memory: CheckMemory = defaults.CHECK_MEMORY_MB,
     allow_code: AllowCode = False,
@@ -144,6 +158,7 @@ def open_(
     from splitbrain.harness.cli.options import parse_json_options
 
     request = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
+    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip))
     return open_command(what, store, allow_code, request=request, out=out)
 
 

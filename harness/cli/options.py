@@ -41,6 +41,11 @@ def validate_request(request: CheckRequest) -> None:
     check_budget(request.budget)
     if request.failed_cas not in ("nothing", "observes"):
         raise UsageError(f"--failed-cas is {request.failed_cas!r}", way_out="use --failed-cas nothing or --failed-cas observes")
+    if request.order not in ("lines", "times", "both"):
+        raise UsageError(f"--order is {request.order!r}", way_out="use --order lines, --order times or --order both")
+    for pair in request.renamed:
+        if not all(pair.partition("=")):
+            raise UsageError(f"--rename {pair!r} is not OLD=NEW", way_out="write it like --rename strong-read=read")
 
 
 def check_budget(budget: Budget) -> None:

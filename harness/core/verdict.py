@@ -13,6 +13,7 @@ import msgspec
 
 Valid = bool | Literal["unknown"]
 SCHEMA_VERSION = 1
+HINT_SEPARATOR = ". hint: "  # in the reason of a verdict, between the problem and what to do about it
 SERVING, ROLE = "serving", "role:"  # values of `Downtime.of`; ROLE is a prefix
 
 
@@ -307,3 +308,8 @@ def worst_verdict(valids: Iterable[Valid]) -> Valid:
     """Return the worst of several verdicts, or "unknown" if there are none."""
     ranked = sorted(valids, key=_RANK.__getitem__)
     return ranked[-1] if ranked else "unknown"
+
+
+def add_hint(problem: str, hint: str) -> str:
+    """Return the reason of an unknown verdict, whose hint the summary shows as the next step."""
+    return f"{problem}{HINT_SEPARATOR}{hint}"

@@ -6,18 +6,20 @@ repairs or drops an op.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.op import INVOKE, SKIPPED_PROCESS, Op
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.columns import Columns
     from splitbrain.harness.history.arrays.outline import Mask, Outline
     from splitbrain.harness.history.arrays.table import Table
     from splitbrain.harness.history.arrays.txn_columns import TxnColumns
+
+_REWRITTEN = "; Python rewrote some operations"
 
 
 class Call(NamedTuple):
@@ -52,6 +54,7 @@ class History:
             self.columns = columns
         self.txns: TxnColumns | None = None
         self.table: Table | None = None if columns is None else columns.table
+        self.is_printed = False  # Jepsen printed it for people, without further fields such as `final?`
         self.route = ""  # how it was read, or else why not into arrays (route.py)
         self.shared: dict[str, Any] = {}  # checker -> what its method `warm` computed before the checkers were forked
 
@@ -96,8 +99,20 @@ class History:
     def of_nemesis(self) -> list[Op]:
         """Return the nemesis's ops, without decoding the others of a large history."""
         if (arrays := self.table or self.txns) is not None:
-            return [op for _, op in sorted(arrays.odd.items())]
-        return [] if self.columns is not None else [op for op in self.ops if not op.is_client]
+            return [op for _, op in sorted(arrays.odd.items()) if op.process != SKIPPED_PROCESS]
+        return [] if self.columns is not None else [op for op in self.ops if not op.is_client and op.process != SKIPPED_PROCESS]
+
+    def replace_ops(self, changed: Collection[Op]) -> None:
+        """Put each of these ops at its index, and drop all that was derived from the former ops."""
+        if not changed:
+            return
+        ops = list(self.ops)
+        for op in changed:
+            ops[op.index] = op
+        self.ops, self.table, self.columns, self.txns = ops, None, None, None
+        vars(self).pop("outline", None)
+        self.shared.clear()
+        self.route = self.route.removesuffix(_REWRITTEN) + _REWRITTEN
 
     @property
     def by_sessions(self) -> bool:

@@ -8,7 +8,7 @@ if all reads are invoked with [k, null].
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Set
-from typing import Any
+from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, OK, Op
@@ -54,6 +54,23 @@ def is_keyed_txn(value: Any) -> bool:
     if not is_pair(value) or isinstance(value[0], list) or not isinstance(value[1], list) or not value[1]:
         return False
     return all(isinstance(mop, list) and len(mop) == 3 and mop[0] in ("r", "w", "read", "write") for mop in value[1])
+
+
+class KeyedTxn(NamedTuple):
+    """A transaction within one independent key."""
+
+    key: Any
+    mops: list[Any]
+
+
+def split_keyed_txn(value: Any) -> KeyedTxn | None:
+    """Take apart [k, micro-ops] or {"key": k, "value": micro-ops}. Return None for any other value."""
+    if has_named_key(value):
+        value = [value["key"], value.get("value")]
+    if not is_pair(value) or not isinstance(value[1], list):
+        return None
+    # A plain transaction of two micro-ops is a pair too, but its second item begins with a name.
+    return KeyedTxn(*value) if all(isinstance(mop, list) and len(mop) == 3 for mop in value[1]) else None
 
 
 def has_named_key(value: Any) -> bool:

@@ -2,14 +2,15 @@
 
 The readers of JSON, EDN and Porcupine's logs all use this, so the rules for missing fields are the same. The file must be in real-time
 order. One whose own indices or times contradict its order (for example, concatenated client logs) is rejected, because it would give false
-findings.
+findings. Lesser contradictions are left to harness/check/both_orders.py.
 """
 
 from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from pathlib import Path
@@ -22,6 +23,21 @@ from splitbrain.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
 
 TYPES = frozenset({"invoke", "ok", "fail", "info"})
 SECOND = 1_000_000_000
+CHECKS_ORDER = ContextVar("checks_order", default=True)  # not an argument, since it must pass through the `read` of users' formats
+
+
+class OrderError(HistoryError):
+    """A file's indices or times contradict the order of its lines."""
+
+
+@contextlib.contextmanager
+def accept_any_order() -> Iterator[None]:
+    """Make all readers in the block take the lines as they come, whatever their indices and times are."""
+    token = CHECKS_ORDER.set(False)
+    try:
+        yield
+    finally:
+        CHECKS_ORDER.reset(token)
 
 
 class RawOp(msgspec.Struct, gc=False):
@@ -158,7 +174,7 @@ def convert_raw_ops(path: Path, raws: Sequence[RawOp], offset: int) -> list[Op]:
     normalize_ops(path, raws, offset, no_processes)
     times = _parse_times(path, raws, offset)
     # Indices that equal the positions vouch for the order. If they are missing or different, it must be checked.
-    if any(raw.index != i for i, raw in enumerate(raws)):
+    if CHECKS_ORDER.get() and any(raw.index != i for i, raw in enumerate(raws)):
         _check_order(path, raws, times, offset)
     unit = SECOND if _are_seconds([time for time in times if time is not None]) else 1
     ops: list[Op] = []
@@ -262,12 +278,13 @@ def _check_order(path: Path, raws: Sequence[RawOp], times: Sequence[float | None
                 f"{path}, operation {out_of_order + offset}: its index is {indices[out_of_order]}, the previous one is "
                 f"{indices[out_of_order - 1]}"
             )
-            raise HistoryError(message, way_out="the file must be in real-time order: sort it, or remove the indices if it already is")
+            hint = "the file must be in real-time order: sort it, or check it with --order times, or with --order lines if it already is"
+            raise OrderError(message, way_out=hint)
     elif (reversed_pair := _reversed_by_time(raws, times)) is not None:
         first, second = reversed_pair
         message = f"{path}: operation {second + offset} comes after {first + offset}, but its timestamps show that it completed long before"
-        hint = "the file must be in real-time order: sort it by time, or remove the times if it already is"
-        raise HistoryError(message, way_out=hint)
+        hint = "the file must be in real-time order: sort it by time, or check it with --order times, or with --order lines if it is"
+        raise OrderError(message, way_out=hint)
 
 
 def _reversed_by_time(raws: Sequence[RawOp], optional_times: Sequence[float | None]) -> tuple[int, int] | None:

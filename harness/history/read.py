@@ -20,6 +20,7 @@ from splitbrain.harness.history.jepsen import maelstrom
 from splitbrain.harness.history.route import collect_reasons
 
 PATH_HINT = "give a run's folder or a history file"
+PARTLY_READ_FORMATS = frozenset({"porcupine", "csv"})  # their readers check the encoding of the parts that they use
 JEPSEN_FILES = ("history.edn", "test.jepsen", "history.txt", "jepsen.log")  # the files of a run; a crashed run lacks the first and third
 
 
@@ -76,7 +77,7 @@ def _read_with_format(path: Path, format: str, named_format: Format | None, fold
         history.notes.extend(notes)
         return history
     except (HistoryError, UnicodeDecodeError) as error:
-        if format_name not in NON_TEXT_FORMATS:
+        if format_name not in NON_TEXT_FORMATS | PARTLY_READ_FORMATS:
             check_utf8(path, data)  # if the text is not UTF-8, report that as the cause instead
         if isinstance(error, HistoryError):
             raise

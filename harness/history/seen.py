@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.keys import has_tuple_results, is_keyed_by_tuples, is_keyed_txn, is_pair, strip_key
+from splitbrain.harness.history.keys import has_tuple_results, is_keyed_by_tuples, is_keyed_txn, is_pair, split_keyed_txn, strip_key
 
 READS = frozenset({"read"})
 SAMPLE_OPS = 5000  # number of analysed operations
@@ -61,8 +61,12 @@ class Seen:
         """The kind of writes in transactions: "append" (to lists), "w" (to registers), "send" (to logs); "" if there are none."""
         if "txn" not in self.fs and self.fs - {"", "poll"}:
             return ""
+        if self.keyed_txns:
+            return ""  # these are taken as operations on an object with several registers
         for op in self.clients:
-            for mop in op.value if isinstance(op.value, list) else []:
+            keyed = split_keyed_txn(op.value)
+            mops = op.value if keyed is None else keyed.mops
+            for mop in mops if isinstance(mops, list) else []:
                 if isinstance(mop, list) and mop and mop[0] in ("send", "poll"):
                     return "send"
                 if isinstance(mop, list) and len(mop) == 3:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
+
+from splitbrain.harness.core.verdict import HINT_SEPARATOR
 
 MAX_HEADLINE_CHARS = 120
 MIN_CLAUSE_CHARS = 20  # less than this does not say what happened
@@ -21,6 +24,17 @@ def split_headline(text: str) -> tuple[str, list[tuple[str, list[str]]]]:
     first, *others = split_statements(text)
     headline = shorten_sentence(first)
     return headline, [(FULL_LABEL, [first] if headline != first else []), (REST_LABEL, others)]
+
+
+def split_hints(reason: str, parts: Iterable[str]) -> tuple[str, list[str]]:
+    """Return a reason without its hints, and those. `parts` are the checkers' reasons that it was joined from; each may end in a hint."""
+    hints = []
+    for part in dict.fromkeys([*parts, reason]):
+        problem, separator, hint = part.rpartition(HINT_SEPARATOR)
+        if separator and part in reason:
+            reason = reason.replace(part, problem)
+            hints.append(hint)
+    return reason, list(dict.fromkeys(hints))
 
 
 def split_statements(text: str) -> list[str]:

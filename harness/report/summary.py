@@ -33,7 +33,7 @@ from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, LOG_LABEL, desc
 from splitbrain.harness.report.example import describe_example
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
 from splitbrain.harness.report.failures import isolate_failure
-from splitbrain.harness.report.headline import split_headline, split_statements
+from splitbrain.harness.report.headline import split_headline, split_hints, split_statements
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, describe_model, format_anomaly_count, name_guarantee
 from splitbrain.harness.report.panels.commands import condense_commands
@@ -393,14 +393,15 @@ def _describe_clean_check(results: Results) -> str:
 
 
 def _describe_unknown(results: Results) -> Iterator[Part]:
-    yield "UNKNOWN", f"{results.path}: {results.reason or 'no checker reached a verdict'}"
+    problem, hints = split_hints(results.reason, (checker.get("reason", "") for checker in results.checkers.values()))
+    yield "UNKNOWN", f"{results.path}: {problem or 'no checker reached a verdict'}"
     # Only if the checkers of the history itself finished can it be said that they found nothing.
     checked = results.checkers.keys() - RUN_CHECKERS and RUN_CHECKERS.issuperset(list_undecided_checkers(results))
     if checked:
         yield "meaning", f"neither a pass nor a failure: {_describe_clean_check(results)}, but too little was tested to rely on that"
     yield "tested", describe_system(results)
     yield from _describe_coverage(results)
-    yield NEXT_STEP_LABEL, advise_on_unknown(results)
+    yield NEXT_STEP_LABEL, hints or advise_on_unknown(results)
 
 
 def _describe_coverage(results: Results) -> Iterator[Part]:

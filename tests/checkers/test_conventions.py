@@ -130,6 +130,29 @@ def test_no_option_is_suggested_for_an_unconditional_violation(tmp_path):
     assert check_file(write(tmp_path / "h.jsonl", unread), "register", {}).anomalies[0].rests_on == []
 
 
+def test_finding_does_not_rest_on_what_its_transaction_read_from_another_key(tmp_path):
+    lines = [
+        *op(0, "txn", [["w", "x", 7]], outcome="fail"),
+        *txn(1, ("r", "y", 4), ("r", "x", 7), ("w", "x", 5)),
+        *txn(2, ("w", "z", 4)),
+    ]
+    results = check_file(write(tmp_path / "h.jsonl", lines), "rw-register", {})
+    assert {anomaly.type: bool(anomaly.rests_on) for anomaly in results.anomalies} == {
+        "garbage-read": True,
+        "dirty-update": False,
+        "G1a": False,
+    }
+
+
+def test_each_finding_lists_only_its_own_assumption(tmp_path):
+    def list_options(lines, model, options):
+        results = check_file(write(tmp_path / "h.jsonl", lines), model, options)
+        return sorted([says.partition("-o ")[2] for says in anomaly.rests_on] for anomaly in results.anomalies)
+
+    registers = [*op(0, "read", ["a", None], ["a", 0]), *op(0, "write", ["b", 3]), *op(0, "read", ["b", None])]
+    assert list_options(registers, "register", {}) == [["initial=0"], ["nil=unknown"]]
+
+
 def test_single_unexplained_value_suggests_no_initial_value(tmp_path):
     lines = [line for key in "abcd" for line in op(0, "read", {"key": key, "value": None})]
     lines += op(0, "read", {"key": "e", "value": None}, {"key": "e", "value": 7}) + op(0, "write", {"key": "a", "value": 1})

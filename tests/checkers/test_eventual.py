@@ -2,10 +2,12 @@
 
 import pytest
 
+from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.shrink import shrink
 from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
+from tests.checkers.history_lines import check_lines, done, put
 
 
 @pytest.fixture
@@ -23,7 +25,8 @@ def judge(tmp_path):
         ([read(1, 7, FINAL), read(1, 11, FINAL), read(0, 11, FINAL)], True),  # it was repeated
         ([read(1, 7, PAUSE), read(0, 11)], False),
         ([read(1, 7), read(1, 11, PAUSE), read(0, 11)], True),
-        ([read(1, 7), read(0, 11)], True),
+        ([read(1, 7), read(0, 11)], "unknown"),  # nothing shows that process 1 ever caught up
+        ([read(1, 7), read(0, 11), read(1, 11)], True),
         ([read(1, 7), read(0, 4)], "unknown"),  # both may only be stale
         ([read(1, 7), add(0, 1)], "unknown"),
         ([add(1, -3), read(1, 11, FINAL), read(0, 8, FINAL)], False),  # a lost subtraction
@@ -44,10 +47,10 @@ def test_a_large_counter_keeps_its_final_reads(judge):
     assert judge([*[add(0, 1)] * 15_000, read(1, 14_999, FINAL), read(0, 15_000, FINAL)]).valid is False
 
 
-@pytest.mark.parametrize(("marks", "valid"), [((FINAL,), False), ((PAUSE,), False), ((), True)])
+@pytest.mark.parametrize(("marks", "valid"), [((FINAL,), False), ((PAUSE,), False), ((), "unknown")])
 def test_an_element_that_one_final_read_misses_is_lost(judge, marks, valid):
     results = judge([add(0, 1), add(0, 2), read(1, "[2]", *marks), read(0, "[1 2]", *(set(marks) - {PAUSE}))])
-    assert results.valid is valid and ("lost-write" in results.counts) is not valid
+    assert results.valid == valid and ("lost-write" in results.counts) is (valid is False)
 
 
 @pytest.mark.parametrize(
@@ -94,3 +97,9 @@ def test_counter_explains_why_a_final_read_must_not_be_stale(judge, marks):
     last, earlier = judge([add(0, 4), add(1, 7), read(1, 7), read(0, 4, *marks)]).anomalies
     assert "returned 4" in last.message and "counts as a final read" in last.message
     assert earlier.allowed and "final" not in earlier.message
+
+
+def test_element_that_an_unfinished_run_misses_may_only_be_late():
+    lines = [*put(0, "add", 1), *put(0, "add", 2), *done(1, "read", "[1]")]
+    verdict = check_lines(SetFull(), lines, expected="eventual", is_run=True)
+    assert verdict.valid == "unknown" and "the run has no final reads" in verdict.reason

@@ -146,7 +146,7 @@ def test_ignored_value_is_reported_with_its_line_and_the_expected_shape(check_fi
         "op 2 invokes write with 2, and op 3 completes it as ok with [2,7]: the checker would ignore its result"
     )
     assert "write takes any value and completes with its argument, null, true, or false if it was refused" in results.reason
-    results = check_file(("write", 1), ("read", "a", 1))
+    results = check_file(("write", 1), ("read", "a", 1), ("read", "b", 1))
     assert results.valid == "unknown" and "would ignore its argument" in results.reason and "read takes null" in results.reason
 
 
@@ -342,6 +342,25 @@ def test_explanation_names_the_value_that_the_register_really_held(check_file):
     assert "leaves the register at 1, not 2" in check_file(*calls).anomalies[0].message
     message = check_file(*[("write", 1)] * 40, *calls).anomalies[0].message
     assert "no valid order of the earlier operations leaves the register at 2" in message and "at null" not in message
+
+
+@pytest.mark.parametrize(
+    ("last", "hint"),
+    [(("cas", 5), "cas takes [old, new]"), (("compact", None), "available operations: "), (("read", None, "1"), "make the client convert")],
+)
+def test_the_whole_hint_is_the_next_step(check_file, last, hint):
+    results = check_file(("write", 1), last, as_model="cas-register")
+    parts = summarize(results)
+    assert parts["next step"].startswith(hint) and results.reason.endswith(parts["next step"])
+    assert "also" not in parts and not parts["UNKNOWN"].endswith("hint")
+
+
+def test_early_event_is_not_called_a_missed_one(check_file):
+    change = {"key": "a", "value": 2}
+    results = check_file(
+        ("put", change, change, {"ext": {"revision": 3}}), ("watch", {"from": 9}, [{"revision": 3, "kind": "put", **change}])
+    )
+    assert "received an event from before" in summarize(results)["INVALID"]
 
 
 def test_explanation_says_that_other_elements_were_left_out(check_file):

@@ -24,6 +24,15 @@ def test_run_can_be_checked_against_stronger_model_than_its_workload(tmp_path):
     assert check_path(tmp_path, CheckRequest(consistency="linearizable")).broken == ["nonlinearizable"]
 
 
+def test_history_of_a_run_is_held_to_the_promise_of_that_run(tmp_path):
+    steps = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (1, "invoke", "read", None), (1, "ok", "read", None)]
+    stale = [{"process": process, "type": type_, "f": f, "value": {"key": "r-s0.0", "value": value}} for process, type_, f, value in steps]
+    write_run(tmp_path, Plan(target="redis", workload="sequential", seed=1), "x-redis-r", *stale)
+    assert check_path(tmp_path / "history.jsonl", CheckRequest()) == check_path(tmp_path, CheckRequest())
+    (tmp_path / "plan.toml").unlink()
+    assert "lacks the plan" in check_path(tmp_path / "history.jsonl", CheckRequest()).warnings[0]
+
+
 def test_account_names_survive_renaming_run_folder(tmp_path):
     op = {"process": 0, "type": "invoke", "f": "read", "value": None}
     plan = Plan(target="redis", workload="bank", seed=1)

@@ -3,7 +3,8 @@
     3,0,ok,read,"['a', None]"   becomes   {"index":3,"process":0,"type":"ok","f":"read","value":["a",null]}
 
 Invariant: what is accepted means the same to csv_table.py. Anything that a spreadsheet may have formatted is unusual: a whole number with a
-decimal point, an exponent, separators of thousands, spaces around a cell. So are lists in EDN.
+decimal point, an exponent, separators of thousands, spaces around a cell. So are lists in EDN, and cells beyond the header.
+The kernels note which *forms* of cells each column has, since some mixtures can be read only by comparing all cells (csv_cells.py).
 
 `buf` is the file's bytes and `pos` a position in them (see scan.py). `out` is the output, and `size` the position at which to write.
 """
@@ -31,10 +32,17 @@ from splitbrain.harness.history.arrays.scan import (
 )
 
 IGNORED, INTEGER, TIME, TEXT, VALUE, KEY = range(6)  # the kinds of columns; a key is a value, but null means that there is none
+# The forms of cells, as bits: plain text; a number in its usual spelling; a collection with a string; any other scalar except a certain
+# null; a fraction that ends with a zero. A fraction with n decimals also has the bit DECIMALS << n.
+PLAIN_TEXT, NUMBER, HAS_STRING, ODD, PADDED, DECIMALS = (1 << bit for bit in range(6))
+MAX_DECIMALS = 50
+MAX_FLOAT_DIGITS = 17  # as in csv_cells.py
+FULL_ROW, LONG_ROW = 1, 2  # the forms of rows: with as many cells as the header, or with further empty ones
 APOSTROPHE, SEMICOLON = b"';"
-# Cells that are no strings, in any case. The first three are JSON, the next three mean null, and Python reads the last as a float.
+# Cells that are no strings, in any case. The first three are JSON, the next three mean null, and the last is left to Python.
 _WORDS = np.array([list(word.encode().ljust(9, b"\0")) for word in ("null", "true", "false", "nil", "none", "nan", "infinity")], np.uint8)
 _NONE, _TRUE, _FALSE = (as_bytes(word) for word in ("None", "True", "False"))
+_NULL, _SQL_NULL, _NIL = (as_bytes(word) for word in ("null", "NULL", "nil"))
 _IS_LETTER = np.array([chr(byte).isalpha() and byte < 128 for byte in range(256)])
 _IS_TEXT = np.array([(chr(byte).isalnum() and byte < 128) or chr(byte) in "_-:. " for byte in range(256)])
 
@@ -145,25 +153,62 @@ def _write_cell(cell, kind, delimiter, out, size):  # type: ignore[no-untyped-de
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def rewrite_csv_as_json(buf, pos, delimiter, columns, cell, out, size):  # type: ignore[no-untyped-def]
+def _find_form(cell, written):  # type: ignore[no-untyped-def]
+    """Return the form of a cell that was written as this JSON, or -1 for a number that a float may not hold."""
+    if written[0] == QUOTE:
+        return PLAIN_TEXT
+    if _IS_LETTER[written[0]]:
+        start = np.int64(0)
+        end = max(literal_at(cell, start, _NULL), literal_at(cell, start, _SQL_NULL))
+        return 0 if max(end, literal_at(cell, start, _NIL), literal_at(cell, start, _NONE)) >= 0 else ODD
+    if (written[0] | 32) == BRACE:
+        for byte in written:
+            if byte == QUOTE:
+                return HAS_STRING
+        return 0
+    digits = decimals = 0
+    for pos in range(len(cell)):
+        if cell[pos] == DOT:
+            decimals = len(cell) - pos - 1
+        elif digits or cell[pos] > ZERO:
+            digits += 1
+    if not decimals:
+        return NUMBER if digits or len(cell) == 1 else ODD  # -0 is another spelling of 0
+    if digits > MAX_FLOAT_DIGITS:
+        return -1
+    return DECIMALS << min(decimals, MAX_DECIMALS) | (PADDED | ODD if cell[len(cell) - 1] == ZERO else NUMBER)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def rewrite_csv_as_json(buf, pos, delimiter, columns, cell, forms, out, size):  # type: ignore[no-untyped-def]
     """Translate the rows from `pos` on. Return (the start of the first that is unusual or the end of the text, the new size).
 
     `columns` is (the kind of each column, the text `,"name":` of all in a row, the bounds of each in that text). `cell` is scratch space.
+    `forms` collects the forms of each column's cells, and in its last entry those of the rows.
     """
     kinds, names, bounds = columns
     while pos < len(buf):
         end, new_size, column = pos, size, 0
         while 0 <= end < len(buf) and new_size >= 0:
             end, length = _read_cell(buf, end, delimiter, cell)
-            if length and column < len(kinds) and kinds[column] != IGNORED:
+            if length and column >= len(kinds):
+                return pos, size
+            if length and kinds[column] != IGNORED:
                 for j in range(bounds[column], bounds[column + 1]):
                     out[np.uint64(new_size)], new_size = names[np.uint64(j)], new_size + 1
-                new_size = _write_cell(cell[:length], kinds[column], delimiter, out, new_size)
+                start, new_size = new_size, _write_cell(cell[:length], kinds[column], delimiter, out, new_size)
+                if new_size >= 0 and kinds[column] >= VALUE:
+                    form = _find_form(cell[:length], out[start:new_size])
+                    if form < 0:
+                        return pos, size
+                    forms[column] |= form
             if byte_at(buf, end, delimiter) < 0:
                 break
             end, column = end + 1, column + 1
         if new_size <= size or byte_at(buf, end, NEWLINE) < 0:
             break
         out[size], out[new_size], out[new_size + 1] = BRACE, BRACE_END, NEWLINE  # the brace replaces the first comma
+        if column + 1 >= len(kinds):
+            forms[len(kinds)] |= FULL_ROW if column + 1 == len(kinds) else LONG_ROW
         pos, size = end + 1, new_size + 2
     return pos, size

@@ -148,6 +148,16 @@ def time_at(buf, pos):  # type: ignore[no-untyped-def]
     return end, (number - fraction if buf[pos] == MINUS else number + fraction), (FRACTION if fraction > 0 else FLOAT_TIME)
 
 
+@njit(cache=True, nogil=True, _nrt=False)
+def make_stamp(buf, begin, end, time, form):  # type: ignore[no-untyped-def]
+    """Return an integer that compares as a result of `time_at` does: a whole time itself, and else the bits of the float."""
+    if form != WHOLE_TIME:
+        bits = np.float64(abs(time)).view(np.int64)
+        return -bits if time < 0 else bits
+    # A float holds only 53 bits, which is not enough for nanoseconds since 1970.
+    return np.int64(time) if end - begin <= 15 else whole_time_at(buf, begin)[1]
+
+
 @njit(cache=True, nogil=True)
 def is_reversed(kind, process, time, pending_row, newest_at_invoke):  # type: ignore[no-untyped-def]
     """Return whether the times of two ops contradict their order in the file. This is `_reversed_by_time` of raw_ops.py.

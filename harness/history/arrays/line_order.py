@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.line_decoding import NANOSECONDS, OURS, SECONDS, convert_nemesis_ops, decode_nemesis_raws
+from splitbrain.harness.history.raw_ops import CHECKS_ORDER
 from splitbrain.harness.history.route import Declined
 
 if TYPE_CHECKING:
@@ -42,10 +43,12 @@ def detect_clock(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64]
     # `& 3` tests both FLOAT_TIME and the next bit, FRACTION.
     if has_integer_time and fields >> FLOAT_TIME & 3:
         raise Declined("only some times have a decimal point")
-    if is_renumbered and (np.abs(order).max() >= MAX_INDEX or (np.diff(order) < -1).any()):  # a step of -1 repeats an index
+    if (
+        CHECKS_ORDER.get() and is_renumbered and (np.abs(order).max() >= MAX_INDEX or (np.diff(order) < -1).any())
+    ):  # a step of -1 repeats an index
         raise Declined("the indices do not ascend")
     # Without indexes, only the times can show that the lines are out of real-time order, so check that they agree with it.
-    if has_time and not fields >> INDEX & 1:
+    if CHECKS_ORDER.get() and has_time and not fields >> INDEX & 1:
         process_count = int(process.max(initial=0)) + 1
         # `is_reversed` needs tables indexed by process, which sparse process numbers would make too large.
         if process_count > 4 * len(kind) + 1024 or is_reversed(

@@ -64,6 +64,7 @@ class Table:
     data                      the text of the file; `line` has the start of each line in it, and one more entry for the end
     kind, process, time, f, node, erred, names   as in `Outline`
     shape, key, value, second   the codes of simple values (shapes.py); `strings` has their strings, and those of `parse`
+    stamp                     numbers that compare as the times of the clients' lines do (`make_stamp`)
     shapes, fs                the shapes and the op names that occur in the clients' lines
     odd                       the nemesis's ops by position, ascending
     errors                    (position, begin, end in `data`) of each client's error that is not null
@@ -75,7 +76,7 @@ class Table:
         self.data, self.edn = data, edn
         self.line: Ints = np.empty(line_count + 1, np.int64)
         self._columns: list[Any] = [np.zeros(line_count, dtype) for dtype in _COLUMN_TYPES]
-        self.kind, self.process, self._time, self.f, self.node, self.erred = self._columns[:6]
+        self.kind, self.process, self.stamp, self.f, self.node, self.erred = self._columns[:6]
         self.shape, self.key, self.value, self.second, self._value_at, self._ext_at = self._columns[6:]
         self.strings = Strings()
         self.names: list[str] = []
@@ -99,7 +100,7 @@ class Table:
         """The times in ns. Those with a decimal point are converted by Python, to get the general reader's rounding."""
         if self._fields >> fields.FLOAT_TIME & 3:  # this bit, or the next one, FRACTION
             return np.fromiter((op.time for op in self.iter_ops(np.arange(len(self)))), np.int64, len(self))
-        time: Ints = self._time
+        time: Ints = self.stamp
         return time
 
     @property
@@ -352,7 +353,7 @@ def _join_pieces(table: Table, pieces: list[_Piece]) -> None:
     for position, op in table.odd.items():
         names = op.f, "" if op.node is None else str(op.node)
         table.f[position], table.node[position] = (numbers.setdefault(name, len(numbers)) for name in names)
-        table._time[position], table.erred[position] = op.time, op.error is not None
+        table.stamp[position], table.erred[position] = op.time, op.error is not None
     table.names, table.fs = list(numbers), tuple(dict.fromkeys(f for piece in pieces for f in piece.fs))
     table.errors = np.concatenate([piece.errors for piece in pieces])
     table.shapes = frozenset(shape for shape in range(shapes.OTHER + 1) if any(piece.shapes >> shape & 1 for piece in pieces))

@@ -23,8 +23,6 @@ nil, and spaces in vectors. An unusual line, as the nemesis's are, gets the proc
 
 from __future__ import annotations
 
-import numpy as np
-
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.code_kernels import parse_scalar, reuse_span
 from splitbrain.harness.history.arrays.codes import MISSING, NULL
@@ -47,12 +45,12 @@ from splitbrain.harness.history.arrays.field_kernels import (
     field_at,
     hides_outcome,
     json_value_end,
+    make_stamp,
     null_at,
     opening_end,
     record_order,
     skip_line,
     time_at,
-    whole_time_at,
 )
 from splitbrain.harness.history.arrays.scan import (
     BLANK,
@@ -198,8 +196,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, recent):  # type: ignore[no-un
         elif field == TIME:
             begin = pos
             pos, line_time[0], time_form = time_at(buf, pos)
-            # A float holds only 53 bits, which is not enough for nanoseconds since 1970.
-            parsed[_TIME] = np.int64(line_time[0]) if pos - begin <= 15 else whole_time_at(buf, begin)[1]
+            parsed[_TIME] = make_stamp(buf, begin, pos, line_time[0], time_form)
             field_bits |= 1 << time_form
         elif field == PROCESS:
             pos, parsed[_PROCESS] = integer_at(buf, pos)

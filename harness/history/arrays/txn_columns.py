@@ -48,6 +48,7 @@ class TxnColumns(NamedTuple):
         kind           the op's type, as an index into TYPES
         process        the client's number; -1 for the nemesis
         line           where it starts in `data`; one more entry for the end
+        stamp          a number that compares as its time does (`make_stamp`); 0 for the nemesis
     Per transaction:
         call, done     the lines of its invocation and its completion (-1 if there is none)
         ret            the line by which it had ended: `done`, or NEVER if its outcome is unknown
@@ -87,6 +88,7 @@ class TxnColumns(NamedTuple):
     key_texts: tuple[Ints, Ints]
     string_texts: tuple[Ints, Ints]
     heirs: dict[int, int]
+    stamp: Ints
     clock: str = OURS
 
     def ops(self, positions: Ints) -> list[Op]:
@@ -167,7 +169,7 @@ def parse_txn_columns(data: bytes, begin: int, end: int, *, edn: bool, ours: boo
     return TxnColumns(
         data, edn, kind, process, parsed.line, parsed.errors, nemesis_ops, invoke_line, ret, completion_line, outcome,
         line_first_mop[source_line], line_mop_count[source_line], f, key, value, start, length, parsed.elements, parsed.key_texts,
-        parsed.string_texts, dict(zip(completion_line[heirs].tolist(), invoke_line[heirs].tolist(), strict=True)), clock,
+        parsed.string_texts, dict(zip(completion_line[heirs].tolist(), invoke_line[heirs].tolist(), strict=True)), parsed.stamp, clock,
     )  # fmt: skip
 
 

@@ -48,6 +48,7 @@ from splitbrain.harness.history.arrays.field_kernels import (
     field_at,
     hides_outcome,
     json_value_end,
+    make_stamp,
     null_at,
     opening_end,
     record_order,
@@ -281,7 +282,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
     The entries of `parsed` are:
 
         0  type       2  first micro-op             4, 5  start and end (0: none) of the error    7  index
-        1  process    3  their number (-1: null)    6     bit set of the line's fields
+        1  process    3  their number (-1: null)    6     bit set of the line's fields            8  stamp
     """
     field_bits = unknown_count = 0
     parsed[2], parsed[3], parsed[5] = counts[MOPS], -1, 0
@@ -295,7 +296,8 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
             return -1
         field_bits |= 1 << field
         if field == TIME:
-            pos, line_time[0], time_form = time_at(buf, pos)
+            next_pos, line_time[0], time_form = time_at(buf, pos)
+            pos, parsed[8] = next_pos, make_stamp(buf, pos, next_pos, line_time[0], time_form)
             field_bits |= 1 << time_form
         elif field == INDEX:
             pos, parsed[7] = integer_at(buf, pos)
@@ -384,7 +386,7 @@ def _replace_call(i, pending_lines, kind, process, line_first_mop, line_mop_coun
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pending_lines, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
     """Parse lines from i on. Return (the next line to parse, why it stopped: UNUSUAL, TABLE_FULL, or 0 at the end)."""
-    kind, process, line_first_mop, line_mop_count, line_start, order = columns
+    kind, process, line_first_mop, line_mop_count, line_start, order, stamp = columns
     while i < len(kind):
         mops_before = counts[MOPS]
         next_pos = _parse_line(buf, line_start[i], edn, parsed, line_time, counts, mops, keys, strings, elements)
@@ -401,7 +403,7 @@ def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pe
             return i, UNUSUAL
         else:
             counts[FIELDS] |= record_order(order, i, first_line + i, parsed[6], parsed[7], line_time[0])
-            kind[i], process[i], line_first_mop[i], line_mop_count[i] = parsed[0], parsed[1], parsed[2], parsed[3]
+            kind[i], process[i], line_first_mop[i], line_mop_count[i], stamp[i] = parsed[0], parsed[1], parsed[2], parsed[3], parsed[8]
             if parsed[5]:
                 error_count = counts[ERRORS]
                 errors[error_count, 0], errors[error_count, 1], errors[error_count, 2], counts[ERRORS] = (
@@ -421,7 +423,7 @@ def parse_txn_lines(buf, edn, first_line, first_element, columns, errors, counts
 
     first_line     the position of the piece's first line in the whole history
     first_element  where the piece's `elements` begin in the array of all pieces
-    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), order (`record_order`)
+    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), order, stamp
     errors         gets (line, start, end) of each error
     counts         zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS, ERRORS and SKIPPED, and the bit set of FIELDS
     mops           per micro-op: f, key, value, start, length, as in TxnColumns
@@ -433,7 +435,7 @@ def parse_txn_lines(buf, edn, first_line, first_element, columns, errors, counts
         np.full(2 * capacity, -1, np.int64), np.empty(capacity, np.int64), np.empty(capacity, np.int64), np.zeros((capacity, 3), np.int64),
     )  # fmt: skip
     strings = (np.full(2 * capacity, -1, np.int64), np.empty(capacity, np.int64), np.empty(capacity, np.int64))
-    parsed, line_time, pending_lines = np.zeros(8, np.int64), np.zeros(1, np.float64), np.full(CALL_SLOTS, -1, np.int64)
+    parsed, line_time, pending_lines = np.zeros(9, np.int64), np.zeros(1, np.float64), np.full(CALL_SLOTS, -1, np.int64)
     i = np.int64(0)
     # `_parse_lines` is compiled without allocation, so it returns here whenever a text table must grow.
     while True:

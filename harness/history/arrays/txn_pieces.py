@@ -36,6 +36,7 @@ class ParsedTxns(NamedTuple):
     first, held  per line: its first micro-op, and their number (-1 for null)
     fields       the bit set of the fields in all clients' lines
     order        per line: what shows its place (line_order.py)
+    stamp        per line: a number that compares as its time does
     """
 
     kind: NDArray[np.int8]
@@ -50,6 +51,7 @@ class ParsedTxns(NamedTuple):
     string_texts: tuple[Ints, Ints]
     fields: int
     order: NDArray[np.float64]
+    stamp: Ints
 
 
 class _Piece(NamedTuple):
@@ -73,7 +75,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
     bounds = split_into_pieces(data, begin, end)
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     line_count, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
-    kind, order = np.empty(line_count, np.int8), np.zeros(line_count)
+    kind, order, stamp = np.empty(line_count, np.int8), np.zeros(line_count), np.zeros(line_count, np.int64)
     process, line_first_mop, line_mop_count, line = (np.empty(line_count + extra, np.int64) for extra in (0, 0, 0, 1))
     mops, elements = (
         tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")),
@@ -95,6 +97,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
             line_mop_count[line_range],
             line[line_range.start : line_range.stop + 1],
             order[line_range],
+            stamp[line_range],
         )
         # This piece's worst-case shares of the arrays. They cannot overlap those of other pieces.
         piece_arrays = tuple(column[piece_begin // 8 : piece_end // 8] for column in mops), elements[piece_begin // 2 : piece_end // 2]
@@ -110,7 +113,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
     pieces, fields = _check_pieces(results)
     mops, elements, keys, strings = _merge_pieces(data, pieces, line_first_mop, mops, elements)
     errors = np.concatenate([piece.errors for piece in pieces])
-    return ParsedTxns(kind, process, line_first_mop, line_mop_count, line, errors, mops, elements, keys, strings, fields, order)
+    return ParsedTxns(kind, process, line_first_mop, line_mop_count, line, errors, mops, elements, keys, strings, fields, order, stamp)
 
 
 def _check_pieces(results: list[_Piece | None]) -> tuple[list[_Piece], int]:

@@ -1,38 +1,42 @@
 """A table saved by a spreadsheet or data frame: one operation per row, columns named like the fields of JSON lines.
 
 People view, sort and trim histories in spreadsheets, and may have no other copy. The header is the first row with `type` and at least two
-other field names; rows above it are ignored. Cells have no type, so 2.0 becomes 2 and 5 a number. Lists may be written as in JSON, EDN or
-Python.
+other field names; rows above it are ignored. csv_cells.py finds the value of each cell.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
-from json import loads
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import INVOKE, OK
+from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
+from splitbrain.harness.history.formats.csv_cells import CERTAIN_NULLS, NULL_WORDS, find_text_cells, parse_cell
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.jepsen.edn import EdnError
-from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.raw_ops import FIELD_NAMES, RawOp, convert_raw_ops, drop_truncated_number, list_fields, parse_python_value
+from splitbrain.harness.history.raw_ops import (
+    FIELD_NAMES,
+    RawOp,
+    convert_raw_ops,
+    drop_truncated_number,
+    is_nemesis,
+    list_fields,
+)
 from splitbrain.harness.history.route import Declined, attempt
 
 MIN_ARRAY_BYTES = 600_000  # for smaller files the general reader is faster than loading the kernels
 _DELIMITERS = (",", ";", "\t")
 _MAX_HEADER_ROW = 20  # maximum number of rows up to the header
-_NULL_WORDS = frozenset({"", "null", "nil", "none", "nan", "n/a"})
 _TEXT_COLUMNS = frozenset({"type", "time", "process", "index", "f", "node"})
 _NUMBER_COLUMNS = frozenset({"index", "process", "key", "value"})
-_BOOLEANS: dict[str, bool] = {"true": True, "false": False}
-# Outside strings: a no-break space, or a call such as np.int64(1). EDN would take either for a name.
-_NOT_EDN = re.compile(r'"(?:[^"\\]|\\.)*"|([^\S \t\r\n]|\w\()')
-_ROUNDED = re.compile(r"-?\d([.,]\d+)?E\+\d+")
+_DATA_COLUMNS = ("key", "value")
+_QUOTING_HINT = "put each cell that contains the delimiter in double quotes, or name every column in the header"
 # Integers as a spreadsheet formats them, with thousands separators or a trailing ,00. Keyed by the table's decimal separator.
 _FORMATTED_INTEGER = {
     ",": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[. '\u00a0\u202f]\d{3})+))(?:,00?)?"),
@@ -67,7 +71,7 @@ def read(path: Path, data: bytes) -> History:
     """Return the history, with one operation per row. An incomplete last row is dropped with a note."""
     with attempt():
         require_kernels(len(data), MIN_ARRAY_BYTES)
-        return read_translated(path, _translate_rows(data, *_detect_dialect(path, data.decode())), "CSV")
+        return read_translated(path, _translate_rows(data, *_detect_dialect(path, data.decode(errors="replace"))), "CSV")
     return read_every_op(path, data)
 
 
@@ -99,18 +103,62 @@ def _translate_rows(data: bytes, header_index: int, delimiter: str, integer_patt
     kinds = np.array([kind_by_name.get(name, kernels.IGNORED) for name in names], np.int64)
     columns, growth = (kinds, np.frombuffer(b"".join(labels), np.uint8), np.cumsum([0, *map(len, labels)])), max(map(len, labels)) // 2 + 3
 
+    forms_by_piece = []
+
     def translate_piece(pos: int, end: int, output: Output) -> None:
         text, cell = np.frombuffer(data, np.uint8)[:end], np.empty(end - pos, np.uint8)
+        forms = np.zeros(len(names) + 1, np.int64)
+        forms_by_piece.append(forms)
         while pos < end:
-            pos, output.size = kernels.rewrite_csv_as_json(text, pos, ord(delimiter), columns, cell, output.array, output.size)
+            pos, output.size = kernels.rewrite_csv_as_json(text, pos, ord(delimiter), columns, cell, forms, output.array, output.size)
             row, pos = _read_row(data, pos, end, delimiter) if pos < end else ([], end)
             if any(map(str.strip, row)):
                 fields = _convert_row(names, row, integer_pattern)
+                _add_forms(forms, names, row, fields)
                 if data[pos - 1 : pos] != b"\n" and (len(row) < len(names) or (type(fields.get("value")) is int and data[-1:].isdigit())):
                     raise Declined("its last row may be incomplete")
                 output.append(encode_line(fields), growth * (end - pos))
 
-    return translate_text(data, begin, len(data), re.compile(b"\n"), growth, translate_piece)
+    lines = translate_text(data, begin, len(data), re.compile(b"\n"), growth, translate_piece)
+    _require_simple_forms(names, np.bitwise_or.reduce(forms_by_piece).tolist())
+    return lines
+
+
+def _add_forms(forms: Any, names: Sequence[str], row: Sequence[str], fields: Mapping[str, Any]) -> None:
+    """Note the forms (csv_kernels.py) of a row that the kernel left out."""
+    from splitbrain.harness.history.arrays import csv_kernels as kernels
+
+    if len(row) >= len(names):
+        forms[-1] |= kernels.FULL_ROW if len(row) == len(names) else kernels.LONG_ROW
+    if is_nemesis(fields.get("process")):
+        return
+    for column, (name, cell) in enumerate(zip(names, row, strict=False)):
+        if name not in _DATA_COLUMNS or (cell := cell.strip()) in CERTAIN_NULLS:
+            continue
+        value = fields.get(name)
+        if isinstance(value, list | dict):
+            forms[column] |= kernels.HAS_STRING
+        elif isinstance(value, float):
+            decimals = 0 if "e" in cell.lower() else min(len(cell.partition(".")[2]), kernels.MAX_DECIMALS)
+            forms[column] |= kernels.ODD | kernels.DECIMALS << decimals | (0 if repr(value) == cell else kernels.PADDED)
+        else:
+            forms[column] |= kernels.PLAIN_TEXT if value == cell else kernels.ODD
+
+
+def _require_simple_forms(names: Sequence[str], forms: Sequence[int]) -> None:
+    """Raise Declined if the general reader, which compares rows with each other, might read some cell differently."""
+    from splitbrain.harness.history.arrays import csv_kernels as kernels
+
+    if forms[-1] == kernels.FULL_ROW | kernels.LONG_ROW:
+        raise Declined("only some of its rows are longer than the header")
+    for name, form in zip(names, forms, strict=False):
+        if name not in _DATA_COLUMNS:
+            continue
+        may_be_text = form & kernels.ODD or (form & kernels.NUMBER and form & kernels.HAS_STRING)
+        if form & kernels.PLAIN_TEXT and may_be_text:
+            raise Declined(f"its column {name} mixes text with other values")
+        if form & kernels.PADDED and (form // kernels.DECIMALS).bit_count() > 1:
+            raise Declined(f"its column {name} spells fractions in several ways")
 
 
 def _read_row(data: bytes, pos: int, end: int, delimiter: str) -> tuple[list[str], int]:
@@ -125,12 +173,14 @@ def _read_row(data: bytes, pos: int, end: int, delimiter: str) -> tuple[list[str
 
     try:
         return next(csv.reader(iter_lines(), delimiter=delimiter, strict=True)), pos
-    except (csv.Error, StopIteration) as error:
+    except (csv.Error, StopIteration, UnicodeDecodeError) as error:
         raise Declined("it has a row that is invalid or very long") from error
 
 
 def _convert_row(names: Sequence[str], row: Sequence[str], integer_pattern: re.Pattern[str]) -> dict[str, Any]:
     """Return the fields of a row that the kernel left out."""
+    if any(map(str.strip, row[len(names) :])):
+        raise Declined("it has cells beyond the header")
     try:
         raw = _parse_row({name: cell.strip() for name, cell in zip(names, row, strict=False) if name in FIELD_NAMES}, integer_pattern)
     except (ValueError, msgspec.ValidationError) as error:
@@ -145,37 +195,110 @@ def _convert_row(names: Sequence[str], row: Sequence[str], integer_pattern: re.P
 
 def read_every_op(path: Path, data: bytes) -> History:
     """Return the history as objects, without columns."""
-    text = data.decode()
+    text = data.decode(errors="replace")
     header_index, delimiter, integer_pattern = _detect_dialect(path, text)
     import csv  # imported here, since this module is loaded for every EDN file
     import io
 
     csv.field_size_limit(1 << 30)
     rows = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
-    names: list[str] = []
-    known_columns: list[tuple[int, str]] = []  # columns that we read
+    table: _Table | None = None
     raws: list[RawOp] = []
+    data_cells: dict[str, list[str]] = {name: [] for name in _DATA_COLUMNS}
     notes: list[str] = []
     last_line, row_first_line = text.count("\n") + 1, 1
     try:
         for row in rows:
             if rows.line_num > header_index and any(map(str.strip, row)):
-                if not names:
-                    names = list(map(_normalize_name, row))
-                    known_columns = [(i, name) for i, name in enumerate(names) if name in FIELD_NAMES]
-                elif len(row) < len(names) and row_first_line == last_line:
+                if table is None:
+                    table = _Table(path, data, list(map(_normalize_name, row)))
+                elif len(row) < len(table.names) and row_first_line == last_line:
                     raise csv.Error("the row is truncated")
                 else:
-                    raws.append(_parse_row({name: row[i].strip() for i, name in known_columns if i < len(row)}, integer_pattern))
+                    cells = table.select_cells(row, row_first_line, rows.line_num)
+                    raws.append(_parse_row(dict(cells), integer_pattern))
+                    for name, texts in data_cells.items():
+                        texts.append(cells.get(name, ""))
             row_first_line = rows.line_num + 1
     except (csv.Error, ValueError, msgspec.ValidationError) as error:
         # Only a last line without a newline can be truncated. Any other invalid row is an error.
         if row_first_line != last_line or not raws:
             raise HistoryError(f"{path}, line {row_first_line}: not an operation: {error}", way_out="fix or remove that row") from error
         notes.append(f"the last line ({last_line}) is incomplete and was dropped")
+    for name, texts in data_cells.items():
+        _restore_texts(raws, name, texts, notes)
     drop_truncated_number(raws, text, notes)
     _normalize_times(path, raws, delimiter)
     return History(convert_raw_ops(path, raws, 0), {}, notes)
+
+
+class _Table:
+    """Matches the cells of each row with the names in the header, so that none is dropped or shifted without a word."""
+
+    def __init__(self, path: Path, data: bytes, names: list[str]) -> None:
+        self.path, self.data, self.names = path, data, names
+        self.known_columns = [(column, name) for column, name in enumerate(names) if name in FIELD_NAMES]
+        self.has_full_row = False
+        self.shifted_line = 0  # the first row in which an unquoted number may have pushed an empty cell beyond the header
+
+    def select_cells(self, row: Sequence[str], line: int, end_line: int) -> dict[str, str]:
+        """Return the cells of the known columns by name. Raise HistoryError if the row does not fit the header."""
+        self._check_width(row, line)
+        cells: dict[str, str] = {}
+        for column, name in self.known_columns:
+            if column >= len(row):
+                break
+            cell = row[column].strip()
+            if cells.setdefault(name, cell) != cell:
+                raise HistoryError(f"{self.path}, line {line}: the two columns named {name} differ", way_out="rename or remove one of them")
+            if "\ufffd" in cell and name != "error":  # elsewhere, a replaced byte could make two values equal
+                self._check_encoding(line, end_line)
+        return cells
+
+    def _check_width(self, row: Sequence[str], line: int) -> None:
+        self.has_full_row |= len(row) == len(self.names)
+        if len(row) > len(self.names):
+            if any(map(str.strip, row[len(self.names) :])):
+                raise self._make_width_error(line)
+            # Empty cells at the end are harmless, unless the row has them because 1,5 was split in two.
+            after_data = (row[column + 1] for column, name in self.known_columns if name in _DATA_COLUMNS)
+            if not self.shifted_line and any(map(str.strip, after_data)):
+                self.shifted_line = line
+        if self.shifted_line and self.has_full_row:
+            raise self._make_width_error(self.shifted_line)
+
+    def _make_width_error(self, line: int) -> HistoryError:
+        message = f"{self.path}, line {line}: the row has more cells than the {len(self.names)} of the header"
+        return HistoryError(message, way_out=_QUOTING_HINT)
+
+    @cached_property
+    def _lines(self) -> list[bytes]:
+        return self.data.splitlines()
+
+    def _check_encoding(self, line: int, end_line: int) -> None:
+        text = b"\n".join(self._lines[line - 1 : end_line])
+        if text.decode(errors="replace").encode() != text:
+            check_utf8(self.path, b"\n" * (line - 1) + text)
+
+
+def _restore_texts(raws: Sequence[RawOp], name: str, cells: Sequence[str], notes: list[str]) -> None:
+    """Give the operations their cells as text, where the rest of the column shows that they are no numbers or nulls."""
+    values: dict[str, Any] = {}
+    arguments = set()
+    for raw, cell in zip(raws, cells, strict=True):
+        if not cell or is_nemesis(raw.process):
+            continue
+        type_ = _normalize_name(raw.type)
+        if type_ in (INVOKE, OK):  # other completions may have an error message instead
+            value = getattr(raw, name)
+            values[cell] = None if value is msgspec.UNSET else value
+        if type_ == INVOKE:
+            arguments.add((raw.f, cell))
+    if texts := find_text_cells(values, arguments):
+        for raw, cell in zip(raws, cells, strict=True):
+            if cell in texts:
+                setattr(raw, name, cell)
+        notes.append(f"cells such as {max(texts):.40} were read as text, to fit the rest of the column {name}")
 
 
 def _normalize_times(path: Path, raws: Sequence[RawOp], delimiter: str) -> None:
@@ -208,53 +331,11 @@ def _parse_row(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> RawOp
         if name in _NUMBER_COLUMNS and not cell.isdigit() and (number := integer_pattern.fullmatch(cell)):
             cells[name] = cell = re.sub(r"[^-\d]", "", number[1])
         if name not in _TEXT_COLUMNS:
-            cells[name] = _parse_cell(cell)
-        elif not cell or (name not in ("type", "f") and cell.lower() in _NULL_WORDS):
+            cells[name] = parse_cell(cell)
+        elif not cell or (name not in ("type", "f") and cell.lower() in NULL_WORDS):
             cells[name] = None
     if isinstance(cells.get("index"), str) and re.fullmatch(r"\d+\.0+", cells["index"]):
         cells["index"] = cells["index"].partition(".")[0]
     if cells.get("key") is None:
         cells.pop("key", None)
     return msgspec.convert(cells, RawOp, strict=False)
-
-
-def _parse_cell(cell: str) -> Any:
-    """Return the value of a cell. Raise ValueError for a rounded number or a malformed list."""
-    if cell.isascii() and cell.isdigit() and (cell[0] != "0" or len(cell) == 1):
-        return int(cell)
-    if _ROUNDED.fullmatch(cell):
-        raise ValueError(f"{cell} is a number that a spreadsheet rounded: save the column as text")
-    if cell.lower() in _NULL_WORDS:
-        return None
-    if cell.lower() in _BOOLEANS:
-        return _BOOLEANS[cell.lower()]
-    # Try JSON first. Python and EDN are tried only if the cell begins like one of their collections, strings or keywords.
-    for parse in (loads, parse_python_value, _parse_edn) if cell[0] in "[{(#:\"'" else (loads,):
-        try:
-            return _normalize_value(parse(cell))
-        except (ValueError, SyntaxError, MemoryError, RecursionError):
-            continue
-    if cell[0] in "[{(":
-        raise ValueError(f"{cell[:40]!r} is not a list or map")
-    return cell
-
-
-def _parse_edn(cell: str) -> Any:
-    if any(match[1] for match in _NOT_EDN.finditer(cell)):
-        raise ValueError
-    try:
-        (value,) = parse_edn_values(cell.encode())
-    except EdnError as error:
-        raise ValueError from error
-    return value
-
-
-def _normalize_value(value: Any) -> Any:
-    """Convert a value to JSON types, and whole floats (2.0) to integers."""
-    if isinstance(value, list | tuple):
-        return list(map(_normalize_value, value))
-    if isinstance(value, set | frozenset):
-        return sorted(map(_normalize_value, value), key=str)
-    if isinstance(value, dict):
-        return {str(name): _normalize_value(item) for name, item in value.items()}
-    return int(value) if isinstance(value, float) and value.is_integer() else value

@@ -17,16 +17,18 @@ import msgspec
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INFO
 from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn import EdnError, iter_forms
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
-from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, drop_truncated_number
+from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, drop_truncated_number, is_nemesis
 
 _TYPE = r":(?:invoke|ok|fail|info)\s"
 _PRINTED = re.compile(rf"\s*(?:\d+|:?nemesis\S*)\s+{_TYPE}".encode())  # history.txt
 _LOGGED = re.compile(rb"\s*(?:\d{4}-\d\d-\d\d\S*\s\S+\s+)?(?:INFO|WARN|ERROR|DEBUG)\s")  # a log line with any prefix
 _JSON = re.compile(rb'\s*\{"@timestamp"')
+_JSON_LOGGER = re.compile(r'"jepsen\.(?:util|print)"|"message": ?"\d+\\t:')
 _OLD_LOG_PREFIX = re.compile(rb"INFO\s+jepsen\.util - ")
 _MESSAGE = re.compile(r"\bjepsen\.(?:util|print)(?: -|:)? +")
 _OP = re.compile(r"\s*(\S+)\s+:(\w+)\s+(\S.*?)\s*$", re.S)
@@ -36,6 +38,7 @@ _PLAIN = re.compile(  # most lines
 )
 _OP_START = re.compile(r"\s*(?:\d+|:nemesis\S*)(?:\t|\s*$)")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[.,]\d+")
+REPLACEMENT = "\ufffd"  # stands for a byte that is not UTF-8; the JVM writes its log in the default encoding of its machine
 TIMED_OUT = "timed-out"
 
 
@@ -60,6 +63,7 @@ def read(path: Path, data: bytes) -> History:
     check_fits_as_objects(path, data)
     raws: list[RawOp] = []
     notes: list[str] = []
+    damaged_lines: set[int] = set()
     last_line = data.count(b"\n") + 1
     for line in _iter_candidate_lines(quote_ambiguous_strings(data)):
         try:
@@ -73,22 +77,30 @@ def read(path: Path, data: bytes) -> History:
                 raise HistoryError(message_text, way_out="fix or remove that line") from error
         else:
             if raw is not None:
+                if REPLACEMENT in line.text and not is_nemesis(raw.process) and REPLACEMENT in str([raw.f, raw.value]):
+                    damaged_lines.add(line.number)
                 raws.append(raw)
+    if damaged_lines:  # only there can a replaced byte make two values equal
+        check_utf8(path, b"\n".join(text if number in damaged_lines else b"" for number, text in enumerate(data.split(b"\n"), 1)))
     drop_truncated_number(raws, data[-1:].decode(errors="replace"), notes)
     if not raws:
         raise HistoryError(f"{path} has no operations", way_out="lines look like: INFO  jepsen.util - 3 :invoke :read nil")
-    return History(convert_raw_ops(path, raws, 0), {}, notes)
+    history = History(convert_raw_ops(path, raws, 0), {}, notes)
+    history.is_printed = True
+    return history
 
 
 def _iter_candidate_lines(data: bytes) -> Iterator[_Line]:
     """Yield the lines that may contain an operation."""
     is_history_txt, is_json_log = _PRINTED.match(data) is not None, _JSON.match(data) is not None
-    for number, text in enumerate(data.decode().split("\n"), 1):
+    for number, text in enumerate(data.decode(errors="replace").split("\n"), 1):
         if is_json_log:
             try:
                 event = msgspec.json.decode(text or "{}", type=dict[str, Any])
             except msgspec.DecodeError:
                 event = {}
+                if _JSON_LOGGER.search(text):  # skipping a damaged operation could hide a violation, or invent one
+                    yield _Line(number, text, None, True)
             if "message" in event and _MESSAGE.match(f"{event.get('logger_name')} "):
                 yield _Line(number, str(event["message"]), event.get("@timestamp"), False)
         elif is_history_txt:

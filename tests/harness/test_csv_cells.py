@@ -1,0 +1,67 @@
+"""Different texts in a table stay different values, and no cell is dropped."""
+
+import csv
+
+import pytest
+
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.read import read_history
+
+
+def read_values(folder, cells):
+    with (folder / "h.csv").open("w") as file:
+        csv.writer(file).writerows([["process", "type", "f", "value"], *([n, "invoke", "add", cell] for n, cell in enumerate(cells))])
+    return [op.value for op in read_history(folder / "h.csv").ops]
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        ["12e45678", "7e301944"],
+        ["0e123456", "0e654321"],
+        ["10e2", "1e3"],
+        ["1.5e999", "1e-999", "Infinity"],
+        ["0.10000000000000000001", "0.10000000000000000002"],
+        ["1.1", "1.10"],
+        ["ab", "7", "7.0"],
+        ["ab", "nan", "none", "True", "true"],
+    ],
+)
+def test_cells_stay_text(tmp_path, cells):
+    assert read_values(tmp_path, cells) == cells
+
+
+@pytest.mark.parametrize(
+    ("cells", "values"),
+    [
+        (['["a" "b"]', "['a' 'b']", "['a b'\n 'c']"], [["a", "b"], ["a", "b"], ["a b", "c"]]),
+        (['{"a" "b"}', '("a")', "(1)", "(1,)", "[(1) (2)]"], [{"a": "b"}, ["a"], [1], [1], [[1], [2]]]),
+        (["9ab0", "1234", '["9ab0", "1234"]'], ["9ab0", "1234", ["9ab0", "1234"]]),
+        (["a", "1", "nil", '["a", 1]'], ["a", 1, None, ["a", 1]]),
+        (["7", "7.0", "1e-05", "9007199254740993.000", "NaN"], [7, 7, 1e-05, 9007199254740993, None]),
+    ],
+)
+def test_cells_get_their_values(tmp_path, cells, values):
+    assert read_values(tmp_path, cells) == values
+
+
+@pytest.mark.parametrize("cell", ["[12e45678]", "[1 2 ... 9]", "[1, ...]", "{[1]}"])
+def test_list_that_has_lost_elements_is_rejected(tmp_path, cell):
+    with pytest.raises(HistoryError, match="line 2"):
+        read_values(tmp_path, [cell])
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        (b"value\n0,invoke,write,1,5\n", "line 2: the row has more cells"),
+        (b"value\n0,invoke,read,\n0,ok,read,1,5", "line 3: the row has more cells"),
+        (b"value,error\n0,invoke,write,1,5,\n1,invoke,read,,\n", "line 2: the row has more cells"),
+        (b"value,value\n0,invoke,write,1,5\n", "line 2: the two columns named value differ"),
+        (b"value,comment\n0,invoke,write,1,\xe9\n0,ok,write,\xe9,\n", "line 3: .* not UTF-8"),
+    ],
+)
+def test_row_that_does_not_fit_is_named(tmp_path, text, problem):
+    (tmp_path / "h.csv").write_bytes(b"process,type,f," + text)
+    with pytest.raises(HistoryError, match=problem):
+        read_history(tmp_path / "h.csv")
