@@ -1,6 +1,6 @@
 """The agent's main loop: it reads commands on stdin, replies on stdout (`json_lines.py`), and undoes all faults if the harness goes silent.
 
-One thread does everything, so that no command overlaps a heal and ptrace is always called from the same thread. The agent undoes its faults
+One thread does everything, so that no command overlaps a heal. The agent undoes its faults
 at once when stdin closes, and after `silence_s` seconds without input. If the agent itself is killed, its watchdog undoes them.
 """
 

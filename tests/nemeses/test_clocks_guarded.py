@@ -7,6 +7,7 @@ These are proc_mem.force_override=ptrace (the default on newer kernels) and =nev
 import errno
 import os
 import re
+import threading
 import time
 from pathlib import Path
 
@@ -32,7 +33,7 @@ def guarded(request, monkeypatch):
         file = re.fullmatch(r"/proc/(\d+)/mem", os.readlink(f"/proc/self/fd/{fd}"))
         if file is not None:
             tracer = re.search(r"TracerPid:\t(\d+)", Path(f"/proc/{file[1]}/status").read_text())[1]
-            if request.param == "never" or int(tracer) != os.getpid():
+            if request.param == "never" or int(tracer) != threading.get_native_id():
                 raise OSError(errno.EIO, "Input/output error")
         written.append("file")
         return pwrite(fd, data, at)

@@ -23,6 +23,7 @@ through exec.
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import struct
@@ -205,13 +206,10 @@ class VdsoMemory:
         """
         if self._write_via_proc(at, data):
             return
-        if stopped is not None:
-            stopped.poke(self.base + at, data)
-            return
-        with StoppedProcess(self.pid) as stopped_process:
-            # Some kernels allow this write only to a process's tracer, which we now are.
-            if not self._write_via_proc(at, data):
-                stopped_process.poke(self.base + at, data)
+        with contextlib.nullcontext(stopped) if stopped is not None else StoppedProcess(self.pid) as process:
+            # Some kernels allow this write only to a process's tracer.
+            if not process.call_as_tracer(lambda: self._write_via_proc(at, data)):
+                process.poke(self.base + at, data)
 
     def _write_via_proc(self, at: int, data: bytes) -> bool:
         """Try to write through /proc/PID/mem. Return False if that is not permitted or the write is incomplete."""
