@@ -3,8 +3,11 @@
 Breaks        leases and locks (a holder that was paused past its lease still acts on it), failure detectors, leaders that were replaced
               meanwhile.
 Kinds         one kind; `target` selects the nodes.
-Mechanism     SIGSTOP to all processes of the node, repeated until none runs; SIGCONT by the agent, even if the harness is dead.
-Proof         every thread is in state T. Exercised: there were processes, and none ran during the fault (unread bytes are shown).
+Mechanism     SIGSTOP to all processes of the node, repeated until none runs; SIGCONT by the agent, even if the harness is dead. Parents are
+              stopped before their children and continued after them, so a start script, `su` or a supervisor never finds its server
+              stopped. A process that asks for it still gets SIGCONT afterwards, and SIGCHLD for a child that has continued.
+Proof         every thread is in state T, or waits for a disk and will stop next. Exercised: there were processes, and none ran during the
+              fault (unread bytes are shown).
 Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog undoes it).
 Cannot reach  the Linux kernel, which still accepts connections and acknowledges TCP for the stopped process.
 """

@@ -20,7 +20,8 @@ from .links.receiver_table import InetTable
 from .network.nft import NftError
 from .pods import services
 from .processes import pauses
-from .processes.process import Process, identify_process, is_stopped_by_signal, namespace
+from .processes.process import Process, is_halted, namespace, node_processes, read_thread_states
+from .processes.stop_order import sort_children_first
 from .processes.values import process_key
 from .quality.leftovers import heal_links
 from .undo.claims import Claims
@@ -67,7 +68,8 @@ def undo_effects(run: str, pids: list[int], record_folder: str = "") -> tuple[li
         restored, failed = claims.release_all()
         done += restored
         failures += failed
-    done += [message for process in map(identify_process, pids) if process is not None for message in _undo_unclaimed(process, all_claims)]
+    for process in sort_children_first(node_processes(pids, "")):
+        done += _undo_unclaimed(process, all_claims)
     for description, why in (*legacy_marks.restore_legacy_limits(run), *cgroups.remove_leftover_groups(run)):
         if why:
             failures.append(f"{description}: {why}")
@@ -100,7 +102,8 @@ def _undo_unclaimed(process: Process, all_claims: list[Claims]) -> list[str]:
     """Resume a process and unpatch its clock unless another run claims that state. This covers entries that the record has lost."""
     done = []
     key = process_key(process)
-    if is_stopped_by_signal(process.pid) and not any(claims.other_claimants("stop", key) for claims in all_claims):
+    is_traced = "t" in read_thread_states(process.pid).values()
+    if is_halted(process.pid) and not is_traced and not any(claims.other_claimants("stop", key) for claims in all_claims):
         with contextlib.suppress(ProcessLookupError):  # a process that has just exited also counts as halted
             os.kill(process.pid, signal.SIGCONT)
             done.append(f"process {process.pid} was paused")

@@ -92,6 +92,10 @@ class Disks:
         """Freeze all nodes, then shut down all disks. The fault backend kills the frozen processes, so they never see an I/O error."""
         frozen = self._pauses.pause(token, places)["nodes"]
         unsynced = parameters.get("unsynced", "lost")
+        for node in self._pauses.wait_for_calls(token):
+            # A call in progress can acknowledge nothing, but it may still change the data of which a part is to survive.
+            if unsynced != "lost" and frozen[node]["in_place"]:
+                frozen[node].update(in_place=False, why=f"{node} is still waiting for its disk, so its unsynced data cannot be saved")
         results = shut_down(self._ledger.run, places, parameters["journal"], seen=True, unsynced=unsynced)
         for node, each in results.items():
             state = {"unsynced": unsynced, volumes.NO_AUTO_FLUSH: each.pop(volumes.NO_AUTO_FLUSH, False)}
@@ -147,6 +151,8 @@ class Disks:
         try:
             if not (frozen := self._pauses.pause(token, places))["in_place"]:
                 return {"in_place": False, "why": frozen["why"]}
+            if self._pauses.wait_for_calls(token):
+                return {"in_place": False, "why": f"{node} is still waiting for its disk, so its unsynced data cannot be dropped"}
             with opened_folder(place) as fd:
                 return {"dropped_bytes": drop_dirty_pages(fd, path, require_own_device(self._ledger.run, place, fd))}
         except OSError as error:
@@ -283,6 +289,9 @@ class Disks:
         for node, filler in self._full.pop(token, {}).items():
             is_freed = filler.release_space()
             filler.close()
+            for other in (fillers[node] for fillers in self._full.values() if node in fillers):
+                other.refill()
+                is_freed = True  # the disk is meant to stay full, until the other fault ends
             exercised = filler.min_free < BLOCK_SIZE <= filler.free_at_first  # the node took the last blocks
             results[node] = {
                 "in_place": is_freed,

@@ -13,7 +13,7 @@ import os
 from typing import Any
 
 from .files import open_folder
-from .shutdown import require_own_device
+from .shutdown import is_shut_down, require_own_device
 
 BLOCK_SIZE = 4096
 MAX_PIECE_BYTES = 1 << 30
@@ -39,7 +39,7 @@ class DiskFiller:
 
     def _fill(self) -> None:
         """Allocate in ever smaller pieces, because the number of blocks that the file system needs for extents is not known in advance."""
-        size, piece = 0, MAX_PIECE_BYTES
+        size, piece = os.fstat(self.fd).st_size, MAX_PIECE_BYTES
         while piece >= BLOCK_SIZE:
             room = self.free_bytes() - self.bytes_to_leave
             if room < BLOCK_SIZE:
@@ -54,6 +54,11 @@ class DiskFiller:
                 size = os.fstat(self.fd).st_size
                 # The failed call may have allocated a part, so continue from the file's real size, with half the amount.
                 piece = amount // 2 // BLOCK_SIZE * BLOCK_SIZE
+
+    def refill(self) -> None:
+        """Take the space that another fault has freed."""
+        if self.fd >= 0 and not is_shut_down(self.folder):  # a failed disk is filled anew after its remount
+            self._fill()
 
     def free_bytes(self) -> int:
         """Return the number of bytes that the node can still write."""
@@ -82,7 +87,9 @@ class DiskFiller:
         if self.fd >= 0:
             os.close(self.fd)
             self.fd = -1
-        return self.folder < 0 or self.free_bytes() > self.bytes_to_leave + BLOCK_SIZE
+        if self.folder < 0 or is_shut_down(self.folder):  # a failed disk frees the file when it is remounted
+            return True
+        return self.free_bytes() > self.bytes_to_leave + BLOCK_SIZE
 
     def close(self) -> None:
         """Close the descriptors, which would keep the disk from being unmounted. This is idempotent."""

@@ -131,8 +131,8 @@ class DiskThrottler:
             took = call_in_child(lambda: self._time_synced_writes(size, writes), MAX_PROBE_S)
         except TimeoutError:
             took = MAX_PROBE_S
-        except OSError:
-            raise OSError(errno.EIO, "a test write in its cgroup failed") from None
+        except OSError as error:
+            raise OSError(errno.EIO, f"a test write in its cgroup failed: {error.strerror or error}") from None
         expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
         return float(took), min(expected / 2, MAX_PROBE_S)  # half, as a tolerance
 

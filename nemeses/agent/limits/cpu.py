@@ -14,6 +14,7 @@ import time
 from typing import Any
 
 from ..processes.process import Process, identify_process
+from ..processes.stop_order import sort_children_first, sort_parents_first
 from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
 from .cgroups import NodeGroups, find_hierarchy, read
@@ -106,7 +107,7 @@ class CpuLimit(Limit):
 
     def _throttle_by_signals(self, node: str, members: list[Process], share: float) -> None:
         slowed = self._slowed.setdefault(node, set())
-        for process in members:
+        for process in sort_parents_first(members):
             self.throttle.limit(process, share)
             slowed.add(process)
 
@@ -165,7 +166,7 @@ class CpuLimit(Limit):
         """Restore the original quota."""
         self._throttled.pop(node, None)
         self._interrupted.discard(node)
-        for process in self._slowed.pop(node, set()):
+        for process in sort_children_first(self._slowed.pop(node, set())):
             self.throttle.release(process)
         if self._groups is None:
             return ReleaseSummary([], [])

@@ -5,6 +5,9 @@ its heartbeats as late as one that has used up its quota.
 
 A dedicated child of the agent sends the signals, so that no command can delay them. It continues all processes when the agent closes its
 pipe. If both are killed, the watchdog continues the processes recorded in the ledger.
+
+No parent may find its child stopped (`stop_order.py`). So callers put parents under the throttle first, and take children out first. The
+ledger is undone newest first, which then also continues children first.
 """
 
 from __future__ import annotations
@@ -14,11 +17,12 @@ import os
 import select
 import signal
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from ..json_lines import LineReader
 from ..processes.process import Process, identify_process
+from ..processes.stop_order import list_ancestors, select_stoppable, sort_children_first
 from ..processes.values import ProcessValue, process_from_key, process_key
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.kinds import Entry, register_kind
@@ -26,6 +30,8 @@ from ..undo.ledger import Ledger
 from ..undo.shared_record import SharedRecord
 
 CYCLE_S = 0.1
+POLL_INTERVAL_S = 0.0005
+EXIT_TIMEOUT_S = 1.0
 MAX_FDS = 256  # the agent has fewer descriptors open than this
 
 
@@ -66,10 +72,14 @@ class SignalThrottle:
         self._exempted: set[Process] = set()
         self._last_sent: list[list[float]] = []
         self._pipes: tuple[int, int, int] | None = None  # (command pipe, reply pipe, the child's pid)
+        self._child: Process | None = None
 
     def limit(self, process: Process, share: float) -> None:
         """Let the process run for only this share of the time."""
-        self._ledger.record_change("throttle", process_key(process), self._ledger.claims.record.place)
+        if self._pipes is None:
+            self._pipes = _start_child()
+            self._child = identify_process(self._pipes[2])
+        self._ledger.record_change("throttle", process_key(process), {"record": self._ledger.claims.record.place, "child": self._child})
         self._ledger.claims.acquire("turns", {process_key(process): share})
         self._shares[process] = share
         self._update_child()
@@ -101,26 +111,25 @@ class SignalThrottle:
     def _processes_to_signal(self) -> list[list[float]]:
         """Return [pid, start time, share] for each process that this run should be signalling now."""
         entries, run = self._ledger.claims.record.read()["things"], self._ledger.run
+        paused = {process.pid for process in self._shares if self._ledger.claims.other_claimants("stop", process_key(process))}
         rows: list[list[float]] = []
         for process, share in self._shares.items():
             # Signal a process only if our share is the smallest (the run id breaks ties) and no other run has paused it. Our
-            # SIGCONT would end that pause.
+            # SIGCONT would end that pause. A pause begins with the ancestors, which must not leave the throttle before it.
             share_by_run = entries.get(f"turns {process_key(process)}", {"by": {}})["by"]
-            pausing_runs = set(entries.get(f"stop {process_key(process)}", {"by": ()})["by"]) - {run}
+            is_paused = bool(paused) and not paused.isdisjoint([process.pid, *list_ancestors(process.pid)])
             is_ours = min(((each, other) for other, each in share_by_run.items()), default=(share, run))[1] == run
-            if is_ours and not pausing_runs and process not in self._exempted:
+            if is_ours and not is_paused and process not in self._exempted:
                 rows.append([process.pid, process.started, share])
         return rows
 
     @property
     def is_running(self) -> bool:
         """Whether the child is still running. Without it, nothing is throttled."""
-        return self._pipes is not None and os.waitpid(self._pipes[2], os.WNOHANG) == (0, 0)
+        return self._pipes is not None and self._child is not None and self._child.is_alive()
 
     def _update_child(self) -> None:
-        """Send the current list of processes to the child, starting or ending the child as needed."""
-        if self._pipes is None and self._shares:
-            self._pipes = _start_child()
+        """Send the current list of processes to the child, and end the child if none is left."""
         if self._pipes is None:
             return
         self._last_sent = self._processes_to_signal()
@@ -149,7 +158,18 @@ def continue_process(key: str, record_folder: Any) -> None:
             pass
 
 
-UNDO_FUNCTIONS["throttle"] = continue_process
+def _undo_throttle(key: str, undo_data: dict[str, Any]) -> None:
+    """End the child that sends the signals, which could otherwise stop the process again, and then continue the process."""
+    if undo_data["child"] is not None:
+        child = Process(*undo_data["child"])
+        _signal([child], signal.SIGKILL)
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
+        while child.is_alive() and time.monotonic() < deadline:
+            time.sleep(POLL_INTERVAL_S)
+    continue_process(key, undo_data["record"])
+
+
+UNDO_FUNCTIONS["throttle"] = _undo_throttle
 
 
 def _start_child() -> tuple[int, int, int]:
@@ -177,34 +197,36 @@ def _start_child() -> tuple[int, int, int]:
 
 def _run_cycles(commands: int, acknowledgements: int) -> None:
     """Stop and continue the processes in every cycle until the command pipe closes, then continue them all."""
-    throttled: list[tuple[float, Process]] = []
+    shares: dict[Process, float] = {}  # children first
     reader = LineReader(commands)
-    while True:
-        start = time.monotonic()
-        _signal(throttled, signal.SIGCONT)
-        # Stop each process when its share of the cycle is over. A new command interrupts the cycle.
-        for fraction in [*sorted({share for share, _ in throttled}), 1.0]:
-            if select.select([commands], [], [], max(0.0, start + fraction * CYCLE_S - time.monotonic()))[0]:
-                break
-            _signal([each for each in throttled if each[0] == fraction], signal.SIGSTOP)
-        else:
-            continue
-        # Each line is a complete list of processes, so only the last one matters.
-        lines = list(reader.read())
-        if not lines and not reader.closed:
-            continue
-        requested = [(share, Process(pid, started)) for pid, started, share in lines[-1]] if lines else []
-        # Continue the processes that left the list before acknowledging, so that none stays stopped.
-        keep = {process for _, process in requested}
-        _signal([each for each in throttled if each[1] not in keep], signal.SIGCONT)
-        if reader.closed:
-            return
-        os.write(acknowledgements, b"." * len(lines))
-        throttled = requested
+    while not reader.closed:
+        has_command = _run_cycle(shares, commands)
+        # This comes before the acknowledgement, so that no process that leaves the list stays stopped.
+        _signal(shares, signal.SIGCONT)
+        if has_command and (lines := list(reader.read())):
+            # Each line is a complete list of processes, so only the last one matters.
+            requested = {Process(pid, started): share for pid, started, share in lines[-1]}
+            shares = {process: requested[process] for process in sort_children_first(requested)}
+            os.write(acknowledgements, b"." * len(lines))
 
 
-def _signal(throttled: list[tuple[float, Process]], signal_number: int) -> None:
-    for _, process in throttled:
+def _run_cycle(shares: Mapping[Process, float], commands: int) -> bool:
+    """Stop each process once its share of the cycle is over and its parent has stopped. Return True if a command interrupts that."""
+    start = time.monotonic()
+    running = {process: start + share * CYCLE_S for process, share in shares.items()}  # process -> when it is due to stop
+    while (now := time.monotonic()) < start + CYCLE_S:
+        if due := {process for process, due_at in running.items() if due_at <= now}:
+            stoppable = due.intersection(select_stoppable(shares))
+            _signal(stoppable, signal.SIGSTOP)
+            running = {process: due_at for process, due_at in running.items() if process not in stoppable and process.is_alive()}
+        wake_at = min(running.values(), default=start + CYCLE_S)
+        if select.select([commands], [], [], max(POLL_INTERVAL_S, wake_at - time.monotonic()))[0]:
+            return True
+    return False
+
+
+def _signal(processes: Iterable[Process], signal_number: int) -> None:
+    for process in processes:
         if identify_process(process.pid) == process:
             try:
                 os.kill(process.pid, signal_number)

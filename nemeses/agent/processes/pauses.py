@@ -2,7 +2,7 @@
 
 Long pauses are what a database's leases and leaders handle worst. Each process gets its own SIGSTOP. Docker's freezer would not end by
 itself if the harness died, and a signal to a process group misses children that have left it. A process that forks while being stopped
-leaves a running child, so the search is repeated until none runs.
+leaves a running child, so the search is repeated until none runs. Parents are stopped first and continued last (`stop_order.py`).
 
 Each stop is a claim in the record that all harnesses share (`claims.py`). The record tells who else keeps a process stopped, and whether it
 was stopped before any harness came.
@@ -10,16 +10,18 @@ was stopped before any harness came.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from ..busy import scale_timeout
 from ..undo.kinds import Entry, register_kind
 from ..undo.ledger import Ledger
-from .process import Process, is_stopped, is_stopped_by_signal, node_processes, unread_bytes
+from .process import Process, is_halted, is_stopped, is_stopped_by_signal, node_processes, read_thread_states, unread_bytes
+from .stop_order import list_ancestors, select_stoppable, sort_children_first, sort_parents_first
 from .trial_child import sleeping_child
 from .values import ProcessValue, process_from_key, process_key
 
@@ -46,7 +48,14 @@ class StoppedState(ProcessValue):
 
     def write(self, key: str, value: Any) -> None:
         """Stop or continue the process."""
-        os.kill(process_from_key(key).pid, signal.SIGSTOP if value else signal.SIGCONT)
+        pid = process_from_key(key).pid
+        states = read_thread_states(pid)
+        awake = [tid for tid, state in states.items() if state in "RS"]
+        if value and awake and states.get(pid) == "D":
+            # Linux would leave the signal to the main thread, and the others would run until its disk has answered.
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(awake[0], signal.SIGSTOP)
+        os.kill(pid, signal.SIGSTOP if value else signal.SIGCONT)
 
     def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return True: the process is stopped while anyone claims it."""
@@ -55,6 +64,10 @@ class StoppedState(ProcessValue):
     def original(self, key: str, current: Any, entries: Mapping[str, Entry]) -> Any:
         """Return whether the process was stopped before the fault. A stop by a CPU throttle (`duty_cycle.py`) does not count."""
         return current and f"turns {key}" not in entries
+
+    def sort_for_release(self, keys: Iterable[str]) -> list[str]:
+        """Return the keys with children first, whether the agent, its watchdog, another harness or `heal` continues them."""
+        return sorted(keys, key=lambda key: len(list_ancestors(int(key.partition(":")[0]))), reverse=True)
 
     def restore_children(self, released: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
         """Do nothing: a stopped process starts no children."""
@@ -85,19 +98,14 @@ class Pauses:
         start = time.monotonic()
         paused: dict[str, set[Process]] = {node: set() for node in places}
         self._faults[token] = Pause(paused, start, {})
-        running, min_wait_s = True, 0.0
-        while (running or time.monotonic() - start < min_wait_s) and time.monotonic() - start < scale_timeout(STOP_TIMEOUT_S):
-            running = False
-            for node, place in places.items():
-                current_processes = node_processes(place["pids"], place["netns"])
-                running = running or any(process not in paused[node] or not is_stopped(process.pid) for process in current_processes)
-                self._stop(current_processes, paused[node])  # a process may have forked meanwhile; the next pass finds the child
-                if any(self._claims.other_claimants("turns", process_key(process)) for process in current_processes):
-                    min_wait_s = (
-                        FOREIGN_THROTTLE_WAIT_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
-                    )
-            if running:
-                time.sleep(POLL_INTERVAL_S)
+        deadline = start + scale_timeout(STOP_TIMEOUT_S)
+        while True:
+            # Each pass stops one more generation, and finds the children that were forked meanwhile.
+            is_late = time.monotonic() > deadline
+            are_stopped = [self._stop_generation(place, paused[node], start) for node, place in places.items()]
+            if all(are_stopped) or is_late:
+                break
+            time.sleep(POLL_INTERVAL_S)
         results = {node: self._verify(node, processes) for node, processes in paused.items()}
         reasons = [each["why"] for each in results.values() if each.get("why")]
         evidence = {
@@ -108,17 +116,39 @@ class Pauses:
         }
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def _stop(self, processes: list[Process], paused: set[Process]) -> None:
-        for process in processes:
+    def _stop_generation(self, place: dict[str, Any], paused: set[Process], since: float) -> bool:
+        """Add a node's processes to `paused`, and signal those whose turn it is. Return True if all were known and stopped already."""
+        were_stopped = all(is_halted(process.pid) for process in paused if process.is_alive())
+        processes = node_processes(place["pids"], place["netns"])
+        new = set(processes) - paused
+        for process in sort_children_first(new):
             self.exempt(process, True)
-        self._claims.acquire("stop", {process_key(process): 1 for process in processes})
-        paused.update(processes)
+        paused.update(new)
+        stoppable = select_stoppable(processes)
+        is_throttled = any(self._claims.other_claimants("turns", process_key(process)) for process in processes)
+        must_wait = is_throttled and time.monotonic() - since < FOREIGN_THROTTLE_WAIT_S
+        if must_wait:
+            # Another harness's CPU throttle keeps continuing a parent until it sees our claim, so no child may be stopped yet.
+            pids = {process.pid for process in processes}
+            stoppable = [process for process in processes if pids.isdisjoint(list_ancestors(process.pid))]
+        self._claims.acquire("stop", {process_key(process): 1 for process in stoppable})
+        return were_stopped and not new and not must_wait
+
+    def wait_for_calls(self, token: str) -> set[str]:
+        """Wait until the system calls that a pause's processes had begun are over. Return the nodes on which one still goes on."""
+        pause = self._faults[token]
+        deadline = pause.since + scale_timeout(STOP_TIMEOUT_S)
+        while True:
+            busy = {node for node, processes in pause.nodes.items() if not all(is_stopped(process.pid) for process in processes)}
+            if not busy or time.monotonic() > deadline:
+                return busy
+            time.sleep(POLL_INTERVAL_S)
 
     def _verify(self, node: str, processes: set[Process]) -> dict[str, Any]:
         alive = sorted(process.pid for process in processes if process.is_alive())
         if not alive:
             return {"pids": [], "in_place": False, "why": f"{node} has no process to pause: its service is down"}
-        still_running = [pid for pid in alive if not is_stopped(pid)]
+        still_running = [pid for pid in alive if not is_halted(pid)]
         evidence: dict[str, Any] = {"pids": alive, "in_place": not still_running}
         return (
             {**evidence, "why": f"{node}: process {still_running[0]} is still running {scale_timeout(STOP_TIMEOUT_S):g} s after SIGSTOP"}
@@ -165,7 +195,7 @@ class Pauses:
             still_stopped := [key for key, process in resumed.items() if process.is_alive() and is_stopped_by_signal(process.pid)]
         ) and time.monotonic() < deadline:
             time.sleep(POLL_INTERVAL_S)
-        for _, process in by_key.values():
+        for process in sort_parents_first(process for _, process in by_key.values()):
             self.exempt(process, False)
         # Another harness may have stopped a process again just now.
         pids = sorted(resumed[key].pid for key in still_stopped if not self._claims.other_claimants("stop", key))
@@ -211,7 +241,7 @@ class Pauses:
 def _has_resumed(process: Process) -> bool:
     """Return True if a paused process runs. A thread that is released from a crash point needs a moment to join the stop."""
     deadline = time.monotonic() + scale_timeout(JOIN_TIMEOUT_S)
-    while process.is_alive() and not is_stopped(process.pid):
+    while process.is_alive() and not is_halted(process.pid):
         if time.monotonic() > deadline:
             return True
         time.sleep(POLL_INTERVAL_S)

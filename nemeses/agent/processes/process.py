@@ -34,13 +34,17 @@ class Process(NamedTuple):
         stat = read_stat(self.pid)
         if stat is None or not self.is_alive():
             return False
-        try:
-            with open(f"/proc/{self.pid}/status") as file:
-                pending = [int(line.split()[1], 16) for line in file if line.startswith(("SigPnd:", "ShdPnd:"))]
-        except (FileNotFoundError, ProcessLookupError):
-            return False
-        # In a mask of pending signals, signal n is bit n - 1.
-        return bool(stat.flags & PF_EXITING) or any(mask >> signal.SIGKILL - 1 & 1 for mask in pending)
+        return bool(stat.flags & PF_EXITING) or _is_pending(self.pid, signal.SIGKILL)
+
+
+def _is_pending(pid: int, signal_number: int) -> bool:
+    try:
+        with open(f"/proc/{pid}/status") as file:
+            pending = [int(line.split()[1], 16) for line in file if line.startswith(("SigPnd:", "ShdPnd:"))]
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    # In a mask of pending signals, signal n is bit n - 1.
+    return any(mask >> signal_number - 1 & 1 for mask in pending)
 
 
 def identify_process(pid: int) -> Process | None:
@@ -59,13 +63,28 @@ def is_stopped_by_signal(pid: int) -> bool:
     return _all_threads_in(pid, "TZX")
 
 
-def _all_threads_in(pid: int, allowed_states: str) -> bool:
-    try:
-        threads = os.listdir(f"/proc/{pid}/task")
-    except (FileNotFoundError, ProcessLookupError):
+def is_halted(pid: int) -> bool:
+    """Like `is_stopped`, but also accept threads that wait in Linux, as for a slow disk, and will stop before they run any more code."""
+    states = [state for state in read_thread_states(pid).values() if state not in "ZX"]
+    if any(state not in "TtD" for state in states):
+        return False
+    # The first thread that takes SIGSTOP marks all others to stop too.
+    if "D" not in states or "T" in states:
         return True
-    states = (read_stat(pid, int(tid)) for tid in threads)
-    return all(state is None or state.state in allowed_states for state in states)
+    return len(states) == 1 and _is_pending(pid, signal.SIGSTOP)
+
+
+def read_thread_states(pid: int) -> dict[int, str]:
+    """Return thread id -> its state letter, or {} if the process is gone."""
+    try:
+        threads = [int(name) for name in os.listdir(f"/proc/{pid}/task")]
+    except (FileNotFoundError, ProcessLookupError):
+        return {}
+    return {tid: stat.state for tid in threads if (stat := read_stat(pid, tid)) is not None}
+
+
+def _all_threads_in(pid: int, allowed_states: str) -> bool:
+    return all(state in allowed_states for state in read_thread_states(pid).values())
 
 
 def namespace(pid: int, kind: str) -> str:

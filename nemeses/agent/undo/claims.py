@@ -269,7 +269,7 @@ class Claims:
         removed_requests: dict[str, Any] = {}
         ended: dict[str, Entry] = {}
         # First remove the claims and plan the new values, without writing any.
-        for value_key in keys:
+        for value_key in value_kind.sort_for_release(keys):
             old_entry = entries[f"{kind} {value_key}"]
             removed_requests[value_key] = old_entry["by"].pop(run, None)
             try:

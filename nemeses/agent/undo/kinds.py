@@ -6,7 +6,7 @@ stored in the shared record. Each kind registers itself when its module is impor
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 GONE_ERRORS = (FileNotFoundError, ProcessLookupError)
@@ -45,6 +45,10 @@ class ValueKind:
         `entries` has all entries of the shared record.
         """
         return current
+
+    def sort_for_release(self, keys: Iterable[str]) -> list[str]:
+        """Return the keys in the order in which their values must be restored."""
+        return list(keys)
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
         """Restore processes that inherited a value whose claims have all ended. Return the reasons for failures, by key.
