@@ -5,8 +5,8 @@ nodes that do not. Each is reported as `not-recovered`, an anomaly of availabili
 fault damaged may refuse to start: that is no anomaly, though it does not show recovery either.
 
 The verdict is `unknown` if the final heal did not complete or left faults behind, because a node that is still affected by a fault, or that
-could not be started, need not serve. So is that of a run by URL, which sees only its own connections and can start nothing; there, a server
-that the user's failover command has replaced (the event `retired`) need not come back.
+could not be killed or started, need not serve. So is that of a run by URL, which sees only its own connections and can start nothing;
+there, a server that the user's failover command has replaced (the event `retired`) need not come back.
 """
 
 from __future__ import annotations
@@ -72,9 +72,11 @@ def _describe_remaining_faults(final_heals: list[Op], context: CheckContext, dow
     """Describe the faults, ours or another harness's, that remained after the final heal. Return "" if there were none."""
     evidence = (final_heals[-1].value.get("evidence") or {}) if final_heals else {}
     remaining = [str(why) for why in (*evidence.get("ours", ()), *evidence.get("others", ()))]
+    # The other nodes may depend on one that was not started, even if it is not probed itself.
+    missing_nodes = {*down_nodes, *evidence.get("not_started", ())}
     healing = False
     for event in context.events:
         healing = healing or (event.get("event") == "phase" and event.get("phase") == "heal")
-        if healing and event.get("event") == "start-failed" and event.get("node") in down_nodes:  # Docker, not the service, failed
+        if healing and event.get("event") == "start-failed" and event.get("node") in missing_nodes:  # Docker, not the service, failed
             remaining.append(str(event.get("says")))
     return "; ".join(dict.fromkeys(remaining))

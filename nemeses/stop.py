@@ -3,10 +3,12 @@
 Breaks        what a system does when it shuts down: hand over leadership, flush, leave the group, answer requests in flight.
 Kinds         one kind; `target` selects the nodes; `limit` is how long a node may take.
 Mechanism     SIGTERM by the cluster (container: its own stop signal) to all selected nodes at once. One that does not exit within `limit`
-              is killed, and counts as not stopped.
+              is killed, and counts as not stopped. On local nodes and ssh hosts, the processes that a service leaves behind get SIGTERM
+              too.
 Proof         the service has exited without our SIGKILL. Exercised: it had been running, and stayed down.
 Undone by     heal and the run's end start it again. If the harness dies, `splitbrain heal` or the next run does.
-Cannot reach  a service that is paused (it gets the signal when it continues).
+Cannot reach  a service that is paused (it gets the signal when it continues). In a container, as with `docker stop`, a server whose start
+              script does not pass the signal on: Linux kills it when the container's first process exits.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The local cluster has no service manager, and must tell expected exits from unexpected ones, which are findings. An exit is detected by a
 pidfd, or else by a waiting thread. A node's other processes are found in /proc: those in its network namespace, or without one, its
-descendants.
+descendants and the members of its session.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ from splitbrain.harness.core.masking import mask_bytes
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
-from splitbrain.harness.core.util.procfs import descendants, read_command, read_processes
+from splitbrain.harness.core.util.procfs import descendants, read_command, read_processes, read_stat
 
 KILL_LIMIT_S = 10.0
+STOP_POLL_INTERVAL_S = 0.01
 LAST_LINES = 3
 SYS_PIDFD_OPEN = 434  # the same on x86-64 and arm64
 PR_SET_PTRACER = 0x59616D61
@@ -54,6 +55,9 @@ class ServiceProcess:
 
         self.netns, self.on_exit = netns, on_exit
         self.expected = False  # whether the harness caused the exit
+        self._known: dict[int, int] = {}  # pid -> start time, for the node's processes that were seen and have not finished exiting
+        self._grace_deadline = 0.0  # until when a stop waits
+        self._is_gone = False  # whether all its processes were killed, after which its pid may mean another process
         self.process = subprocess.Popen(
             list(argv),
             env={**os.environ, **env},
@@ -96,29 +100,50 @@ class ServiceProcess:
         limit_s = scale_limit(KILL_LIMIT_S)
         deadline = time.monotonic() + limit_s
         # Search again after each round, since a process may have forked before the signal arrived.
-        while pids := [*node_processes(self.pid, self.netns), *([self.pid] if self.exit_code is None else [])]:
+        while pids := self._find_processes():
             for pid in pids:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             if time.monotonic() > deadline:
                 raise TimeoutError(f"processes {pids} could not be killed")
             await asyncio.sleep(0.002)
+        self._is_gone = True
         await asyncio.wait_for(self.exited.wait(), limit_s)
 
     async def stop(self, limit_s: float) -> bool:
-        """Send SIGTERM to the service, then kill what is left. Return True if it exited within `limit_s`."""
+        """Send SIGTERM to the service, then to the processes that it leaves. Return True if all exit within `limit_s`; kill the rest."""
         self.expect_exit()
         if self.exit_code is not None:
             return True
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(self.pid, signal.SIGTERM)
-        try:
-            await asyncio.wait_for(self.exited.wait(), limit_s)
-        except TimeoutError:
-            await self.kill()
-            return False
-        await self.kill()  # its children
-        return True
+        self._grace_deadline = time.monotonic() + limit_s
+        signalled: set[int] = set()
+        while (pids := self._find_processes()) and time.monotonic() < self._grace_deadline:
+            # A start script may exit without passing the signal on to its server. A parent that lives stops its children itself.
+            for pid in {self.pid} if self.exit_code is None else set(pids) - descendants(pids):
+                if pid not in signalled:
+                    signalled.add(pid)
+                    with contextlib.suppress(ProcessLookupError):
+                        os.kill(pid, signal.SIGTERM)
+            await asyncio.sleep(STOP_POLL_INTERVAL_S)
+        await self.kill()
+        return not pids
+
+    def end_grace_period(self) -> None:
+        """Make a stop that is in progress kill the service now."""
+        self._grace_deadline = 0.0
+
+    def _find_processes(self) -> list[int]:
+        """Return the node's processes. One that was seen before counts until it has exited, even as an orphan or without a namespace."""
+        is_running = self.exit_code is None
+        if self.netns:
+            found = node_processes(self.pid, self.netns)
+        elif self._is_gone or (not is_running and read_stat(self.pid) is not None):
+            found = []  # its pid may have been reused
+        else:
+            found = _find_session(self.pid)
+        self._known.update({pid: stat.started for pid in found if (stat := read_stat(pid)) is not None})
+        self._known = {pid: started for pid, started in self._known.items() if _has_threads(pid, started)}
+        return sorted({*self._known, self.pid} if is_running else self._known)
 
     @property
     def last_output(self) -> str:
@@ -164,6 +189,27 @@ def node_processes(pid: int, netns: str) -> list[int]:
         inode = os.stat(netns).st_ino
         return [each for each in processes if _namespace(each) == inode and not _is_agent(each)]
     return sorted(descendants([pid], processes))
+
+
+def _find_session(leader: int) -> list[int]:
+    """Return the members of a session, which orphans remain, and their descendants."""
+    processes, members = read_processes(), set()
+    for pid in processes:
+        with contextlib.suppress(OSError):
+            if os.getsid(pid) == leader:
+                members.add(pid)
+    return sorted(members | descendants(members, processes))
+
+
+def _has_threads(pid: int, started: int) -> bool:
+    """Return True if a thread of this process is left. The main one may be a zombie while another still holds its locks and ports."""
+    stat = read_stat(pid)
+    if stat is None or stat.started != started:
+        return False
+    try:
+        return stat.is_alive or len(os.listdir(f"/proc/{pid}/task")) > 1
+    except OSError:
+        return False
 
 
 def _is_agent(pid: int) -> bool:

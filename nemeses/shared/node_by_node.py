@@ -103,6 +103,9 @@ async def _restart_group(
     if not start_evidence["in_place"]:
         return f"{', '.join(group)} did not restart: {start_evidence.get('why', 'the reason is unknown')}"
     for node in group:
+        start_report = start_evidence.get("nodes", {}).get(node)
+        if node in start_evidence.get("killed", {}) and (start_report is None or "waits_for" in start_report):
+            return f"{node} was not restarted, because another fault keeps it down"
         down_ms = (time.monotonic() - start) * 1e3
         allowed_s = limit_s()
         problem = await view.running.serves(node, allowed_s) if view.running is not None else ""

@@ -31,4 +31,9 @@ async def undone(plane: FaultPlane, token: str) -> Outcome:
     evidence = await plane.undo(token)
     if evidence["in_place"]:
         return Outcome("healed", evidence=evidence)
-    return Outcome("failed", str(evidence.get("why") or "it is still in effect"), evidence)
+    not_started = [
+        report.get("why", f"{node} did not start")
+        for node, report in evidence.get("nodes", {}).items()
+        if "started" in report and not report["in_place"]
+    ]
+    return Outcome("failed", str(evidence.get("why") or "; ".join(not_started) or "it is still in effect"), evidence)

@@ -32,6 +32,7 @@ from splitbrain.harness.clusters.backends.agent_session import AgentSession
 from splitbrain.harness.clusters.backends.disks import DiskFaults
 from splitbrain.harness.clusters.backends.kills import KilledNodes, kill_evidence, merge_undo_evidence
 from splitbrain.harness.clusters.backends.link_selection import LINK_EFFECTS, dependent_nodes, select_links, select_networks
+from splitbrain.harness.clusters.backends.node_locks import NodeLocks
 from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exited
 from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
@@ -55,10 +56,11 @@ class AgentBackend(AgentSession):
     def __init__(self, host: AgentHost, emit: Emit, say: Say, timing: Mapping[str, float] | None = None) -> None:
         super().__init__(host, emit, say, timing, MAX_AGENT_RESTARTS)
         self._pending_undo = PendingUndo(emit)
-        self._disks = DiskFaults(self)
+        self._stopping = StoppingNodes(self.host)
+        self._process_locks = NodeLocks()  # held while a node's processes are started, killed or changed
+        self._disks = DiskFaults(self, self._stopping, self._process_locks)
         self._injections = 0  # injections in progress
         self._restarted: list[str] = []  # every node that `renew` was told of, in order
-        self._stopping = StoppingNodes()
         self._skews: set[str] = set()  # the ids of clock faults
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
@@ -70,13 +72,13 @@ class AgentBackend(AgentSession):
 
     async def pause(self, token: str, nodes: Sequence[str]) -> Evidence:
         """Stop every process of the nodes until none runs."""
-        async with self._injecting("pause"):
+        async with self._injecting("pause"), self._process_locks.hold(nodes):
             return await self._inject("pause", "pause", {"token": token, "nodes": await self._places(nodes)})
 
     async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
         """Change the nodes' wall clocks, on top of other faults' changes. The change also applies after a node restarts."""
         effect = "clock:real" if any(change.real for change in clocks.values()) else "clock"
-        async with self._injecting(effect), self.points.suspended():
+        async with self._injecting(effect), self.points.suspended(), self._process_locks.hold(clocks):
             self._skews.add(token)
             changes = {node: msgspec.to_builtins(change) for node, change in clocks.items()}
             do = "set-clock" if effect == "clock:real" else "skew"
@@ -108,41 +110,39 @@ class AgentBackend(AgentSession):
         """Send SIGKILL to all processes of the nodes at once. They stay down until the fault is undone."""
         async with self._injecting("process"):
             dependents = dependent_nodes(self.host, nodes)
-            before = await self._places(nodes := [*nodes, *dependents])
-            start = time.monotonic()
-            self._down[token] = KilledNodes({node: bool(before[node]["pids"]) for node in nodes}, start)
-            await self._other_harnesses.sync_down_nodes(self.held_down())
-            with self._stopping.mark(nodes):
-                await self.host.kill(nodes)
+            nodes = [*nodes, *dependents]
+            async with self._process_locks.hold(nodes):
+                reports = await self._begin_kill(token, nodes)
+                start = time.monotonic()
+                await self._stopping.kill(nodes)
             took_ms = (time.monotonic() - start) * 1e3
-            reports, reasons = dict[str, NodeEvidence](), []
             for node in nodes:
-                status = await self.host.status(node)
-                reports[node] = {"pids": before[node]["pids"], "in_place": not status.running, "was_up": bool(before[node]["pids"])}
-                if status.running:
-                    reasons.append(f"{node} is still running after SIGKILL: {status.detail or f'processes {list(status.pids)}'}")
+                reports[node]["in_place"] = node not in self._stopping.survivors
+            reasons = [why for node, why in self._stopping.survivors.items() if node in nodes]
             return kill_evidence("SIGKILL", reports, reasons, took_ms, dependents)
 
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
         """Send SIGTERM to the nodes' services at once. They stay down until the fault is undone."""
         async with self._injecting("process"):
             dependents = dependent_nodes(self.host, nodes)
-            before = await self._places(nodes := [*nodes, *dependents])
+            nodes = [*nodes, *dependents]
+            async with self._process_locks.hold(nodes):
+                reports = await self._begin_kill(token, nodes)
+            # A shutdown may take long, and other faults may hit it. Only starts wait for it.
             start = time.monotonic()
-            self._down[token] = KilledNodes({node: bool(before[node]["pids"]) for node in nodes}, start)
-            await self._other_harnesses.sync_down_nodes(self.held_down())
-            with self._stopping.mark(nodes):
-                timed_out = await self.host.stop(nodes, limit_s)
+            failures = await self._stopping.stop(nodes, limit_s)
             took_ms = (time.monotonic() - start) * 1e3
-            reports: dict[str, NodeEvidence] = {}
-            reasons = [f"{node} did not exit within {limit_s:g} s of SIGTERM, and was killed" for node in timed_out]
+            failures |= {node: why for node, why in self._stopping.survivors.items() if node in nodes}
             for node in nodes:
-                running = (await self.host.status(node)).running
-                pids = before[node]["pids"]
-                graceful = node not in timed_out
-                reports[node] = {"pids": pids, "was_up": bool(pids), "in_place": graceful and not running, "graceful": graceful}
-                reasons += [f"{node} is still running after SIGTERM and SIGKILL"] if running else []
-            return kill_evidence("SIGTERM", reports, reasons, took_ms, dependents)
+                reports[node]["in_place"] = reports[node]["graceful"] = node not in failures
+            return kill_evidence("SIGTERM", reports, list(failures.values()), took_ms, dependents)
+
+    async def _begin_kill(self, token: str, nodes: Sequence[str]) -> dict[str, NodeEvidence]:
+        """Record that the fault keeps these nodes down, and return what runs on each now."""
+        before = await self._places(nodes)
+        self._down[token] = KilledNodes({node: bool(before[node]["pids"]) for node in nodes}, time.monotonic())
+        await self._other_harnesses.sync_down_nodes(self.held_down())
+        return {node: {"pids": before[node]["pids"], "was_up": bool(before[node]["pids"])} for node in nodes}
 
     def owe(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
         """Register a function to call when the fault is undone. Until then, services on `leaving` nodes may exit on their own."""
@@ -196,7 +196,7 @@ class AgentBackend(AgentSession):
     async def limit(self, token: str, nodes: Sequence[str], **limits: Any) -> Evidence:
         """Limit resources of the nodes' processes."""
         (effect,) = (f"limit:{name}" for name in limits)
-        async with self._injecting(effect):
+        async with self._injecting(effect), self._process_locks.hold(nodes):
             return await self._inject(effect, "limit", {"token": token, "limits": limits, "nodes": await self._places(nodes)})
 
     async def disk(self, token: str, nodes: Sequence[str], **what: Any) -> Evidence:
@@ -211,8 +211,9 @@ class AgentBackend(AgentSession):
 
         async def undo() -> UndoEvidence:
             has_failed = await self.points.has_failed(hit.key)
-            was_up = (await self.host.status(hit.node)).running
-            await self.host.kill([hit.node])  # the node is among those that may exit, so `undo` starts it
+            async with self._process_locks.hold([hit.node]):
+                was_up = (await self.host.status(hit.node)).running
+                await self._stopping.kill([hit.node])  # the node is among those that may exit, so `undo` starts it
             return {"exercised": has_failed, "in_place": True, "call_failed": has_failed, "was_up": was_up}
 
         async with self._injecting(FAILED_CALL_EFFECT):
@@ -270,6 +271,8 @@ class AgentBackend(AgentSession):
             await asyncio.sleep(0.01)
         if closing:
             await self.points.finish()
+        await self._disks.locks.wait_for_all()
+        await self._process_locks.wait_for_all()
         fault_ids = self._pending_undo.tokens
         fault_ids += [
             *self._in_agent,
@@ -292,15 +295,19 @@ class AgentBackend(AgentSession):
             await self._call("heal")
         except (AgentError, LostError) as error:
             harness_problems.append(str(error))
-        started = await self._start(names := [node.name for node in self.host.nodes])
+        started = await self._start(names := [node.name for node in self.host.nodes], even_if_held=True)
         # Collect the remaining problems: first the harness's own, then the target's.
         reasons = {token: str(each["why"]) for token, each in results.items() if each.get("why") and not each["in_place"]}
         harness_problems += [why for token, why in reasons.items() if token not in with_undo_function]
         harness_problems += await self.traces()
         problems = [*harness_problems, *(why for token, why in reasons.items() if token in with_undo_function)]
-        problems += [f"{node} did not start" for node, report in started["nodes"].items() if not report["in_place"]]
+        not_started = [node for node, report in started["nodes"].items() if not report["in_place"]]
+        problems += [f"{node} did not start" for node in not_started]
         others = await self._other_harnesses.active_faults(await self._places(names))
-        return {
+        for node, report in started["nodes"].items():
+            if "waits_for" in report and node not in self._disks.dead_nodes():
+                others.append(f"{node} waits for {report['waits_for']}")
+        evidence: HealEvidence = {
             "healed": not problems,
             "left": problems,
             "ours": harness_problems,
@@ -308,10 +315,12 @@ class AgentBackend(AgentSession):
             "damaged": self._disks.damaged,
             "others": others,
         }
+        return {**evidence, "not_started": not_started} if not_started else evidence
 
     async def traces(self) -> list[str]:
         """Describe all effects that are still active."""
         active = [f"{node} is killed" for kill in self._down.values() for node in kill.nodes] + self._disks.traces()
+        active += self._stopping.survivors.values()
         if self._relay is not None:
             active += self._relay.traces()
         try:
@@ -375,19 +384,26 @@ class AgentBackend(AgentSession):
             "lasted_s": round(time.monotonic() - kill.since, 3),
         }
 
-    async def _start(self, nodes: Sequence[str]) -> Evidence:
+    async def _start(self, nodes: Sequence[str], even_if_held: bool = False) -> Evidence:
         """Start the nodes that are down. On shared nodes try twice, since another harness may kill one in the meantime."""
-        reports = await self._start_now(nodes)
+        async with self._lock_for_start(nodes):
+            reports = await self._start_now(nodes, even_if_held)
         failed = [node for node, report in reports.items() if not report["in_place"]]
         if failed and self.host.shared:
             await asyncio.sleep(START_RETRY_DELAY_S)
-            reports |= await self._start_now(failed)
+            async with self._lock_for_start(failed):
+                reports |= await self._start_now(failed, even_if_held)
         return {"nodes": reports, "in_place": all(report["in_place"] for report in reports.values())}
 
-    async def _start_now(self, nodes: Sequence[str]) -> dict[str, NodeEvidence]:
+    def _lock_for_start(self, nodes: Sequence[str]) -> contextlib.AbstractAsyncContextManager[None]:
+        return self._process_locks.hold(nodes)
+
+    async def _start_now(self, nodes: Sequence[str], even_if_held: bool) -> dict[str, NodeEvidence]:
         """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
+        held = set() if even_if_held else self.held_down()  # a fault may have taken a node down while this start waited for its turn
+        nodes = [node for node in nodes if node not in self.host.finished and node not in held]
         await self._stopping.wait_for(nodes)
-        nodes = [node for node in nodes if node not in self.host.finished]
+        await self._stopping.kill_survivors(nodes)
         held_by_others = await self._other_harnesses.sync_down_nodes(self.held_down())
         was_running = {node: (await self.host.status(node)).running for node in nodes}
         # A node stays down while its disk is dead, or while another harness keeps it down.
@@ -415,6 +431,8 @@ class AgentBackend(AgentSession):
         for node in nodes:
             status = await self.host.status(node)
             reports[node] = {"pids": list(status.pids), "started": not was_running[node], "in_place": status.running, **status.notes}
+            if node in self._stopping.survivors:
+                reports[node].update(in_place=False, why=self._stopping.survivors[node])
         return reports
 
     async def _inject_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
@@ -447,7 +465,8 @@ class AgentBackend(AgentSession):
 
     async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
         """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
-        self._down[token] = KilledNodes(dict.fromkeys(nodes, True), time.monotonic())
+        held = self.held_down()
+        self._down[token] = KilledNodes({node: node not in held for node in nodes}, time.monotonic())
         await self._other_harnesses.sync_down_nodes(self.held_down())
 
     async def start_again(self, nodes: Sequence[str]) -> Evidence:

@@ -20,6 +20,8 @@ from typing import Any, Protocol
 from splitbrain.harness.clusters.backends.agent_link import AgentError
 from splitbrain.harness.clusters.backends.damaged_files import damaged_by, merge_damaged_files
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes
+from splitbrain.harness.clusters.backends.node_locks import NodeLocks
+from splitbrain.harness.clusters.backends.stopping import StoppingNodes
 from splitbrain.harness.core.errors import LostError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
 from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
@@ -77,8 +79,9 @@ class DiskFaultBackend(Protocol):
 class DiskFaults:
     """The disk faults of one run."""
 
-    def __init__(self, plane: DiskFaultBackend) -> None:
-        self._backend = plane
+    def __init__(self, plane: DiskFaultBackend, stopping: StoppingNodes, process_locks: NodeLocks) -> None:
+        self._backend, self._stopping, self._process_locks = plane, stopping, process_locks
+        self.locks = NodeLocks()  # held while a node's disk or files are worked on; always taken before the process locks
         self.dead: dict[str, dict[str, Any]] = {}  # fault id -> node -> its location when its disk was shut down
         self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # fault id -> (nodes that may exit on their own, the effect)
         self.damaged: dict[str, list[str]] = {}  # node -> its files
@@ -87,8 +90,20 @@ class DiskFaults:
 
     async def inject(self, token: str, nodes: Sequence[str], name: str, settings: Mapping[str, Any]) -> Evidence:
         """Inject the disk effect `name` (power, eio, full, slow or damage). Effects that need a process skip nodes without one."""
-        if name == "damage":
-            return await self._damage(token, nodes, dict(settings))
+        async with self.locks.hold(nodes):
+            # Nothing can be done to a dead disk, and the attempt would make the fault fail halfway on the other nodes.
+            dead = sorted(self.dead_nodes().intersection(nodes))
+            working = [node for node in nodes if node not in dead]
+            if dead and not working:
+                raise Unsupported(f"another fault has already made the disk of {', '.join(dead)} fail")
+            if name == "damage":
+                evidence = await self._damage(token, working, dict(settings))
+            else:
+                async with self._process_locks.hold(working):
+                    evidence = await self._inject_into_running(token, working, name, settings)
+        return {**evidence, "left_out": [*evidence.get("left_out", ()), *dead]} if dead else evidence
+
+    async def _inject_into_running(self, token: str, nodes: Sequence[str], name: str, settings: Mapping[str, Any]) -> Evidence:
         places = await self._backend.places(nodes)
         up = {node: place for node, place in places.items() if place["pids"]}
         down = sorted(set(places) - set(up))
@@ -119,7 +134,7 @@ class DiskFaults:
         """Finish a power fault: kill the stopped processes and remount the disks. The nodes stay down until it is undone."""
         start = time.monotonic()
         await self._backend.hold_down(token, list(up))
-        await self._backend.host.kill(list(up))
+        await self._stopping.kill(list(up))
         killed_ms = (time.monotonic() - start) * 1e3
         results, reasons = await self._remount(token)
         for node, result in results.items():
@@ -156,10 +171,11 @@ class DiskFaults:
         The fault was exercised if a node had files open on its disk when that was shut down, or exited on its own.
         """
         dead = dict(self.dead[token])
-        held = self._backend.held_down()
-        exited = [node for node in dead if node not in held and not (await self._backend.host.status(node)).running]
-        await self._backend.host.kill(list(dead))
-        results, reasons = await self._remount(token)
+        async with self.locks.hold(dead), self._process_locks.hold(dead):
+            held = self._backend.held_down()
+            exited = [node for node in dead if node not in held and not (await self._backend.host.status(node)).running]
+            await self._stopping.kill(list(dead))
+            results, reasons = await self._remount(token)
         started = await self._backend.start_again([node for node in dead if node not in self.dead.get(token, {})])
         nodes = {node: results.get(node, {}) | started["nodes"].get(node, {}) | {"ended_by_itself": node in exited} for node in dead}
         exercised = bool(exited) or any(place.get("open_files") for place in dead.values())
@@ -207,11 +223,11 @@ class DiskFaults:
             self._helix = self._helix or settings["layout"] == "helix"
             self._allow_exits(token, list(reachable), "damage")
             await asyncio.sleep(float(settings["age"]) if settings["kind"] == "restore" else 0)
-            if settings["service"] == "down":
-                to_kill = [*reachable, *dependents]
-                await self._backend.hold_down(token, [node for node in to_kill if node not in down])
-                await self._backend.host.kill(to_kill)
-            evidence = await self._apply_damage(token, reachable, request)
+            async with self._process_locks.hold(to_kill := [*reachable, *dependents]):
+                if settings["service"] == "down":
+                    await self._backend.hold_down(token, to_kill)  # also a node that is down: another fault's end must not start it
+                    await self._stopping.kill(to_kill)
+                evidence = await self._apply_damage(token, reachable, request)
         except AgentError as error:
             return {"in_place": False, "why": str(error), "nodes": {}}
         for node, report in evidence["nodes"].items():

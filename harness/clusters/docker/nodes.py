@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -56,6 +57,8 @@ class NodeContainers:
         names = {self.container(node): node.name for node in nodes}
         self._exits = EventWatcher(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
         self._closing = False
+        self._signals: Counter[tuple[str, str]] = Counter()  # (node, the time of a start) -> our kills and stops of that start
+        self._signals_lock = threading.Lock()
         self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
         self.snapshots: dict[str, ContainerSnapshot] = {}  # last seen state; start events update the addresses
 
@@ -174,14 +177,14 @@ class NodeContainers:
         snapshot = self.inspect(node)
         if not snapshot.running:
             return
-        self._exits.expect_exit(node.name)
+        self._count_signals(node, snapshot, 1)
         with self._engine.translate_errors(f"killing {node.name}"):
             try:
                 if snapshot.paused:
                     self._engine.api.unpause(snapshot.container)
                 self._engine.api.kill(snapshot.container, "SIGKILL")
             except APIError as error:
-                self._exits.expect_exit(node.name, -1)
+                self._count_signals(node, snapshot, -1)
                 if error.status_code != 409:  # it ended by itself just before
                     raise
             with contextlib.suppress(NotFound):
@@ -193,14 +196,14 @@ class NodeContainers:
         snapshot = self.inspect(node)
         if not snapshot.running:
             return True
-        self._exits.expect_exit(node.name)
+        self._count_signals(node, snapshot, 1)
         api = self._engine.api
         with self._engine.translate_errors(f"stopping {node.name}"):
             signal = api.inspect_container(snapshot.container)["Config"].get("StopSignal") or "SIGTERM"
             try:
                 api.kill(snapshot.container, signal)
             except APIError as error:
-                self._exits.expect_exit(node.name, -1)
+                self._count_signals(node, snapshot, -1)
                 if error.status_code != 409:  # it ended by itself just before
                     raise
                 return True
@@ -215,6 +218,15 @@ class NodeContainers:
             with contextlib.suppress(NotFound, APIError):
                 api.stop(snapshot.container, timeout=0)  # a restart policy may have restarted it; this keeps it down
         return True
+
+    def _count_signals(self, node: Node, snapshot: ContainerSnapshot, change: int) -> None:
+        """Add or withdraw a signal. However many one start gets, only one exit is expected: a second would hide the next crash."""
+        key = (node.name, snapshot.started)
+        with self._signals_lock:
+            was_signalled = self._signals[key] > 0
+            self._signals[key] += change
+            if was_signalled != (self._signals[key] > 0):
+                self._exits.expect_exit(node.name, change)
 
     def exec(self, node: Node, argv: Sequence[str], timeout_s: float, env: Mapping[str, str], stop: threading.Event) -> Completed:
         """Run a command in the container."""

@@ -69,7 +69,8 @@ class EventWatcher:
     def expect_exit(self, node: str, count: int = 1) -> None:
         """Add to the number of exits that are expected of the node; -1 withdraws one."""
         with self._lock:
-            self._expected[node] += count
+            # The exit may already have used up what is withdrawn. Below zero, the run's next kill would count as a crash.
+            self._expected[node] = max(0, self._expected[node] + count)
 
     def close(self) -> None:
         """Stop watching."""

@@ -285,6 +285,8 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         await asyncio.gather(*(self._kill(name) for name in nodes))
 
     async def _kill(self, name: str) -> None:
+        if name in self.running:
+            self.running[name].end_grace_period()  # a stop holds the lock
         async with self.node_locks[name]:  # not during a restart, or it would kill the new process too
             if name in self.running:
                 await self.running[name].kill()

@@ -157,13 +157,19 @@ class SshCluster(ClusterDefaults, HostDefaults):
 
     async def kill(self, nodes: Sequence[str]) -> None:
         """SIGKILL all processes of these nodes at once."""
-        await self._for_each_host(lambda host: host.request("kill"), nodes)
+        try:
+            await self._for_each_host(lambda host: host.request("kill"), nodes)
+        except SupervisorError as error:
+            raise OSError(str(error)) from error
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> Sequence[str]:
         """Send SIGTERM to the services, and return the nodes that had to be killed after `limit_s`."""
         within = limit_s + REPLY_TIMEOUT_S
         requests = (self._in_thread(partial(self._hosts[name].request, "stop", within, limit_s=limit_s)) for name in nodes)
-        answers = await asyncio.gather(*requests)
+        try:
+            answers = await asyncio.gather(*requests)
+        except SupervisorError as error:
+            raise OSError(str(error)) from error
         return [name for name, answer in zip(nodes, answers, strict=True) if answer["late"]]
 
     async def status(self, node: str) -> Status:

@@ -115,7 +115,6 @@ class Supervisor:
         for name, content in request["files"].items():
             self._write_file(os.path.join(request["conf"], name), content.encode(), owner)
         base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
-        self.exit_code, self.expected, self.partial_line = None, False, b""
         self.service = subprocess.Popen(
             request["argv"],
             env={**base_env, **request["env"]},
@@ -129,6 +128,8 @@ class Supervisor:
             extra_groups=os.getgrouplist(owner.pw_name, owner.pw_gid),
             preexec_fn=_die_with_supervisor,
         )
+        # Only now: after a failed start, the last exit would otherwise be reported again, as a crash.
+        self.exit_code, self.expected, self.partial_line = None, False, b""
         pipe = self._pipe()
         assert pipe is not None
         os.set_blocking(pipe.fileno(), False)
@@ -147,22 +148,35 @@ class Supervisor:
         return {}
 
     def do_stop(self, request: Request) -> dict[str, Any]:
-        """Send SIGTERM to the service and kill what is left after limit_s. Return {"late": whether the service had to be killed}."""
+        """Send SIGTERM to the service, then to the processes that it leaves. Return {"late": whether any was killed after limit_s}."""
         self._check_exit()
         if self.service is None or self.exit_code is not None:
             return {"late": False}
         self.expected = True
         self.service.send_signal(signal.SIGTERM)
         deadline = time.monotonic() + request["limit_s"]
-        # Keep reading the output, or a service that logs while it shuts down could block on a full pipe.
-        while self.exit_code is None and time.monotonic() < deadline:
+        signalled: set[int] = set()
+        while (timed_out := self.exit_code is None or self._terminate_orphans(signalled)) and time.monotonic() < deadline:
+            # Keep reading the output, or a service that logs while it shuts down could block on a full pipe.
             pipe = self._pipe()
-            if pipe is not None and select.select([pipe], [], [], 0.01)[0]:
+            if pipe is None:
+                time.sleep(0.01)
+            elif select.select([pipe], [], [], 0.01)[0]:
                 self._read(pipe)
             self._check_exit()
-        timed_out = self.exit_code is None
         self._kill_processes()
         return {"late": timed_out}
+
+    def _terminate_orphans(self, signalled: set[int]) -> bool:
+        """Send SIGTERM once to each process that has lost its parent, as a start script's server does. Return True if any is left."""
+        pids = self._node_processes()
+        for pid in set(pids) - descendants(pids) - signalled:
+            signalled.add(pid)
+            try:
+                os.kill(pid, signal.SIGTERM)
+            except ProcessLookupError:
+                pass
+        return bool(pids)
 
     def do_status(self, request: Request) -> dict[str, Any]:
         """Return whether the service runs, the pids of all the node's processes, and the exit code."""
@@ -288,7 +302,7 @@ class Supervisor:
             # The service itself is left to Popen, which needs its exit code.
             if not processes[pid].is_alive and (self.service is None or pid != self.service.pid):
                 _reap(pid)
-        return sorted(pid for pid in children | descendants(children, processes) if processes[pid].is_alive)
+        return sorted(pid for pid in children | descendants(children, processes) if processes[pid].is_alive or _has_threads(pid))
 
     def _kill_processes(self) -> None:
         """Send SIGKILL to the node's processes until a scan finds none, since they may fork in between. Raise OSError on a timeout."""
@@ -327,6 +341,14 @@ class Supervisor:
         # This runs as root, so delete only a real directory that is named like a run's.
         if RUN_DIRECTORY.fullmatch(self.root) and not os.path.islink(self.root):
             shutil.rmtree(self.root, ignore_errors=True)
+
+
+def _has_threads(zombie: int) -> bool:
+    """Return True if only the main thread of a process has exited, so that it still holds its locks and ports."""
+    try:
+        return len(os.listdir(f"/proc/{zombie}/task")) > 1
+    except OSError:
+        return False
 
 
 def _reap(pid: int) -> None:

@@ -124,6 +124,7 @@ class UndoEvidence(_Verified):
 class _HealDetails(TypedDict, total=False):
     damaged: dict[str, list[str]]  # node -> files that cannot be restored
     others: list[str]  # faults of other runs on these nodes
+    not_started: list[str]  # the nodes that are not running after it, if there are any
 
 
 class HealEvidence(_HealDetails):

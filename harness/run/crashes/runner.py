@@ -425,13 +425,15 @@ class CrashRunner:
 
     async def _restart(self, is_first: bool = False) -> bool:
         """Heal everything, and return whether all nodes serve again. Raise SetupError if the harness is to blame that one does not."""
+        first_event = len(self.events.seen)
         await self._heal()
         if is_first or self.target.reforms:
             with contextlib.suppress(SetupError):  # the nodes that stay down are reported below
                 await retry_hook(self.target, "form_cluster", self.cluster, self.folder)
         is_up = await self._poll_quickly() and len(self.serving) == 1
         if not is_up and await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs"):
-            if left := await self.plane.traces():
+            failed_starts = [event["says"] for event in self.events.seen[first_event:] if event["event"] == "start-failed"]
+            if left := [*await self.plane.traces(), *failed_starts]:
                 raise SetupError(f"a fault could not be undone: {'; '.join(left)}", way_out="splitbrain doctor")
             return False
         self.session.reconnect()

@@ -6,6 +6,7 @@ the old one's rules. Such a fault is *interrupted*. Its undo says why, and it do
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Sequence
 from typing import Any, Protocol
@@ -101,6 +102,10 @@ class PodBackend(AgentBackend):
                 self._note_lapse(names, f"it could not follow a change of pods or Services: {error}")
             except AgentGone:
                 pass  # the faults of a lost agent are reported as lost
+
+    def _lock_for_start(self, nodes: Sequence[str]) -> contextlib.AbstractAsyncContextManager[None]:
+        """Take no lock: a start only waits for the kubelet, whose back-off would delay other faults by up to a minute."""
+        return contextlib.nullcontext()
 
     def _get_link(self) -> object:
         return self._link
