@@ -7,7 +7,12 @@ import random
 import msgspec
 import pytest
 
-from tests.harness.test_file_shapes import KINDS, ROUNDS, all_are_large, check_both_ways, generate_ops, read_both_ways  # noqa: F401
+from tests.harness.both_paths import KINDS, ROUNDS, check_both_ways, generate_ops, make_all_large, read_both_ways
+
+
+@pytest.fixture(autouse=True)
+def all_are_large(monkeypatch):
+    make_all_large(monkeypatch)
 
 
 def test_mixed_columns_and_ragged_rows_are_read_alike(tmp_path):
@@ -52,3 +57,10 @@ def test_times_that_contradict_the_lines_are_judged_alike(kind, tmp_path, monkey
         verdicts.add(check_both_ways(path, monkeypatch)[0])
         check_both_ways(path, monkeypatch, order="times")
     assert len(verdicts) > 1
+
+
+def test_init_before_transactions_is_skipped_alike(tmp_path, monkeypatch):
+    steps = [("init", None, None), ("txn", [["append", 1, 5]], [["append", 1, 5]]), ("txn", [["r", 1, None]], [["r", 1, [5]]])]
+    ops = [{"process": 0, "type": type_, "f": f, "value": value} for f, *values in steps for type_, value in zip(("invoke", "ok"), values)]
+    (tmp_path / "history").write_bytes(msgspec.json.Encoder().encode_lines(ops))
+    assert check_both_ways(tmp_path / "history", monkeypatch)[0] is True
