@@ -19,6 +19,7 @@ import msgspec
 from splitbrain.harness.clusters.admission import can_ask, is_agreed
 from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.images import ensure_images
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.recording.state import journal
@@ -76,6 +77,10 @@ async def _heal_run(folder: Path, manifest: Manifest, is_confirmed: bool, say: S
             raise SetupError(f"{down[0]} is not running", way_out="start it")
         if not running:
             raise SetupError("none of its containers is running", way_out="start them")
+        try:
+            ensure_images(engine, None, False, say)  # the run may have been made by a version with another helper
+        except SplitbrainError as error:  # a database can usually be restored without it
+            say(error.seen)
         run_id = secrets.token_hex(3)
         application = ContainerApplication(engine, Attach(containers=tuple(sorted(running))), run_id)
         try:

@@ -291,7 +291,7 @@ class RedisState(ObservedState):
     def explain_unrestorable(self, first: int, last: int) -> str:
         before, after = self._definitions.get(first), self._definitions.get(last)
         if before and after and before.indexes - after.indexes:
-            return f"it removed a search index of {self.service}, which is put back only at the end"
+            return f"a search index of {self.service} was removed during or just after it, and is put back only at the end"
         for key in self._keys.versions.list_changed(first, last):
             if any((entry := self._keys.versions.get(key, each)) and entry.size > self._keys.max_bytes for each in (first, last)):
                 return self._keys.explain_size(key)
