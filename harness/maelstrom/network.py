@@ -26,7 +26,7 @@ from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.harness.maelstrom.console import RECEIVE, SEND, Console
 from splitbrain.harness.maelstrom.launch import SOCKET
 from splitbrain.harness.maelstrom.links import BAD_LINK, CUT, NOT_LOST, LinkQuality, MessageLinks, Pair
-from splitbrain.harness.maelstrom.pipes import Pipes
+from splitbrain.harness.maelstrom.pipes import Pipes, describe_partial_line
 from splitbrain.harness.maelstrom.services import Service, create_services
 from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
 
@@ -164,6 +164,11 @@ class MessageNetwork:
         if not request_times or self._loop.time() - request_times[0] < SILENT_S:
             return ""
         return f"it left its last {format_count(len(request_times), 'request')} unanswered"
+
+    def format_partial_line(self, node: str) -> str:
+        """Return the output that a running node has not ended with a newline, formatted to be appended to a sentence."""
+        pipes = self.nodes.get(node)
+        return describe_partial_line(pipes.partial_line) if pipes is not None and pipes.open else ""
 
     def format_log_tail(self, node: str) -> str:
         """Return the node's last stderr lines, formatted to be appended to a sentence."""

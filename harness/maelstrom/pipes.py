@@ -13,9 +13,21 @@ import os
 from collections import deque
 from collections.abc import Callable
 
+from splitbrain.harness.core.util.formatting import escape_line, format_count, shorten
+
 READ_BYTES, PIPE_BYTES = 1 << 18, 1 << 20
 MAX_LINE_BYTES = 1 << 24  # bytes of one line
 MAX_BACKLOG_BYTES = 1 << 26  # bytes that a node has not read
+MAX_SHOWN_CHARS = 200
+NEWLINE_HINT = "end each message with a newline, and then flush stdout"
+
+
+def describe_partial_line(output: bytes) -> str:
+    """Describe what a node wrote after its last newline, to be appended to a sentence about its silence. Return "" if that is nothing."""
+    if not output.strip():
+        return ""
+    shown = shorten(escape_line(output.decode(errors="replace")), MAX_SHOWN_CHARS)
+    return f", but wrote {format_count(len(output), 'byte')} to stdout without a newline: {shown}"
 
 
 class Pipes:
@@ -23,7 +35,7 @@ class Pipes:
 
     def __init__(self, pid: int, stdin: int, stdout: int, on_lines: Callable[[list[bytes]], None]) -> None:
         self.pid, self._stdin, self._stdout, self._on_lines = pid, stdin, stdout, on_lines
-        self._partial_line = b""
+        self.partial_line = b""
         self._backlog: deque[bytes] = deque()
         self.waiting_bytes = 0
         self.open = True
@@ -82,16 +94,16 @@ class Pipes:
         except OSError:
             data = b""
         if not data:
-            if self._partial_line:
-                self._on_lines([self._partial_line])
+            if self.partial_line:
+                self._on_lines([self.partial_line])
             self.close()
             return
         # The last piece is an incomplete line, which is kept for the next read.
-        *lines, self._partial_line = (
-            (self._partial_line + data).split(b"\n") if self._partial_line or not data.endswith(b"\n") else (*data[:-1].split(b"\n"), b"")
+        *lines, self.partial_line = (
+            (self.partial_line + data).split(b"\n") if self.partial_line or not data.endswith(b"\n") else (*data[:-1].split(b"\n"), b"")
         )
-        if len(self._partial_line) > MAX_LINE_BYTES:
-            lines, self._partial_line = [*lines, self._partial_line], b""
+        if len(self.partial_line) > MAX_LINE_BYTES:
+            lines, self.partial_line = [*lines, self.partial_line], b""
         if lines:
             self._on_lines(lines)
 

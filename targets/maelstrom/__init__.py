@@ -32,6 +32,7 @@ from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork
 from splitbrain.harness.maelstrom.console import KINDS
 from splitbrain.harness.maelstrom.links import DISTRIBUTIONS, LinkQuality
 from splitbrain.harness.maelstrom.network import MessageNetwork
+from splitbrain.harness.maelstrom.pipes import NEWLINE_HINT
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.maelstrom import client
 from splitbrain.targets.maelstrom.client import MaelstromClient
@@ -244,7 +245,7 @@ class Maelstrom(Target):
             # With a fixed load no more client requests come, so ask the node. Otherwise its unanswered requests show whether
             # it hangs.
             status = status or (await self._probe(node) if self.fixed_load else network.describe_silence(node)) or None
-            return status and f"{status}{network.format_log_tail(node)}"
+            return status and f"{status}{network.format_partial_line(node)}{network.format_log_tail(node)}"
         if node in network.first_problems:
             raise SetupError(
                 network.first_problems[node], "nothing was run", "write messages to stdout, one JSON object per line, and logs to stderr"
@@ -261,9 +262,9 @@ class Maelstrom(Target):
             message = (
                 f"{node} exited before it was ready" if ended else f"{node} was not ready within {self.opt['ready_timeout']:g} s: {status}"
             )
-            raise SetupError(
-                f"{message}{network.format_log_tail(node)}", "nothing was run", f"try it by hand: {self._format_init_command(node)}"
-            )
+            partial_line = network.format_partial_line(node)
+            hint = NEWLINE_HINT if partial_line else f"try it by hand: {self._format_init_command(node)}"
+            raise SetupError(f"{message}{partial_line}{network.format_log_tail(node)}", "nothing was run", hint)
         return status
 
     async def _probe(self, node: str) -> str:

@@ -27,6 +27,17 @@ def test_a_node_that_fails_at_its_start_ends_the_test_at_once(how, says, tmp_pat
     assert wait_until_false(lambda: [*find_processes("nodes/bad.py")], 5)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", [[], ["--explore", 1]], ids=["run", "explore"])
+def test_reply_without_a_newline_is_quoted(mode, tmp_path):
+    done = splitbrain(
+        "maelstrom", "test", "-w", "echo", "--bin", NODES / "bad.py", *mode, "--store", tmp_path, "--node-count", 1, "no-newline"
+    )
+    assert done.returncode == 254
+    assert 'to stdout without a newline: {"src": "n0"' in done.stderr
+    assert "hint: end each message with a newline" in done.stderr
+
+
 LATE_DEFECTS = {  # defect of bad.py -> (the kind of anomaly, part of its message)
     "logs-later": ("no-message", "not a JSON object: 'debug: 20 echoes'"),
     "wrong-answer": ("wrong-answer", "instead of echo_ok"),

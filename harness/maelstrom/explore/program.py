@@ -47,7 +47,7 @@ class NodeProgram:
     """The process of one node, with pipes to its stdin and stdout."""
 
     def __init__(self, name: str, starter: ProgramStarter, folder: Path) -> None:
-        self.name, self._partial_line = name, b""
+        self.name, self.partial_line = name, b""
         self._log = folder / f"{name}.log"
         stdin, self._stdin_fd = os.pipe()
         self._stdout_fd, stdout = os.pipe()
@@ -102,7 +102,7 @@ class NodeProgram:
         except BlockingIOError:
             return []
         self.ended = not data
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+        *lines, self.partial_line = (self.partial_line + data).split(b"\n")
         return lines
 
     def _is_idle(self) -> bool:

@@ -33,6 +33,7 @@ from splitbrain.harness.maelstrom.caller import Caller
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order, PlannedOp
 from splitbrain.harness.maelstrom.explore.program import NodeProgram, wait_for_any
 from splitbrain.harness.maelstrom.explore.starter import ProgramStarter
+from splitbrain.harness.maelstrom.pipes import NEWLINE_HINT, describe_partial_line
 from splitbrain.harness.maelstrom.services import QUIET_PERIOD_S, create_services
 from splitbrain.harness.run.setup import Setup
 
@@ -220,8 +221,10 @@ class Simulation:
                     if time.monotonic() < deadline and not self.programs[name].ended:
                         continue
                     log_tail = self.programs[name].read_log_tail()
-                    message_text = f"{name} did not answer {body['type']}{f'; {LAST_OUTPUT_MARKER}{log_tail}' if log_tail else ''}"
-                    raise SetupError(message_text, "nothing was run", "try it without --explore")
+                    partial_line = describe_partial_line(self.programs[name].partial_line)
+                    last_output = f"; {LAST_OUTPUT_MARKER}{log_tail}" if log_tail else ""
+                    hint = NEWLINE_HINT if partial_line else "try it without --explore"
+                    raise SetupError(f"{name} did not answer {body['type']}{partial_line}{last_output}", "nothing was run", hint)
             # Finish the coroutines. One raises if its reply was an error.
             for _, caller, steps, _ in requests:
                 try:

@@ -42,4 +42,4 @@ for line in sys.stdin:
             message["dest"] = "n7"
         if how == "nowhere":
             message["src"] = "n7"
-    print(json.dumps({"src": message["dest"], "dest": message["src"], "body": answer}), flush=True)
+    print(json.dumps({"src": message["dest"], "dest": message["src"], "body": answer}), end="" if how == "no-newline" else "\n", flush=True)
