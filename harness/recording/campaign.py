@@ -37,8 +37,8 @@ from splitbrain.harness.scenarios.campaign import Campaign, Settings
 from splitbrain.harness.scenarios.confirming import Confirmer
 from splitbrain.harness.scenarios.observer import call_in_thread
 from splitbrain.harness.scenarios.points import RACES_PER_TURN, Learned, Plan, plan_cases
-from splitbrain.harness.scenarios.privacy.stored_log import mask_problem
 from splitbrain.harness.scenarios.scenario import Suite
+from splitbrain.harness.scenarios.stored_log import mask_problem
 from splitbrain.harness.scenarios.trials import TrackedTrial
 from splitbrain.harness.store.trials import Message, Recorded, RequestGroup, ScenarioRecord, TrialLog
 

@@ -1,4 +1,4 @@
-"""Tells the masker of names (scenarios/privacy/) which words a recorded request shows to be users' data."""
+"""Tells the masker of names (scenarios/origins.py) which words a recorded request shows to be users' data."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from splitbrain.harness.recording import fields
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.routes import NAME_COLUMN
 from splitbrain.harness.scenarios.cells import flatten, is_sensitive, is_status
-from splitbrain.harness.scenarios.privacy.origins import NameMasker, Origin
+from splitbrain.harness.scenarios.origins import NameMasker, Origin
 
 JWT_CLAIMS = re.compile(r"\beyJ[\w-]+\.(eyJ[\w-]+)\.")
 SINGLE_WORD_ROUTE = re.compile(r"POST (?:/api)?(?:/v\d+)?/([\w-]+)/?")

@@ -7,7 +7,7 @@
     containers.py, pods.py    the same in Docker and in Kubernetes; attaching.py chooses
     observer.py, trials.py    one trial: its steps and rules; its faults and messages
     stores/, tracker.py       the rows that change in the databases, and whose they are; cells.py masks them, sends.py adds messages
-    privacy/                  masks users' data in the names and numbers of the stored log
+    stored_log.py             masks the stored log: its names by origins.py and vocabulary.py, its numbers by long_numbers.py
     learning.py, points.py    the fault-free trials; the points and faults that they give
     campaign.py, runs.py      all trials of a run, with confirming.py for the repeats; its steps and its folder
 

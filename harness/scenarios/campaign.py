@@ -23,8 +23,8 @@ from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.confirming import Confirmer
 from splitbrain.harness.scenarios.learning import Learner
 from splitbrain.harness.scenarios.observer import Observer, call_in_thread
+from splitbrain.harness.scenarios.origins import NameMasker
 from splitbrain.harness.scenarios.points import Plan, plan_cases, plan_pairs
-from splitbrain.harness.scenarios.privacy.origins import NameMasker
 from splitbrain.harness.scenarios.scenario import Scenario, Suite
 from splitbrain.harness.scenarios.stores.discovery import Opened, open_stores
 from splitbrain.harness.scenarios.tracker import ChangeTracker

@@ -1,7 +1,7 @@
 """Masks the values of an application's rows, so that they can be compared between trials, and stored.
 
 Numbers, truth values and the words of a status stay readable. Ids and times become `*`. Any other text becomes a keyed hash, whose key is
-never stored: equal texts stay equal within a run. Before a log is stored, privacy/ also masks names and long numbers.
+never stored: equal texts stay equal within a run. Before a log is stored, stored_log.py also masks names and long numbers.
 """
 
 from __future__ import annotations

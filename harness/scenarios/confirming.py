@@ -20,7 +20,7 @@ from splitbrain.harness.check.scenarios.judge import Broken, Judge
 from splitbrain.harness.check.scenarios.verdict import describe_finding
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.scenarios.points import Plan
-from splitbrain.harness.scenarios.privacy.stored_log import mask_log
+from splitbrain.harness.scenarios.stored_log import mask_log
 from splitbrain.harness.scenarios.trials import RECOVERY_S, TrackedTrial, TrialRunner
 from splitbrain.harness.store.trials import TrialLog, TrialRecord
 

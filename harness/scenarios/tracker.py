@@ -24,7 +24,7 @@ from splitbrain.harness.check.scenarios.outcomes import GENERATED_VALUE
 from splitbrain.harness.check.scenarios.roles import has_name, is_history_row, make_singular, split_words
 from splitbrain.harness.scenarios.cells import ID_COLUMN, CellMasker, flatten, is_sensitive, is_status, is_time
 from splitbrain.harness.scenarios.observer import call_in_thread
-from splitbrain.harness.scenarios.privacy.origins import NameMasker
+from splitbrain.harness.scenarios.origins import NameMasker
 from splitbrain.harness.scenarios.stores.changes import Row, RowChange, Store
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.store.trials import Change, TrialLog, Value

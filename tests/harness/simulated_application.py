@@ -13,9 +13,9 @@ from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.scenarios import campaign, learning, observer, tracker
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.application import Application
-from splitbrain.harness.scenarios.privacy.stored_log import mask_log
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.steps import Session
+from splitbrain.harness.scenarios.stored_log import mask_log
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.store.trials import INTERRUPTED, TrialLog
 from tests.harness.memory_shop import Database

@@ -14,8 +14,8 @@ from splitbrain.harness.recording.sending import describe_answer
 from splitbrain.harness.scenarios import observer, tracker
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.campaign import Settings
-from splitbrain.harness.scenarios.privacy.stored_log import mask_log
 from splitbrain.harness.scenarios.scenario import Suite
+from splitbrain.harness.scenarios.stored_log import mask_log
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.store.trials import FROM_TESTS, Recorded, TrialLog, TrialRecord
 from tests.harness.simulated_application import MAX_RUN_S, OUTCOMES, Clock, SimulatedApplication, call_inline

@@ -10,8 +10,8 @@ from splitbrain.harness.check.scenarios.facts import Place
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.request_data import note_request
-from splitbrain.harness.scenarios.privacy.origins import NameMasker, Origin
-from splitbrain.harness.scenarios.privacy.stored_log import mask_log
+from splitbrain.harness.scenarios.origins import NameMasker, Origin
+from splitbrain.harness.scenarios.stored_log import mask_log
 from splitbrain.harness.scenarios.stores.changes import Table
 from splitbrain.nemeses.intercept.traffic import Traffic
 from tests.harness.simulated_recording import RecordedApplication, list_names, pay_carelessly

@@ -13,9 +13,11 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.scenarios import runs
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import load_suite
+from splitbrain.harness.scenarios.origins import NameMasker, Origin
 from splitbrain.harness.store.kinds import HISTORY_RUN, identify_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.trials import TrialRecord
@@ -54,8 +56,11 @@ def script(tmp_path, monkeypatch):
     monkeypatch.setattr(runs, "STORE_INTERVAL_S", 0.01)
     monkeypatch.setattr(runs, "load_cluster_class", lambda _: SimpleNamespace(heal_run=lambda run_id, say: healed.append(run_id)))
 
-    def set_campaign(made, end):
-        async def run(log):
+    def set_campaign(made, end, names=None):
+        async def run(log, emit):
+            for note in made.notes:
+                log.notes.append(note)
+                emit(PROGRESS, {"done": 0, "total": 1, "says": note})
             log.scenarios, log.trials, log.coverage = made.scenarios, made.trials, made.coverage
             while not json.loads(Path("store/latest/trials.json").read_text())["scenarios"]:
                 await asyncio.sleep(0.01)
@@ -63,7 +68,10 @@ def script(tmp_path, monkeypatch):
                 end()
                 await asyncio.sleep(60)
 
-        monkeypatch.setattr(runs, "Campaign", lambda suite, application, settings, log, *_: SimpleNamespace(run=lambda: run(log)))
+        def build_campaign(suite, application, settings, log, say, emit):
+            return SimpleNamespace(run=lambda: run(log, emit), names=names or NameMasker())
+
+        monkeypatch.setattr(runs, "Campaign", build_campaign)
         return healed
 
     return set_campaign
@@ -136,3 +144,15 @@ def test_a_file_named_like_the_result_of_a_sweep_does_not_make_a_run_one(tmp_pat
     for name in ("plan.toml", "sweep.json"):
         (tmp_path / name).touch()
     assert identify_run(tmp_path) is HISTORY_RUN
+
+
+def test_no_file_of_the_run_has_a_users_name(script, capsys):
+    log, names = make_valid_log(), NameMasker()
+    log.notes = ["races at SET score:zebulonia may be missed"]
+    names.note_quotable("SET score:zebulonia")
+    names.note_value("zebulonia", Origin.USER)
+    script(log, None, names)
+    assert run_file(capsys)[0] == 0
+    stored = {path.name: path.read_text() for path in Path("store/latest").glob("*.*")}
+    assert "score:*" in stored["events.jsonl"] and "score:*" in stored["trials.json"]
+    assert [name for name, text in stored.items() if "zebulonia" in text] == []

@@ -20,7 +20,7 @@ from splitbrain.harness.store.trials import Action, Change, Value
 Entry = tuple[str, Value]  # the `given` step that created the row, or "", and the value
 ANY, REPEATED, DISTINCT = "*", "repeated with the same id", "different values of "
 MAX_SHOWN_VALUES, MAX_SHOWN_CHARS = 4, 60
-# What stands for users' data in names, and for long numbers (scenarios/privacy/). No number of a row is stored that is as large.
+# What stands for users' data in names, and for long numbers (scenarios/stored_log.py). No number of a row is stored that is as large.
 PSEUDONYM = re.compile(r"<data\d+>|<masked \w+>")
 FIRST_STAND_IN, STAND_IN_STEP = 10**20, 10**12
 

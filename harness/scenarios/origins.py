@@ -20,8 +20,8 @@ from typing import Any
 from splitbrain.harness.check.scenarios.facts import generalize_name
 from splitbrain.harness.check.scenarios.roles import make_singular
 from splitbrain.harness.scenarios.cells import EMAIL, flatten, is_status
-from splitbrain.harness.scenarios.privacy.vocabulary import has_role, is_common
 from splitbrain.harness.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.scenarios.vocabulary import has_role, is_common
 
 Phrase = tuple[str, ...]  # the words of a value, in lower case
 WORD = re.compile(r"\d+|[A-Z]+(?![^\W\d_A-Z])|[A-Z]?[^\W\d_A-Z]+")  # camelCase has two

@@ -17,8 +17,8 @@ from splitbrain.harness.check.scenarios.facts import ANY, generalize_name
 from splitbrain.harness.check.scenarios.roles import FAILURE, RETRY
 from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.scenarios.cells import WORD
-from splitbrain.harness.scenarios.privacy.numbers import LONG_NUMBER, NumberMasker
-from splitbrain.harness.scenarios.privacy.origins import NameMasker
+from splitbrain.harness.scenarios.long_numbers import LONG_NUMBER, NumberMasker
+from splitbrain.harness.scenarios.origins import NameMasker
 from splitbrain.harness.store.trials import (
     Change,
     Injection,
