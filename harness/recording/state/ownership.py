@@ -69,7 +69,7 @@ class Project:
                 with contextlib.suppress(NotFound):  # it was removed
                     inspected[name] = self.engine.api.inspect_container(name)
             self.ids: dict[str, str] = {name: each["Id"] for name, each in inspected.items()}
-            projects = {(each["Config"].get("Labels") or {}).get(PROJECT, "") for each in inspected.values()}
+            projects = {find_project(each["Config"].get("Labels")) or "" for each in inspected.values()}
             self.compose_projects: tuple[str, ...] = tuple(sorted(projects))  # for the manifest, by which `heal --compose` finds a copy
             self._projects = projects - {""}
             self.mounts = {
