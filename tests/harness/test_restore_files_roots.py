@@ -6,14 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import PROJECT
+from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.recording.state import files_roots, ownership
 
 
 def describe_container(*mounts, command="web", asked=()):
-    config = {"Labels": {PROJECT: "shop"}, "Hostname": "host", "Cmd": tuple(command.split())}
+    config = {"Labels": {PROJECT: "shop", NUMBER: "1"}, "Hostname": "host", "Cmd": tuple(command.split())}
     return {"Id": command, "Config": config, "Mounts": mounts, "HostConfig": {"Mounts": asked}, "NetworkSettings": {}}
 
 
