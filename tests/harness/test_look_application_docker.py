@@ -8,7 +8,7 @@ import sys
 import docker
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.scenarios.file import load_suite
@@ -35,7 +35,7 @@ def project():
     network = client.networks.create(name)
 
     def start(service, image, command, ready, **more):
-        labels = {PROJECT: name, SERVICE: service}
+        labels = {PROJECT: name, SERVICE: service, NUMBER: "1"}
         container = made[service] = client.containers.create(image, command, name=f"{name}_{service}_1", labels=labels, **more)
         network.connect(container, aliases=[service])
         container.start()
