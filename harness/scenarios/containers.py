@@ -52,11 +52,10 @@ class ContainerApplication(Application):
         super().__init__({node.label: facts[node.name] for node in nodes}, services, left_out)
         with engine.translate_errors("inspecting the containers"):
             self._snapshots = {name: self._inspector.inspect(name) for name in self.containers}
-            inspections = {name: engine.api.inspect_container(name) for name in self.containers}
-            self._host_ports = {name: read_host_ports(inspected) for name, inspected in inspections.items()}
-            self._ids: dict[str, str] = {name: inspected["Id"] for name, inspected in inspections.items()}
+            self._host_ports = {name: read_host_ports(engine.api.inspect_container(name)) for name in self.containers}
             self._shared = find_shared_namespaces(engine)
         self._homes = {name: snapshot.homes for name, snapshot in self._snapshots.items()}
+        self._ids = {name: snapshot.container for name, snapshot in self._snapshots.items()}
         self._located: dict[str, tuple[float, ContainerSnapshot]] = {}  # each with the time at which it expires
         self._link, self._endpoints = AgentLink(), Endpoints(engine, run_id, os.getpid())
         self._loop, self._last_look_s = asyncio.get_running_loop(), LAST_LOOK_S

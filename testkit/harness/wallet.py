@@ -53,7 +53,7 @@ exec ./postgres -h 0.0.0.0""",
         "app": APP.format(driver="pymysql", login="user='root', database='shop'"),
         "user": "mysql",
         "environment": {"MARIADB_ROOT_PASSWORD": "wallet-secret", "MARIADB_DATABASE": "shop"},
-        "start": """[ -d /data/db ] || mariadb-install-db --datadir=/data/db --skip-test-db --skip-name-resolve
+        "start": """[ -d /data/db ] || mariadb-install-db --datadir=/data/db --skip-test-db --auth-root-socket-user=mysql
 echo "CREATE DATABASE IF NOT EXISTS shop; GRANT ALL ON *.* TO root IDENTIFIED BY 'wallet-secret' WITH GRANT OPTION;" > /tmp/init.sql
 exec mariadbd --no-defaults --datadir=/data/db --socket=/tmp/socket --skip-name-resolve --init-file=/tmp/init.sql""",
         "client": "mariadb -S /tmp/socket -N shop -e",
