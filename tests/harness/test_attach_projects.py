@@ -194,5 +194,8 @@ def test_nodes_of_created_cluster_are_not_found_by_role():
 def test_a_container_that_has_the_labels_only_from_its_image_is_no_member(attach):
     of_image = {"com.docker.compose.project": "shop", "com.docker.compose.service": "redis", "com.docker.compose.version": "2.39.1"}
     project = FakeEngine(THREE_REDIS[0], make_container("redis", 2, Labels=of_image, Names=["/experiment"]))
+    project.api.inspect_image = lambda _: {"Config": {"Labels": None}}
+    assert "experiment" in labels(select_containers(project, attach).nodes)  # it was labelled by hand
+    project.api.inspect_image = lambda _: {"Config": {"Labels": of_image}}
     assert labels(select_containers(project, attach).nodes) == ["shop_redis_1"]
     assert labels(select_containers(project, Attach(containers=("experiment",))).nodes) == ["experiment"]

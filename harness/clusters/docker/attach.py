@@ -7,10 +7,13 @@ compose's labels, and on a container keeping its name when it is restarted or re
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
+
+from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached import run_data
 from splitbrain.harness.clusters.docker import record as docker_record
@@ -100,7 +103,7 @@ def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool
 def _list_containers(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
     """Return all containers, and the selected ones."""
     with engine.translate_errors("finding the containers to attach to"):
-        all_containers = [each for each in engine.api.containers(all=True) if _labels(each).get(ROLE) in (None, "node")]
+        all_containers = [each for each in list_all_containers(engine) if _labels(each).get(ROLE) in (None, "node")]
     if attach.compose:
         return all_containers, _in_project(all_containers, attach)
     if attach.label:
@@ -253,22 +256,29 @@ def _is_one_off(container: dict[str, Any]) -> bool:
     return _labels(container).get(ONEOFF, "False") == "True"
 
 
-def find_project(labels: dict[str, str] | None) -> str | None:
-    """Return the compose project of the container with these labels, or None if compose has not created it.
+def read_own_labels(engine: Engine, labels: dict[str, str] | None, image: str) -> dict[str, str]:
+    """Return a container's labels, without a project and a service that it has only from its image.
 
-    Compose v2 also puts the project and the service on the images that it builds, and `docker run` copies them to its container.
+    Compose v2 also puts those two on the images that it builds, and `docker run` copies them to its container.
     """
-    if labels and any(name in labels for name in CONTAINER_ONLY_LABELS):
-        return labels.get(PROJECT)
-    return None
+    labels = labels or {}
+    if PROJECT not in labels or any(name in labels for name in CONTAINER_ONLY_LABELS):
+        return labels
+    with contextlib.suppress(NotFound):  # without the image, nothing shows that they are its own
+        of_image = (engine.api.inspect_image(image).get("Config") or {}).get("Labels") or {}
+        if of_image.get(PROJECT) != labels[PROJECT]:
+            return labels  # somebody has labelled it by hand
+    return {name: value for name, value in labels.items() if name not in (PROJECT, SERVICE)}
+
+
+def list_all_containers(engine: Engine) -> Containers:
+    """Return the Engine's containers, each with only its own labels. Docker's exceptions propagate."""
+    listed = engine.api.containers(all=True)
+    return [{**each, "Labels": read_own_labels(engine, each.get("Labels"), each.get("ImageID", ""))} for each in listed]
 
 
 def _labels(container: dict[str, Any]) -> dict[str, str]:
-    """Return a container's labels, without a project and a service that it has only from its image."""
-    labels: dict[str, str] = container.get("Labels") or {}
-    if PROJECT in labels and find_project(labels) is None:
-        return {name: value for name, value in labels.items() if name not in (PROJECT, SERVICE)}
-    return labels
+    return container.get("Labels") or {}
 
 
 def _name(container: dict[str, Any]) -> str:

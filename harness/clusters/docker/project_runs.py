@@ -11,7 +11,7 @@ import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from splitbrain.harness.clusters.docker.attach import map_projects
+from splitbrain.harness.clusters.docker.attach import list_all_containers, map_projects
 from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, Engine
 from splitbrain.harness.clusters.docker.record import HALTED_LABEL, PROJECTS_LABEL
 
@@ -48,7 +48,7 @@ class ProjectRuns:
 def read_project_runs() -> ProjectRuns:
     """Return the attached runs that have an object on the Engine. Raise SetupError if no Engine answers."""
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the project's runs"):
-        containers = engine.api.containers(all=True)
+        containers = list_all_containers(engine)
         records = engine.api.volumes(filters={"label": [ATTACHED]})["Volumes"] or []
     found = ProjectRuns(map_projects(containers))
     for listed in (*records, *containers):  # a helper names its run's containers too

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import PROJECT, find_project
+from splitbrain.harness.clusters.docker.attach import PROJECT, read_own_labels
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.record import record_halt
 from splitbrain.harness.core.errors import SetupError
@@ -69,7 +69,7 @@ class Project:
                 with contextlib.suppress(NotFound):  # it was removed
                     inspected[name] = self.engine.api.inspect_container(name)
             self.ids: dict[str, str] = {name: each["Id"] for name, each in inspected.items()}
-            projects = {find_project(each["Config"].get("Labels")) or "" for each in inspected.values()}
+            projects = {self._find_project(each["Config"].get("Labels"), each.get("Image", "")) for each in inspected.values()}
             self.compose_projects: tuple[str, ...] = tuple(sorted(projects))  # for the manifest, by which `heal --compose` finds a copy
             self._projects = projects - {""}
             self.mounts = {
@@ -164,6 +164,9 @@ class Project:
                     problem = f"{self.application.get_service(container)} keeps its data on {mount.foreign}, which is not the project's own"
                     raise SetupError(problem, UNTOUCHED, f"if that data may be overwritten, add {MOUNT_OPTION} {mount.source}")
 
+    def _find_project(self, labels: dict[str, str] | None, image: str) -> str:
+        return read_own_labels(self.engine, labels, image).get(PROJECT, "")
+
     def _list_own_hosts(self, container: str) -> list[str]:
         """Return the addresses at which a container reaches itself."""
         with self.engine.translate_errors(f"inspecting {container}"):
@@ -195,7 +198,8 @@ class Project:
         for user in self.engine.api.containers(all=True, filters={"volume": name}):
             if user["Names"][0].startswith(f"/sb-{self.run_id}-"):  # our own helper
                 continue
-            if user["Id"] not in self.ids.values() and find_project(user.get("Labels")) not in self._projects:
+            project = self._find_project(user.get("Labels"), user.get("ImageID", ""))
+            if user["Id"] not in self.ids.values() and project not in self._projects:
                 return f"the volume {name}, shared with {user['Names'][0].lstrip('/')}"
         return ""
 
