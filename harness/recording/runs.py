@@ -78,7 +78,8 @@ class RecordedRun(ScenarioRun):
             log.unseen = list(dict.fromkeys([*log.unseen, *state.unrestored.values()]))
             campaign.recording = await record(application, state, campaign.tracker, wishes.command or None, self._say)
             log.notes += campaign.recording.notes
-            await application.restart_exited()  # this also intercepts a container that the tests have recreated
+            for name in await application.restart_exited():  # this also intercepts a container that the tests have recreated
+                log.notes.append(f"{name} exited or was replaced during the recording; what was sent to it after that was not recorded")
             await call_in_thread(state.follow_containers)
             yield campaign
         finally:

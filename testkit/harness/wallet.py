@@ -14,13 +14,17 @@ DOCKERFILE = """FROM debian:bookworm-slim
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends python3 {} && rm -rf /var/lib/apt/lists/*
 RUN install -d -m 777 /data
 """
-APP = """import http.server, {driver}
+APP = """import http.server, os, {driver}
+def connect():
+    return {driver}.connect(host="db", password="wallet-secret", autocommit=True, {login})
+if os.path.exists("/tmp/reset"):
+    connect().cursor().execute("TRUNCATE customers")
 balance = connection = None
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         global balance, connection
         try:
-            connection = connection or {driver}.connect(host="db", password="wallet-secret", autocommit=True, {login})
+            connection = connection or connect()
             cursor = connection.cursor()
             if balance is None:
                 cursor.execute("SELECT balance FROM wallets")
@@ -54,7 +58,8 @@ exec ./postgres -h 0.0.0.0""",
         "user": "mysql",
         "environment": {"MARIADB_ROOT_PASSWORD": "wallet-secret", "MARIADB_DATABASE": "shop"},
         "start": """[ -d /data/db ] || mariadb-install-db --datadir=/data/db --skip-test-db --auth-root-socket-user=mysql
-echo "CREATE DATABASE IF NOT EXISTS shop; GRANT ALL ON *.* TO root IDENTIFIED BY 'wallet-secret' WITH GRANT OPTION;" > /tmp/init.sql
+echo "CREATE DATABASE IF NOT EXISTS shop;
+GRANT ALL ON *.* TO root IDENTIFIED BY 'wallet-secret' WITH GRANT OPTION;" > /tmp/init.sql
 exec mariadbd --no-defaults --datadir=/data/db --socket=/tmp/socket --skip-name-resolve --init-file=/tmp/init.sql""",
         "client": "mariadb -S /tmp/socket -N shop -e",
         "dump": "mariadb-dump -S /tmp/socket --skip-comments --skip-extended-insert --databases shop",
@@ -63,7 +68,9 @@ exec mariadbd --no-defaults --datadir=/data/db --socket=/tmp/socket --skip-name-
 COMMANDS = {  # for the scripts that stand for a user's tests
     "compose": 'exec {compose} "$@"',
     "sql": 'exec docker exec {db} {client} "$1"',
-    "ready": """until sql 'SELECT 1' && docker exec {web} bash -c ': < /dev/tcp/127.0.0.1/8000'; do sleep 0.2; done >/dev/null 2>&1""",
+    "ready": """for _ in $(seq 200); do
+  sql 'SELECT 1' && docker exec {web} bash -c ': < /dev/tcp/127.0.0.1/8000' && exit; sleep 0.2
+done >/dev/null 2>&1; exit 1""",
     "topup": """address=$(docker inspect -f '{{{{range .NetworkSettings.Networks}}}}{{{{.IPAddress}}}}{{{{end}}}}' {web})
 exec curl -fsS --noproxy '*' -X POST http://$address:8000/topup""",
 }

@@ -2,14 +2,14 @@
 
 import contextlib
 from types import SimpleNamespace
-from unittest.mock import create_autospec
+from unittest.mock import MagicMock, create_autospec
 
 import pytest
 
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.errors import LostError
-from splitbrain.harness.recording.state import halting
-from splitbrain.harness.recording.state.restorable import Site
+from splitbrain.harness.recording.state import halting, healing, project
+from splitbrain.harness.recording.state.restorable import RestoreError, Site
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.scenarios.containers import ContainerApplication
 from tests.harness.simulated_recording import RecordedApplication, pay_carelessly
@@ -51,9 +51,9 @@ def hold(monkeypatch, protected=(), stopped=(), failing=""):
     application.get_service, application.list_proxies = str, lambda: {"nginx"}
     application.is_running, application.wait_until_listening = lambda name: name not in stopped, lambda _: []
     application.explain_no_reboot = lambda name: "it was started with --rm" if name in protected else ""
-    project = SimpleNamespace(application=application, ids=names, halt=halt_container, build_site=lambda *_: Site("db", *[None] * 3))
+    owner = SimpleNamespace(application=application, ids=names, halt=halt_container, build_site=lambda *_: Site("db", *[None] * 3))
     monkeypatch.setattr(halting, "list_servers", lambda _: {"db"})
-    halt = halting.ApplicationHalt(project, events.append)
+    halt = halting.ApplicationHalt(owner, events.append)
     halt.choose_containers()
     with halt.hold():
         events.append(f"restore {halt.build_site('db', None).is_application_halted()}")
@@ -77,3 +77,21 @@ def test_a_container_that_fails_stops_neither_the_restore_nor_the_others(monkeyp
     assert events == ["halt worker", "restore False", "start worker"] and "web could not be halted" in halt.problems[0]
     halt, events = hold(monkeypatch, failing="start worker")
     assert (events[-1], halt.problems) == ("start web", ["worker did not start again: Docker refused"])
+
+
+@pytest.mark.parametrize(
+    ("restores", "is_kept"), [([[]], False), ([RestoreError("gone")], True), ([[], []], False), ([[], RestoreError("gone")], True)]
+)
+def test_the_copy_is_deleted_only_if_the_data_is_back_after_the_restart(restores, is_kept):
+    part = MagicMock(**{"finish.side_effect": restores, "is_erased.return_value": len(restores) == 2})
+    state = MagicMock(_parts={"db": part}, _halt=MagicMock(problems=[]))
+    copy = state._journal
+    ending = project.ProjectState.close(state)
+    assert (bool(ending.losses), not copy.remove.called, part.finish.call_count) == (is_kept, is_kept, len(restores))
+
+
+def test_heal_fails_if_a_part_is_not_back(monkeypatch, tmp_path):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    recovery = MagicMock(**{"describe_changes.return_value": ["orders"], "restore.side_effect": RestoreError("orders is gone")})
+    with pytest.raises(RestoreError, match="orders is gone"):
+        healing._offer({"db": recovery}, MagicMock(problems=[]), "a1b2c3", 0, [], True, print)

@@ -8,6 +8,7 @@ import signal
 import time
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,7 +17,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.recording import runs
 from splitbrain.harness.recording.recorded import Recording
-from splitbrain.harness.recording.state.project import Ending, restore_parts
+from splitbrain.harness.recording.state.last_restore import Ending, restore_parts
 from splitbrain.harness.scenarios import runs as scenario_runs
 from splitbrain.harness.scenarios.observer import call_in_thread
 from splitbrain.harness.scenarios.stores.discovery import Opened
@@ -63,7 +64,7 @@ def script(tmp_path, monkeypatch):
     @contextlib.asynccontextmanager
     async def open_application(*_):
         facts = {"count_services": lambda: {"api": 1}, "list_proxies": set, "notes": [], "left_behind": []}
-        yield SimpleNamespace(call=call, restart_exited=call, wait_for_workers=call, **facts)
+        yield SimpleNamespace(call=call, restart_exited=AsyncMock(return_value=[]), wait_for_workers=call, **facts)
 
     monkeypatch.setattr(scenario_runs, "open_application", open_application)
     monkeypatch.setattr(scenario_runs, "STORE_INTERVAL_S", 0.01)

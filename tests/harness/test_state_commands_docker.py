@@ -45,6 +45,13 @@ def test_a_migration_is_undone_and_the_application_forgets_the_trials(wallet):
     assert_as_before(wallet, before)
 
 
+def test_an_application_that_resets_its_database_when_it_starts(wallet):
+    before = wallet.dump()
+    record(wallet, f"docker exec {wallet.web} touch /tmp/reset")
+    wallet.call("docker", "exec", wallet.web, "rm", "/tmp/reset")
+    assert_as_before(wallet, before)
+
+
 def test_the_data_comes_back_into_new_containers_and_volumes(wallet):
     before = wallet.dump()
     done = record(wallet, "topup; compose down -v -t 0; compose up -d; ready")

@@ -176,7 +176,7 @@ def test_recovery_after_a_kill_in_the_middle_of_a_restore(server, tmp_path_facto
     assert recovery.restore() == [] and server.dump() == before
     client = ["psql", "-v", "ON_ERROR_STOP=1", "shop"] if server.target == "postgres" else ["mariadb", "--comments"]
     run_client(server.target, server.port, *client, script=(saved / "shop.sql").read_bytes())
-    assert count_rows(server.run, TABLES) == rows
+    assert count_rows(server.connect(), TABLES) == rows  # loading a table has ended the first session
     assert server.recover().restore() == [] and server.dump() == before
 
 

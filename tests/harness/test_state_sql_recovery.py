@@ -262,3 +262,131 @@ def test_json_keeps_its_types_and_floats_their_digits(server, migration):
         state.restore(checkpoint)
     server.run(migration)
     assert (state.finish(), server.connect()(query)) == ([], before)
+
+
+def check_awkward(server, setup, during, query):
+    """What a dump leaves out is compared by a query."""
+    server.run(*setup)
+    before, rows, state = server.dump_all(), server.run(query), server.begin()
+    server.run(*during)
+    assert (state.finish(), server.connect()(query)) == ([], rows)
+    assert_same(server, before)
+
+
+@only("postgres")
+def test_orphans_extensions_subscriptions_and_role_options_survive_a_load(server):
+    setup = [
+        "SET session_replication_role = replica; INSERT INTO line VALUES (99)",
+        "CREATE EXTENSION hstore VERSION '1.4'; CREATE ROLE plain LOGIN",
+        f"CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port={server.port}' PUBLICATION p WITH (connect = false)",
+    ]
+    during = ["DROP SCHEMA public CASCADE", "ALTER ROLE plain PASSWORD 'x' VALID UNTIL '2020-01-01' CONNECTION LIMIT 1"]
+    check_awkward(server, setup, during, "SELECT extversion FROM pg_extension ORDER BY extname")
+    server.connect()("ALTER SUBSCRIPTION s SET (slot_name = NONE)", "DROP SUBSCRIPTION s")
+
+
+@only("postgres")
+@pytest.mark.parametrize("change", ["ALTER TABLE item DISABLE TRIGGER ALL", "ALTER EXTENSION hstore UPDATE", "SELECT lo_create(7)"])
+def test_changes_that_a_dump_of_the_schema_does_not_show(server, change):
+    query = "SELECT extversion, tgenabled::text FROM pg_extension, pg_trigger ORDER BY 1, 2"
+    check_awkward(server, ["CREATE EXTENSION hstore VERSION '1.4'"], [change], query)
+
+
+@only("postgres")
+def test_the_rows_of_a_template_come_back(server):
+    with contextlib.closing(connect("postgres", server.port, "template1")) as run:
+        run("CREATE TABLE seeds AS SELECT 1 AS id")
+        before, state = server.dump_all(), server.begin()
+        run("DELETE FROM seeds")
+    assert state.finish() == []
+    assert_same(server, before)
+    with contextlib.closing(connect("postgres", server.port, "template1")) as run:
+        run("DROP TABLE seeds")
+
+
+@only("mariadb", "mysql")
+def test_what_the_server_would_not_take_back_from_its_dump(server):
+    wide = ", ".join(f"c{number} text" for number in range(15))
+    setup = [
+        "SET GLOBAL max_allowed_packet = 16777216, SESSION innodb_strict_mode = 0",
+        f"CREATE TABLE attachment (id int PRIMARY KEY, data longblob, {wide}) ROW_FORMAT COMPACT",
+        "INSERT INTO attachment (id, data) VALUES (1, repeat('a', 9000000))",
+        "CREATE TRIGGER why BEFORE UPDATE ON bag FOR EACH ROW SET NEW.n = 1 -- why\n",
+        *("CREATE USER stale", "CREATE TABLE gone (id int)", "GRANT SELECT ON gone TO stale", "DROP TABLE gone"),
+    ]
+    during = ["DROP DATABASE shop", "CREATE DATABASE shop CHARSET latin1", "GRANT ALL ON young.* TO stale, CURRENT_USER WITH GRANT OPTION"]
+    check_awkward(server, setup, during, "SELECT LENGTH(data) FROM attachment")
+
+
+@only("mariadb", "mysql")
+def test_emoji_in_a_definition_are_kept_or_their_loss_is_named(server):
+    column = "mood enum('👍', '👎') COLLATE utf8mb4_bin"
+    server.run(f"CREATE TABLE votes ({column}, answer enum('?'))", "INSERT INTO votes VALUES (2, 1)")
+    state = server.begin()
+    assert "shop.votes.mood" in state.explain_no_copy()
+    server.run("ALTER TABLE bag ADD x int")
+    assert (state.finish(), server.connect()("SELECT mood FROM votes")) == ([], [{"mood": "👎"}])
+    server.connect()("ALTER TABLE votes ADD x int")
+    with pytest.raises(RestoreError, match=r"shop.votes.mood in db has `\?` for the emoji"):
+        server.recover().restore()
+    server.connect()("SET sql_mode = ''", f"ALTER TABLE votes MODIFY {column}")
+    assert (server.recover().restore(), server.connect()("SELECT mood FROM votes")) == ([], [{"mood": "👎"}])
+
+
+@only("mariadb")
+def test_a_statement_that_fails_is_a_loss_and_costs_only_itself(server):
+    server.site_changes["run_program"] = lambda argv, env, write, stdin=(): run_program(
+        argv, env, write, [b"".join(stdin).replace(b"TRIGGER log", b"TRIGGER 'log")]
+    )
+    state = server.begin()
+    server.run("DROP DATABASE shop")
+    with pytest.raises(RestoreError, match="could not be loaded"):
+        state.finish()
+    assert len(server.connect()("SHOW TABLES")) == 5
+
+
+@only("postgres")
+def test_a_program_that_fails_is_never_taken_for_a_success(server, tmp_path_factory):
+    def run_or_fail(argv, env, write, stdin=()):
+        return Exit(1, "out of memory") if any(word in argv for word in failing) else run_program(argv, env, write)  # without its input
+
+    failing, server.site_changes["run_program"] = [], run_or_fail
+    state = server.begin()
+    server.run("CREATE ROLE stays")
+    with pytest.raises(RestoreError, match="the accounts of db differ"):
+        state.finish()
+    second = server.open()
+    assert second.explain_no_copy() == ""
+    failing.append("--create")
+    with pytest.raises(RestoreError, match="pg_dump failed in db: out of memory"):
+        second.begin(tmp_path_factory.mktemp("second"))
+    failing.append("--version")
+    with pytest.raises(RestoreError, match="its schema cannot be verified"):
+        server.recover().restore()
+
+
+@only("postgres")
+@pytest.mark.parametrize(
+    ("change", "is_erased"),
+    [
+        ("INSERT INTO item VALUES (9); UPDATE item SET n = 0 WHERE id = 1; ALTER TABLE line ADD x int; DROP TABLE flat", False),
+        ("DELETE FROM item WHERE id = 3", True),
+        ("TRUNCATE line; INSERT INTO line VALUES (1), (2), (3)", True),
+        ("DROP TABLE line", True),
+    ],
+)
+def test_only_removed_rows_count_as_erased(server, change, is_erased):
+    state = server.begin()
+    server.run(change)
+    assert state.is_erased() is is_erased
+
+
+@only("postgres")
+def test_rows_that_could_not_be_inserted_again_are_refused(server):
+    is_18 = int(server.run("SHOW server_version_num")[0]["server_version_num"]) >= 180000
+    if is_18:
+        server.run("ALTER TABLE item ADD CHECK (n > 1) NOT ENFORCED")
+    server.open().close()
+    server.run(f"ALTER TABLE item ADD CONSTRAINT c {'NOT NULL note' if is_18 else 'CHECK (note IS NOT NULL)'} NOT VALID")
+    with pytest.raises(SetupError, match="break its NOT VALID constraint c"):
+        server.open()

@@ -114,6 +114,9 @@ class FilesState:
             remarks.append(f"these logs were opened during the run, and were not restored: {', '.join(sorted(logs))}")
         return remarks + self._list_left()
 
+    def is_erased(self) -> bool:
+        return False  # open files cannot be put back without another restart
+
     def close(self) -> None:
         self._stack.close()
 
@@ -200,6 +203,9 @@ class FilesRecovery:
 
     def restore(self) -> list[str]:
         return put_back(self._tree)
+
+    def is_erased(self) -> bool:
+        return False  # open files cannot be put back without another restart
 
     def close(self) -> None:
         self._stack.close()

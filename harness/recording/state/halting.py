@@ -23,7 +23,7 @@ class ApplicationHalt:
 
     def __init__(self, project: Project, report: Callable[[str], None]) -> None:
         assert isinstance(project.application, ContainerApplication)
-        self._project, self._application, self._report = project, project.application, report
+        self._project, self._application, self.report = project, project.application, report
         self._restarted: list[str] = []
         self._protected: dict[str, str] = {}  # container -> why it must not be restarted
         self._is_complete = False
@@ -32,7 +32,7 @@ class ApplicationHalt:
     def build_site(self, container: str, locate: Callable[[], Server]) -> Site:
         """Return the site of a database server, which can tell whether the application is halted."""
         site = self._project.build_site(container, locate)
-        return site._replace(report=self._report, is_application_halted=lambda: self._is_complete)
+        return site._replace(report=self.report, is_application_halted=lambda: self._is_complete)
 
     def choose_containers(self) -> None:
         """Decide what will be restarted. Call this once the servers are known, and before the user is asked."""
@@ -73,10 +73,11 @@ class ApplicationHalt:
                     halted.append(name)
             self._is_complete = not (self._protected or self.problems)
             yield
+        self._is_complete = False
         with self._note_problem("the restarted services could not be checked"):
             self.problems += self._application.wait_until_listening(halted)
         for name in self._protected:
-            self._report(self._describe_protected(name))
+            self.report(self._describe_protected(name))
 
     def _restart(self, name: str, halt: contextlib.ExitStack) -> None:
         with self._note_problem(f"{name} did not start again"):

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import secrets
 import shutil
 import time
 from collections.abc import Callable, Collection
@@ -25,9 +24,11 @@ from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.recording.state import journal
 from splitbrain.harness.recording.state.halting import ApplicationHalt
 from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.recording.state.last_restore import LastRestore, restore_and_restart
 from splitbrain.harness.recording.state.ownership import Project
-from splitbrain.harness.recording.state.project import FILES, call_patiently, identify_storage, import_kind, restore_parts
+from splitbrain.harness.recording.state.project import FILES, identify_storage, import_kind
 from splitbrain.harness.recording.state.restorable import Recovery, RestoreError
+from splitbrain.harness.recording.state.retrying import call_patiently
 from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.stores.discovery import locate_server, name_target
 from splitbrain.harness.scenarios.templates import StepError
@@ -81,7 +82,7 @@ async def _heal_run(folder: Path, manifest: Manifest, is_confirmed: bool, say: S
             ensure_images(engine, None, False, say)  # the run may have been made by a version with another helper
         except SplitbrainError as error:  # a database can usually be restored without it
             say(error.seen)
-        run_id = secrets.token_hex(3)
+        run_id = folder.name  # if this process dies too, healing the same run removes what it leaves
         application = ContainerApplication(engine, Attach(containers=tuple(sorted(running))), run_id)
         try:
             project = Project(application, run_id, manifest.mounts)
@@ -155,9 +156,8 @@ def _offer(
     except BaseException:  # nothing has been overwritten
         shutil.rmtree(saved, ignore_errors=True)
         raise
-    with halt.hold():
-        ending = restore_parts((name, recovery.restore) for name, recovery in recoveries.items())
-    for clause in ending.remarks + halt.problems:
+    ending = restore_and_restart(halt, [LastRestore(name, recovery.restore, recovery.is_erased) for name, recovery in recoveries.items()])
+    for clause in ending.remarks:
         say(f"  {clause}")
     if ending.losses:
         raise RestoreError("; ".join(ending.losses))

@@ -286,6 +286,9 @@ class MongoState(ObservedState):
         _put_back(self._data, self._dump)
         return []
 
+    def is_erased(self) -> bool:
+        return _is_erased(self._data)
+
     def close(self) -> None:
         self._stack.close()
 
@@ -332,6 +335,9 @@ class MongoRecovery:
         _put_back(self._data, self._dump)
         return []
 
+    def is_erased(self) -> bool:
+        return _is_erased(self._data)
+
     def close(self) -> None:
         self._stack.close()
 
@@ -342,6 +348,13 @@ class MongoRecovery:
 
 
 open_state, recover = MongoState, MongoRecovery
+
+
+def _is_erased(data: Collections) -> bool:
+    """Return True if a document or a collection is missing."""
+    with data.connect():
+        data.refresh()
+    return any(digest and key not in data.versions.present for key, digest in data.versions.compare(0).items())
 
 
 def _put_back(data: Collections, dump: Path) -> None:

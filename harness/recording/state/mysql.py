@@ -210,9 +210,11 @@ class MysqlServer:
         yield from (f"{statement};".encode() for statement in (*WRITING, *(each.removal for each in triggers)))
         for is_atomic, part in self._split_by_engine(surplus):
             yield from [b"START TRANSACTION;"] * is_atomic
-            for (sign, build), (table, counts) in itertools.product(((1, build_deletes), (-1, build_inserts)), part.items()):
+            for sign, (table, counts) in itertools.product((1, -1), part.items()):
+                layout = self._layouts[table[:2]]
                 for batch in split_batches(list_images(counts, sign), BATCH_BYTES):
-                    yield from (f"{statement};".encode() for statement in build(self._layouts[table[:2]], batch))
+                    statements = build_deletes(layout, batch) if sign == 1 else build_inserts(layout, batch)
+                    yield from (f"{statement};".encode() for statement in statements)
             yield b"COMMIT;"
         yield from (f"{self._set_counter(name, value)};".encode() for name, (value, _) in counters.items())
         yield b"DELIMITER ;;;"

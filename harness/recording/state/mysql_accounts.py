@@ -28,21 +28,34 @@ def restore_accounts(connection: Any, script: bytes) -> None:
     wanted = _parse_script(script)
     user, _, host = fetch(connection, "SELECT CURRENT_USER()")[0][0].rpartition("@")
     own = f"USER {quote(user)}@{quote(host)}"
-    for account, statements in _read_accounts(connection).items():
-        if statements == wanted.get(account):
-            continue
-        if account == own and own in wanted:  # without it, nobody could finish an interrupted restore
-            _try(connection, wanted[own][0].replace("CREATE", "ALTER", 1))
-        elif account == PUBLIC:
-            _try(connection, "REVOKE ALL PRIVILEGES, GRANT OPTION FROM PUBLIC")
-        elif account != own:
-            _try(connection, f"DROP {account}")
-    for _ in range(2):  # an account may need a role that comes after it
+    for account in _read_accounts(connection).keys() - wanted.keys() - {own, PUBLIC}:
+        _try(connection, f"DROP {account}")
+    # An account may need a role that comes after it, and creating a role grants it to our own account.
+    for _ in range(2):
         present = _read_accounts(connection)
-        for account, statements in wanted.items():
-            if statements != present.get(account):
-                for statement in statements:
-                    _try(connection, statement)
+        for account, statements in {PUBLIC: [""], **wanted}.items():
+            if statements != present.get(account, [""]):
+                _correct_account(connection, account, present.get(account, [""]), statements, is_own=account == own)
+
+
+def _correct_account(connection: Any, account: str, present: list[str], wanted: list[str], is_own: bool) -> None:
+    """Apply only the differences. A grant on a table that is gone could not be given again."""
+    if wanted[0] and present[0] != wanted[0]:
+        if is_own:  # without it, nobody could finish an interrupted restore
+            _try(connection, wanted[0].replace("CREATE", "ALTER", 1))
+        else:
+            _try(connection, f"DROP {account}")
+            _try(connection, wanted[0])
+    grantee = account.partition(" ")[2]
+    for grant in set(present[1:]) - set(wanted):
+        granted = grant.removeprefix("GRANT ").rpartition(f" TO {grantee}")[0]
+        if is_own and granted.endswith(" ON *.*"):
+            continue
+        _try(connection, f"REVOKE {granted} FROM {grantee}")
+        if " WITH GRANT OPTION" in grant:
+            _try(connection, f"REVOKE GRANT OPTION ON {granted.rpartition(' ON ')[2]} FROM {grantee}")
+    for grant in wanted[1:]:
+        _try(connection, grant)
 
 
 def _read_accounts(connection: Any) -> Accounts:

@@ -1,23 +1,24 @@
 """Copies a MySQL or MariaDB server with its dump program, and loads that copy with its client.
 
-These servers cannot rename a database, so it is dropped first, and the client goes on after an error. Their dumps round FLOAT values and
-lose the types within JSON. The restore of the rows, which follows every load, corrects both.
+These servers cannot undo DDL, and do not always take back their own dump. So a table whose definition has not changed is left in place.
+A dump also rounds FLOAT values and loses the types within JSON. The restore of the rows, which follows every load, corrects both.
 """
 
 from __future__ import annotations
 
 import contextlib
+import itertools
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Iterable, Iterator
 from typing import Any
 
-from splitbrain.harness.recording.state import mysql_accounts, mysql_catalog
+from splitbrain.harness.recording.state import mysql_accounts, mysql_catalog, mysql_script
+from splitbrain.harness.recording.state.mysql_script import EVENTS, ROUTINES, Section
 from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES, Exit
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, Dumper, Write, read_chunks
+from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, Dumper, Load, Write
 from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Refusal
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.mysql import SETTINGS
@@ -39,15 +40,26 @@ DUMP_OPTIONS = (
     "--events",
     "--hex-blob",
     "--no-tablespaces",
-    "--skip-comments",
+    "--skip-dump-date",
     "--loose-set-gtid-purged=OFF",  # otherwise the script does not load into the same server, nor reach its replicas
     "--loose-column-statistics=0",
 )
 LOAD_OPTIONS = ("--binary-mode", "--comments", "--force")
-COUNTERS = re.compile(rb"^(\) ENGINE=\w+) AUTO_INCREMENT=\d+|^(?:SELECT|DO) SETVAL\(.*", re.MULTILINE)
+# Counters are restored with the rows, and a recreated container may have another address or version.
+VARYING = re.compile(
+    rb"^(\) ENGINE=\w+) AUTO_INCREMENT=\d+|^(?:SELECT|DO) SETVAL\(.*|^-- (?:\w+ dump |Host: |Server version).*", re.MULTILINE
+)
 BROKEN_VIEW = re.compile(r"\b(?:1356|1449)\b")  # the errors for a view whose table or definer is gone
 SESSIONS = """SELECT id FROM information_schema.processlist
 WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'event_scheduler', 'mysql.session') AND command NOT LIKE 'Binlog Dump%'"""
+OBJECTS = """SELECT IF(table_type = 'VIEW', 'VIEW', 'TABLE'), table_name FROM information_schema.tables WHERE BINARY table_schema = {0}
+UNION ALL SELECT routine_type, routine_name FROM information_schema.routines WHERE BINARY routine_schema = {0}
+UNION ALL SELECT 'EVENT', event_name FROM information_schema.events WHERE BINARY event_schema = {0}"""
+# The server shows definitions in utf8mb3, with a question mark for each character that has four bytes.
+DOUBTFUL_COLUMNS = f"""SELECT c.table_schema, c.table_name, column_name, column_type LIKE '%?%'
+FROM information_schema.columns c JOIN information_schema.tables t USING (table_schema, table_name)
+WHERE c.table_schema NOT IN {SYSTEM_DATABASES} AND table_type = 'BASE TABLE' AND character_set_name = 'utf8mb4'
+AND (column_type LIKE '%?%' OR column_default LIKE '''%?%')"""
 
 
 class MysqlDumper(Dumper):
@@ -99,7 +111,7 @@ class MysqlDumper(Dumper):
     def read_definition(self, database: str) -> bytes:
         text = bytearray()
         self._check(self._dump_program, self._dump(database, ["--no-data"], text.extend))
-        return COUNTERS.sub(rb"\1", text)
+        return VARYING.sub(rb"\1", text)
 
     def dump(self, database: str, write: Write, skips_broken_views: bool = False) -> None:
         ended = self._dump(database, ["--force"] if skips_broken_views else [], write)
@@ -108,12 +120,17 @@ class MysqlDumper(Dumper):
             return
         self._check(self._dump_program, ended)
 
-    def load(self, database: str, script: Path, is_retry: bool) -> str:
-        self.drop(database)
-        ended = self._run([self._client, *self._login, *LOAD_OPTIONS], self._env, stdin=read_chunks(script))
-        if ended.code or re.search(r"^ERROR", ended.errors, re.MULTILINE):  # with --force, the exit code may be 0 after errors
-            return ended.errors or f"{self._client} exited with code {ended.code}"
-        return ""
+    def load(self, load: Load) -> str:
+        self.end_sessions()
+        kept = self._find_kept(load)
+        self._drop_others(load.database, kept)
+        with load.script.open("rb") as file:
+            parts = (lines for section, lines in mysql_script.split_sections(file) if section not in kept)
+            if not load.is_retry:
+                return self._run_script(itertools.chain.from_iterable(parts))
+            # With a client for each section, an error that derails the client costs only that section.
+            header = list(next(parts))
+            return "".join(self._run_script(itertools.chain(header, lines)) for lines in parts)
 
     def drop(self, database: str) -> None:
         self.end_sessions()
@@ -135,6 +152,41 @@ class MysqlDumper(Dumper):
             lines.append(f"{client} -e {shlex.quote(f'SET foreign_key_checks = 0; {_build_drop(database)}')}")
             lines.append(f"{client} < {shlex.quote(name)}")
         return [*lines, f"{client} < {ACCOUNTS}"]
+
+    def list_inexact(self) -> list[str]:
+        inexact = []
+        with self._connect() as connection:
+            for database, table, column, is_enum in fetch(connection, DOUBTFUL_COLUMNS):
+                value = quote(column) if is_enum else f"DEFAULT({quote(column)})"
+                values = fetch(connection, f"SELECT DISTINCT {value} FROM {quote(database)}.{quote(table)}")
+                if any(ord(character) > 0xFFFF for (text,) in values for character in text or ""):
+                    inexact.append(f"{database}.{table}.{column}")
+        return inexact
+
+    def _find_kept(self, load: Load) -> set[Section]:
+        """Return the sections of a script that need not be loaded."""
+        if "" in load.tables:
+            return set()
+        present = bytearray()
+        self._dump(load.database, ["--no-data", "--force"], present.extend)  # what it cannot dump counts as changed
+        unchanged = mysql_script.find_unchanged(load.definition, VARYING.sub(rb"\1", present))
+        return unchanged - {Section("table", table) for table in load.tables}
+
+    def _drop_others(self, database: str, kept: set[Section]) -> None:
+        with self._connect() as connection:
+            for kind, name in fetch(connection, OBJECTS.format(connection.escape(database))):
+                section = {"TABLE": Section("table", name), "VIEW": Section("view", name), "EVENT": EVENTS}.get(kind, ROUTINES)
+                if section not in kept and "\n" not in name:  # such a name has no heading of its own
+                    connection.query(f"DROP {kind} IF EXISTS {quote(database)}.{quote(name)}")
+
+    def _run_script(self, lines: Iterable[bytes]) -> str:
+        """Return the client's errors, or ""."""
+        with self._connect() as connection:
+            script = mysql_script.prepare_lines(lines, fetch(connection, "SELECT @@max_allowed_packet")[0][0])
+        ended = self._run([self._client, *self._login, *LOAD_OPTIONS], self._env, stdin=script)
+        if ended.code or re.search(r"^ERROR", ended.errors, re.MULTILINE):  # with --force, the exit code may be 0 after errors
+            return ended.errors or f"{self._client} exited with code {ended.code}"
+        return ""
 
     def _find_program(self, names: list[str], base_folder: str) -> str:
         """Return the first of these programs that is beside the server or on the PATH."""

@@ -7,18 +7,19 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import json
 import posixpath
 import re
 import secrets
 import shlex
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.recording.state import postgres_catalog
+from splitbrain.harness.recording.state.postgres_script import NAME, prepare_lines, quote_text
 from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, Dumper, Write, read_chunks
+from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, Dumper, Load, Write
 from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Refusal
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.postgres_database import connect, quote
@@ -28,12 +29,18 @@ CLOSED = b"-- This database accepts no connections, so it cannot be dumped.\n"
 FLAGS = "SELECT datallowconn AND datconnlimit <> -2, datistemplate FROM pg_database WHERE datname = %s"  # -2: half dropped
 END_SESSIONS = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()"
 RANDOM_LINES = re.compile(rb"^(?:\\(?:un)?restrict \w+|-- Dumped (?:from|by) .*)\n", re.MULTILINE)  # and versions, for a new image
-EMPTY_SEARCH_PATH = b"SELECT pg_catalog.set_config('search_path', '', false);"
-NAME = rb'(?:"(?:[^"]|"")+"|[^\s";]+)'
+UNDUMPED = {  # what a dump of the schema does not show
+    "large objects": "SELECT oid::text FROM pg_largeobject_metadata",
+    "versions of extensions": "SELECT extname::text, extversion FROM pg_extension",
+    "owners of extensions": "SELECT extname::text, extowner::regrole::text FROM pg_extension",
+    "disabled foreign keys": "SELECT DISTINCT tgrelid::regclass::text FROM pg_trigger WHERE tgisinternal AND tgenabled <> 'O'",
+}
+SUBSCRIPTIONS = "SELECT quote_ident(subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = %s"
+ROLE_OPTIONS = re.compile(rb"ALTER ROLE (%s) WITH .*" % NAME)
+RESET_ROLE = b"UPDATE pg_authid SET rolpassword = NULL, rolvaliduntil = NULL, rolconnlimit = -1 WHERE quote_ident(rolname) = %s;"
 UNDOING = (  # a line of pg_dumpall -> the statement that undoes it
     (rb"GRANT (%s) TO (%s)(?: WITH [A-Z, ]+?)?( GRANTED BY %s|);" % (NAME, NAME, NAME), rb"REVOKE \1 FROM \2\3;"),
     (rb"ALTER ROLE (%s) SET .*" % NAME, rb"ALTER ROLE \1 RESET ALL;"),
-    (rb"ALTER ROLE (%s) WITH .* CONNECTION LIMIT .*" % NAME, rb"ALTER ROLE \1 CONNECTION LIMIT -1;"),
     (rb"COMMENT ON ROLE (%s) IS .*" % NAME, rb"COMMENT ON ROLE \1 IS NULL;"),
     (rb"CREATE TABLESPACE (%s) .*" % NAME, rb"DROP TABLESPACE \1;"),
     (rb"CREATE ROLE (%s);" % NAME, rb"DROP ROLE \1;"),
@@ -98,9 +105,7 @@ class PostgresDumper(Dumper):
         has_own_rows = not flags.is_template or database == self._name_usual_database()
         text = bytearray()
         self._dump(database, ["--schema-only"] if has_own_rows else [], text.extend)
-        with self._connect(only=database) as connection:
-            large_objects = connection.execute("SELECT oid FROM pg_largeobject_metadata ORDER BY 1").fetchall()
-        return RANDOM_LINES.sub(b"", text) + repr(large_objects).encode()
+        return RANDOM_LINES.sub(b"", text) + json.dumps(self._read_undumped(database)).encode()
 
     def dump(self, database: str, write: Write, skips_broken_views: bool = False) -> None:
         with self._connect() as connection:
@@ -110,36 +115,39 @@ class PostgresDumper(Dumper):
         else:
             write(CLOSED)
 
-    def load(self, database: str, script: Path, is_retry: bool) -> str:
-        chunks = read_chunks(script)
-        if (head := next(chunks)) == CLOSED:
+    def load(self, load: Load) -> str:
+        if load.definition == CLOSED:
             return CLOSED.decode()
-        if is_retry:  # a function in a constraint, an index or a materialized view may need the usual search path
-            head = head.replace(EMPTY_SEARCH_PATH, b"", 3)  # it follows each connection, and the script makes up to three
+        database, undumped = load.database, json.loads(load.definition.splitlines()[-1])
         aside = f"splitbrain_replaced_{secrets.token_hex(4)}"
         with self._connect(avoided=database) as connection:
             slots = connection.execute("SELECT slot_name::text, plugin::text FROM pg_replication_slots WHERE database = %s", [database])
             slots = slots.fetchall()
             if flags := _read_flags(connection, database):
                 _rename(connection, database, aside, flags)
-            ended = self._run(
-                [*self._psql, "--set=ON_ERROR_STOP=1"], self._build_env(connection.info.dbname), stdin=itertools.chain([head], chunks)
-            )
+            available = connection.execute("SELECT name::text, version FROM pg_available_extension_versions").fetchall()
+            versions = {name: version for name, version in undumped["versions of extensions"] if (name, version) in available}
+            with load.script.open("rb") as file:
+                lines = prepare_lines(file, versions, is_lenient=load.is_retry)
+                ended = self._run([*self._psql, "--set=ON_ERROR_STOP=1"], self._build_env(connection.info.dbname), stdin=lines)
             if ended.code:
-                _drop(connection, database)
+                self._drop(connection, database)
                 if flags:
                     _rename(connection, aside, database, flags)
                 return ended.errors or f"psql exited with code {ended.code}"
-            _drop(connection, aside)
+            self._drop(connection, aside)
         for slot, plugin in slots:  # they went with the old database
             with self._connect(only=database) as connection:
                 connection.execute("SELECT pg_create_logical_replication_slot(%s, %s)", [slot, plugin])
             self.site.report(f"the replication slot {slot} of {self.site.service} was created anew, so its reader needs a new snapshot")
+        for subject, facts in self._read_undumped(database).items():
+            if facts != undumped[subject]:
+                self.site.report(f"the {subject} in {self.site.service}/{database} are not as before, since a dump does not hold them")
         return ""
 
     def drop(self, database: str) -> None:
         with self._connect(avoided=database) as connection:
-            _drop(connection, database)
+            self._drop(connection, database)
 
     def dump_accounts(self) -> bytes:
         text = bytearray()
@@ -151,6 +159,11 @@ class PostgresDumper(Dumper):
         wanted = set(script.splitlines())
         added = [line for line in self.dump_accounts().splitlines() if line not in wanted]
         undoing = [found.expand(undo) + b"\n" for pattern, undo in UNDOING for line in added if (found := re.fullmatch(pattern, line))]
+        # The script names only the options that are set. One transaction clears and sets them, so that no role is locked out.
+        changed = {found[1] for found in map(ROLE_OPTIONS.fullmatch, added) if found}
+        for found in map(ROLE_OPTIONS.fullmatch, wanted):
+            if found and found[1] in changed:
+                undoing.append(b"BEGIN; %s %s COMMIT;\n" % (RESET_ROLE % quote_text(found[1]), found[0]))
         # Some statements fail, such as the creation of a role that exists. The caller compares the result.
         self._run(self._psql, self._build_env(self._choose_database()), stdin=[*undoing, script])
 
@@ -158,7 +171,7 @@ class PostgresDumper(Dumper):
         login = ["-h", self._login["PGHOST"], "-p", self._login["PGPORT"], "-U", self._login["PGUSER"]]
         psql = shlex.join(["docker", "exec", "-i", "-e", "PGPASSWORD", self.site.container, *self._psql, *login])
         lines = [
-            "# First export PGPASSWORD, if the server asks for one. Errors about roles that exist are harmless.",
+            "# First export PGPASSWORD, if the server asks for one. Errors about roles that exist are harmless; read any others.",
             f"{psql} -d template1 < {ACCOUNTS}",
         ]
         for database, name in files.items():
@@ -170,7 +183,7 @@ class PostgresDumper(Dumper):
             if flags.is_template:
                 lines.append(f"{psql} -d {other} -c {shlex.quote(f'ALTER DATABASE {quote(database)} IS_TEMPLATE false')}")
             removal = shlex.quote(f"DROP DATABASE IF EXISTS {quote(database)}")
-            lines.append(f"{psql} -d {other} -v ON_ERROR_STOP=1 -c {removal} -f - < {shlex.quote(name)}")
+            lines.append(f"{psql} -d {other} -c {removal} && {psql} -d {other} < {shlex.quote(name)}")
         return lines
 
     @property
@@ -188,6 +201,21 @@ class PostgresDumper(Dumper):
 
     def _dump(self, database: str, options: list[str], write: Write) -> None:
         self._call("pg_dump", ["--no-password", "--create", f"--lock-wait-timeout={LOCK_WAIT_MS}", *options], database, write)
+
+    def _read_undumped(self, database: str) -> dict[str, list[list[str]]]:
+        with self._connect(only=database) as connection:
+            return {subject: sorted(map(list, connection.execute(query))) for subject, query in UNDUMPED.items()}
+
+    def _drop(self, connection: Any, database: str) -> None:
+        if not (flags := _read_flags(connection, database)):
+            return
+        for (name,) in connection.execute(SUBSCRIPTIONS, [database]).fetchall():  # without its slot, the publisher is not contacted
+            with self._connect(only=database) as inside:
+                inside.execute(f"ALTER SUBSCRIPTION {name} SET (slot_name = NONE); DROP SUBSCRIPTION {name}")
+        _shut_out(connection, database, flags)
+        if flags.is_template:
+            connection.execute(f"ALTER DATABASE {quote(database)} IS_TEMPLATE false")
+        connection.execute(f"DROP DATABASE {quote(database)}")
 
     def _name_usual_database(self) -> str:
         options = self.site.locate().options
@@ -241,11 +269,3 @@ def _rename(connection: Any, old: str, new: str, flags: Flags) -> None:
     finally:
         if flags.is_open:
             connection.execute(f"ALTER DATABASE {quote(name)} ALLOW_CONNECTIONS true")
-
-
-def _drop(connection: Any, database: str) -> None:
-    if flags := _read_flags(connection, database):
-        _shut_out(connection, database, flags)
-        if flags.is_template:
-            connection.execute(f"ALTER DATABASE {quote(database)} IS_TEMPLATE false")
-        connection.execute(f"DROP DATABASE {quote(database)}")

@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import importlib
 import time
-import traceback
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.recording.state import journal
 from splitbrain.harness.recording.state.halting import ApplicationHalt
 from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.recording.state.last_restore import Ending, LastRestore, restore_and_restart
 from splitbrain.harness.recording.state.ownership import Project
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, Restorable, RestoreError
+from splitbrain.harness.recording.state.retrying import call_patiently
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.queries import Server
@@ -35,16 +34,7 @@ MODULES = {  # a database's target, or FILES -> its module in this package (see 
     "mongodb": "mongodb",
     FILES: "files",
 }
-PATIENCE_S, RETRY_S = 30.0, 0.2  # for a server that is unavailable, as after a crash
-DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
 T = TypeVar("T")
-
-
-class Ending(NamedTuple):
-    """What the last restore has left, as clauses: `losses` about data that is not back, and `remarks` about anything else."""
-
-    losses: list[str]
-    remarks: list[str]
 
 
 class ProjectState:
@@ -148,12 +138,11 @@ class ProjectState:
             stack.callback(kept.close)
             with contextlib.suppress(SplitbrainError):  # the parts then say what cannot be reached
                 self.follow_containers()
-            with self._halt.hold():
-                ending = restore_parts((self._name(part), state.finish) for part, state in self._parts.items())
-                if not ending.losses:
-                    kept.remove()
-                before_restart()
-        return Ending(ending.losses, ending.remarks + self._halt.problems)
+            parts = [LastRestore(self._name(part), state.finish, state.is_erased) for part, state in self._parts.items()]
+            ending = restore_and_restart(self._halt, parts, before_restart)
+            if not ending.losses:
+                kept.remove()
+        return ending
 
     def _open_database(self, target: str, container: str, locate: Callable[[], Server]) -> Store | None:
         service = self._project.application.get_service(container)
@@ -187,20 +176,6 @@ class ProjectState:
         return self._application.get_service(part.container) if part.container else "a volume"
 
 
-def restore_parts(restores: Iterable[tuple[str, Callable[[], list[str]]]]) -> Ending:
-    """Call the last restore of each named part. Whatever goes wrong in one, the others still get theirs."""
-    ending = Ending([], [])
-    for subject, restore in restores:
-        try:
-            ending.remarks.extend(call_patiently(subject, restore))
-        except SplitbrainError as error:
-            ending.losses.append(f"{error.seen} (hint: {error.way_out})" if error.way_out else error.seen)
-        except Exception as error:  # its text may quote the user's data
-            frame = traceback.extract_tb(error.__traceback__)[-1]
-            ending.losses.append(f"Splitbrain failed to restore {subject}: {type(error).__name__} in {frame.name}, line {frame.lineno}")
-    return ending
-
-
 def identify_storage(project: Project) -> dict[str, list[str]]:
     """Return container -> its writable volumes and folders. A recreated container with the same ones has the same data."""
     return {name: sorted(mount.source for mount in mounts if mount.source) for name, mounts in project.mounts.items()}
@@ -209,20 +184,3 @@ def identify_storage(project: Project) -> dict[str, list[str]]:
 def import_kind(kind: str) -> Any:
     """Return the module that restores a kind of data."""
     return importlib.import_module(f"{__package__}.{MODULES[kind]}")
-
-
-def call_patiently(subject: str, function: Callable[[], T]) -> T:
-    """Call a function again while its server is unavailable, and in the end raise RestoreError."""
-    deadline = None
-    while True:
-        try:
-            return function()
-        except StepError as error:  # such as a login that has stopped working
-            raise RestoreError(f"Splitbrain {error}", way_out=error.hint) from error
-        except OSError as error:
-            if error.filename or error.errno in DISK_ERRORS:
-                raise RestoreError(f"the copy of {subject} cannot be used: {error}", way_out="make room in the state folder") from error
-            deadline = deadline or Deadline(PATIENCE_S)  # from the first failure, since a call may take long
-            if not deadline.left():
-                raise RestoreError(f"{subject} was unavailable for {deadline.limit_s:g} s: {error}") from error
-        time.sleep(RETRY_S)

@@ -303,6 +303,9 @@ class RedisState(ObservedState):
         commands = [name.replace("|", " ").upper() for name in OTHER_COMMANDS if name in called]
         return [f"{command} was run on {self.service}, and was not undone" for command in commands]
 
+    def is_erased(self) -> bool:
+        return _is_erased(self._keys)
+
     def close(self) -> None:
         self._stack.close()
 
@@ -368,6 +371,9 @@ class RedisRecovery:
         _put_back(self._keys, self._folder)
         return []
 
+    def is_erased(self) -> bool:
+        return _is_erased(self._keys)
+
     def close(self) -> None:
         self._stack.close()
 
@@ -377,6 +383,13 @@ class RedisRecovery:
 
 
 open_state, recover = RedisState, RedisRecovery
+
+
+def _is_erased(keys: Keyspace) -> bool:
+    """Return True if a key without a deadline is missing. One with a deadline is a cache or a lock, which may go at any time."""
+    with keys.connect():
+        plan = keys.plan(0, keys.refresh(), 0)
+    return any(entry and not entry.deadline and key not in keys.versions.present for key, entry in plan.items())
 
 
 def _put_back(keys: Keyspace, folder: Path) -> None:

@@ -79,6 +79,9 @@ class Restorable(Protocol):
         If any data or schema is not back, put back all the rest, and then raise RestoreError. The folder is then kept for heal.
         """
 
+    def is_erased(self) -> bool:
+        """After `finish`, return True if data of checkpoint 0 has been removed again. What was only added or updated does not count."""
+
     def close(self) -> None:
         """Close its connections. This may be called twice, and without `begin`."""
 
@@ -94,6 +97,9 @@ class Recovery(Protocol):
 
     def restore(self) -> list[str]:
         """Do the same as `Restorable.finish`."""
+
+    def is_erased(self) -> bool:
+        """Do the same as `Restorable.is_erased`."""
 
     def close(self) -> None:
         """Close its connections."""

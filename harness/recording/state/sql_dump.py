@@ -1,7 +1,7 @@
 """The complete copy of a SQL server: a script for each database, by the server's own dump program, and one for its accounts.
 
 The server's own client loads these files without Splitbrain. An index beside them has a checksum of each, so that no database is dropped
-for a damaged file, and a digest of each database's definition, which shows whether its schema has changed since.
+for a damaged file, and each database's definition, which shows whether its schema has changed since.
 """
 
 from __future__ import annotations
@@ -9,9 +9,10 @@ from __future__ import annotations
 import hashlib
 import secrets
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -20,14 +21,29 @@ from splitbrain.harness.recording.state.journal import create_private
 from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES, Exit
 from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError, Site
 from splitbrain.harness.recording.state.sql_server import Refusal
+from splitbrain.harness.recording.state.timeline import split_batches
 
 FOLDER, INDEX, ACCOUNTS, ERRORS = "dump", "index.json", "accounts.sql", "load-errors.txt"
-MAX_PARALLEL_PROGRAMS, MAX_NAME_CHARS, MAX_ERROR_CHARS, CHUNK_BYTES = 4, 100, 300, 1 << 20
+MAX_PARALLEL_PROGRAMS, MAX_NAME_CHARS, MAX_ERROR_CHARS = 4, 100, 300
 Write = Callable[[bytes], object]
 
 
 class DumpError(RestoreError):
     """A program of the server is missing or has failed."""
+
+
+class Load(NamedTuple):
+    """A database to load, its script, and its definition at that time.
+
+    tables    those that are to be replaced although their definition is unchanged, with "" for all
+    is_retry  a first attempt has failed, so it is worth more care
+    """
+
+    database: str
+    script: Path
+    definition: bytes
+    tables: Collection[str]
+    is_retry: bool
 
 
 class Dumper(ABC):
@@ -65,8 +81,8 @@ class Dumper(ABC):
         """Write the script that creates a database."""
 
     @abstractmethod
-    def load(self, database: str, script: Path, is_retry: bool) -> str:
-        """Replace a database by its script. Return the client's errors, or "" if it had none."""
+    def load(self, load: Load) -> str:
+        """Replace a database, or at least what has changed in it, by its script. Return the client's errors, or "" if it had none."""
 
     @abstractmethod
     def drop(self, database: str) -> None:
@@ -84,10 +100,14 @@ class Dumper(ABC):
     def describe_loading(self, files: dict[str, str]) -> list[str]:
         """Return the shell commands that load ACCOUNTS and each database's file."""
 
+    def list_inexact(self) -> list[str]:
+        """Return the columns whose definition the dump program does not write correctly."""
+        return []
+
     def _run(self, argv: Sequence[str], env: dict[str, str], write: Write = len, stdin: Iterable[bytes] = ()) -> Exit:
         if self.site.run_program is None:
             return Exit(NOT_FOUND_CODES[0])
-        return self.site.run_program(argv, env, write, stdin)
+        return self.site.run_program(argv, env, write, _join_lines(stdin))
 
     def _build_missing_error(self, program: str) -> DumpError:
         return DumpError(f"the container of {self.site.service} has no {program}", way_out="use an image that has it")
@@ -114,7 +134,8 @@ class Index(msgspec.Struct, frozen=True):
 
     accounts: DumpedFile
     files: dict[str, DumpedFile]
-    definitions: dict[str, str]
+    definitions: dict[str, bytes]
+    inexact: list[str]
 
 
 class CompleteCopy:
@@ -147,7 +168,7 @@ def write_complete_copy(dumper: Dumper, part_folder: Path) -> None:
     folder = part_folder / FOLDER
     names = write_scripts(dumper, folder)
     files = {database: _describe_file(folder / name) for database, name in names.items()}
-    index = Index(_describe_file(folder / ACCOUNTS), files, digest_definitions(dumper, list(names)))
+    index = Index(_describe_file(folder / ACCOUNTS), files, read_definitions(dumper, list(names)), dumper.list_inexact())
     with create_private(folder / INDEX) as file:
         file.write(msgspec.json.encode(index))
 
@@ -178,26 +199,24 @@ def write_scripts(dumper: Dumper, folder: Path, skips_broken_views: bool = False
     return names
 
 
-def digest_definitions(dumper: Dumper, databases: Sequence[str], may_fail: bool = False) -> dict[str, str]:
-    """Return database -> the digest of its definition. With `may_fail`, that is "" for a database that cannot be dumped."""
+def read_definitions(dumper: Dumper, databases: Sequence[str], may_fail: bool = False) -> dict[str, bytes]:
+    """Return database -> its definition. With `may_fail`, that is empty for a database that cannot be dumped."""
 
-    def digest(database: str) -> str:
+    def read(database: str) -> bytes:
         try:
-            return hashlib.sha256(dumper.read_definition(database)).hexdigest()
+            return dumper.read_definition(database)
         except DumpError:
             if may_fail:
-                return ""
+                return b""
             raise
 
     with ThreadPoolExecutor(MAX_PARALLEL_PROGRAMS) as pool:
-        return dict(zip(databases, pool.map(digest, databases), strict=True))
+        return dict(zip(databases, pool.map(read, databases), strict=True))
 
 
-def read_chunks(path: Path) -> Iterator[bytes]:
-    """Yield a file's bytes in pieces."""
-    with path.open("rb") as file:
-        while chunk := file.read(CHUNK_BYTES):
-            yield chunk
+def _join_lines(lines: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield larger pieces, which saves a system call for each row."""
+    return map(b"".join, split_batches(lines))
 
 
 def _describe_file(path: Path) -> DumpedFile:

@@ -14,14 +14,14 @@ Each step starts from what it finds, so an interrupted recovery can be run again
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.recording.state import sql_dump
 from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError, Site
 from splitbrain.harness.recording.state.sql import SqlState, refuse_outsiders
-from splitbrain.harness.recording.state.sql_dump import CompleteCopy, Dumper, DumpError, digest_definitions
+from splitbrain.harness.recording.state.sql_dump import CompleteCopy, Dumper, DumpError, Load, read_definitions
 from splitbrain.harness.recording.state.sql_rows_recovery import Loss, RowsRecovery
 from splitbrain.harness.recording.state.sql_server import SqlServer
 from splitbrain.harness.scenarios.templates import StepError
@@ -44,7 +44,7 @@ class RestorableSql(SqlState):
         super().__init__(site, open_server(site))
         self._open_server, self._dumper = open_server, dumper
         self._no_copy: str | None = None
-        self._is_closed = False
+        self._is_closed = self._has_dump = False
         self.check_server()
 
     def explain_no_copy(self) -> str:
@@ -53,27 +53,32 @@ class RestorableSql(SqlState):
             try:
                 self._dumper.find_programs()
                 self._dumper.dump_accounts()
-                digest_definitions(self._dumper, self._dumper.list_databases())
+                read_definitions(self._dumper, self._dumper.list_databases())
                 self._no_copy = ""
             except RestoreError as error:
                 self._no_copy = f"{error.seen}, so only its rows are copied; a change of its schema is not undone, and may go unnoticed"
+            else:
+                self._has_dump = True
+                if inexact := self._dumper.list_inexact():
+                    self._no_copy = (
+                        f"the dump of {self.service} spoils the emoji that define {inexact[0]}, so its table must not be migrated"
+                    )
         return self._no_copy
 
     def describe(self) -> list[str]:
         phrases = super().describe()
-        if not self.explain_no_copy():
+        if self._can_dump():
             phrases.append(f"only at the end, the schemas and accounts of {self.service}; databases that are new by then are dropped")
         return phrases
 
     def begin(self, folder: Path) -> None:
         self._folder = folder
         super().begin(folder)  # first, since it refuses a server that is too large
-        if not self.explain_no_copy():
+        if self._can_dump():
             sql_dump.write_complete_copy(self._dumper, folder)
 
     def finish(self) -> list[str]:
         """Close the observer, and recover."""
-        recovery = SqlRecovery(self._site, self._open_server, self._dumper, self._folder)
         if not self._is_closed:
             # Only a shortcut: the observer knows the changed rows, which the recovery would have to search for.
             with contextlib.suppress(RestoreError, OSError):
@@ -82,11 +87,21 @@ class RestorableSql(SqlState):
                 if self._schema == self._checkpoints[0].schema:
                     self.restore(0)
             self.close()
-        return recovery.restore()
+        return self._open_recovery().restore()
+
+    def is_erased(self) -> bool:
+        return self._open_recovery().is_erased()
 
     def close(self) -> None:
         self._is_closed = True
         super().close()
+
+    def _can_dump(self) -> bool:
+        self.explain_no_copy()
+        return self._has_dump
+
+    def _open_recovery(self) -> SqlRecovery:
+        return SqlRecovery(self._site, self._open_server, self._dumper, self._folder)
 
 
 class SqlRecovery:
@@ -142,6 +157,10 @@ class SqlRecovery:
             raise RestoreError("; ".join(clauses), way_out=hint)
         return outcome.remarks
 
+    def is_erased(self) -> bool:
+        with self._open_rows() as rows:
+            return rows.is_erased()
+
     def close(self) -> None:
         pass
 
@@ -166,18 +185,23 @@ class SqlRecovery:
 
     def _restore_with_dump(self, copy: CompleteCopy) -> Outcome:
         redefined = self._list_redefined(copy)
-        failed_loads = self._load(copy, redefined, "its schema had changed")
+        failed_loads = self._load(copy, dict.fromkeys(redefined, ()), "its schema had changed")
         if not failed_loads:
             for database in self._list_new(copy):
                 self._dumper.drop(database)
                 self._site.report(f"{self._name(database)} was created during the run, and has been dropped")
 
         outcome = self._restore_rows(copy)
-        if damaged := sorted({loss.database for loss in outcome.losses}.difference(redefined)):
+        damaged: dict[str, set[str]] = {}
+        for loss in outcome.losses:
+            damaged.setdefault(loss.database, set()).add(loss.table)
+        if damaged and not failed_loads:
             failed_loads += self._load(copy, damaged, "its rows could not be put back one by one")
             outcome = self._restore_rows(copy)
 
         losses = failed_loads + outcome.losses
+        for column in sorted(set(copy.index.inexact).difference(self._dumper.list_inexact())):
+            losses.append(Loss("", f"{column} in {self._site.service} has `?` for the emoji in its definition; ALTER TABLE corrects that"))
         if not self._restore_accounts(copy):
             losses.append(Loss("", f"the accounts of {self._site.service} differ from {copy.folder / sql_dump.ACCOUNTS}"))
         return Outcome(losses, outcome.remarks)
@@ -197,15 +221,15 @@ class SqlRecovery:
         self._dumper.restore_accounts(copy.verify(copy.index.accounts).read_bytes())
         return not self._have_accounts_changed(copy)
 
-    def _load(self, copy: CompleteCopy, databases: Sequence[str], reason: str) -> list[Loss]:
-        """Replace databases by their complete copies, and return those whose schema has not come back."""
+    def _load(self, copy: CompleteCopy, databases: Mapping[str, Collection[str]], reason: str) -> list[Loss]:
+        """Load databases, each with the `tables` of a `Load`, and return those whose schema has not come back."""
         if not databases:
             return []
         self._restore_accounts(copy)  # the scripts name owners
-        errors = {database: self._try_load(copy, database, is_retry=False) for database in databases}
+        errors = {database: self._try_load(copy, database, databases[database], is_retry=False) for database in databases}
         for database in databases:
             if errors[database]:  # it may have needed a database that was loaded after it
-                errors[database] = self._try_load(copy, database, is_retry=True)
+                errors[database] = self._try_load(copy, database, databases[database], is_retry=True)
 
         losses = []
         redefined = self._list_redefined(copy)
@@ -220,9 +244,10 @@ class SqlRecovery:
                     self._site.report(f"{self._site.service} now words some definitions in {database} differently, as after any dump")
         return losses
 
-    def _try_load(self, copy: CompleteCopy, database: str, is_retry: bool) -> str:
+    def _try_load(self, copy: CompleteCopy, database: str, tables: Collection[str], is_retry: bool) -> str:
         try:
-            return self._dumper.load(database, copy.verify(copy.index.files[database]), is_retry)
+            script = copy.verify(copy.index.files[database])
+            return self._dumper.load(Load(database, script, copy.index.definitions[database], tables, is_retry))
         except RestoreError as error:
             return error.seen
 
@@ -230,8 +255,8 @@ class SqlRecovery:
         """Return the databases of the copy that are gone, or have another definition."""
         earlier = copy.index.definitions
         remaining = [database for database in self._dumper.list_databases() if database in earlier]
-        present = digest_definitions(self._dumper, remaining, may_fail=True)
-        return [database for database, digest in earlier.items() if present.get(database) != digest]
+        present = read_definitions(self._dumper, remaining, may_fail=True)
+        return [database for database, definition in earlier.items() if present.get(database) != definition]
 
     def _list_new(self, copy: CompleteCopy) -> list[str]:
         return [database for database in self._dumper.list_databases() if database not in copy.index.files]

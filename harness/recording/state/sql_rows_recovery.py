@@ -27,10 +27,11 @@ MAX_REJECTED_WRITES = 200  # for one table, in the search for the rows that the 
 
 
 class Loss(NamedTuple):
-    """What is not as it was in a database, as a clause."""
+    """What is not as it was in a database, as a clause. `table` is "" if it may be any."""
 
     database: str
     clause: str
+    table: str = ""
 
 
 class RowsRecovery(SqlState):
@@ -106,6 +107,20 @@ class RowsRecovery(SqlState):
             remarks.append(f"the counter of {self._name_table(name, '')} has advanced, which only leaves a gap in its ids")
         return remarks
 
+    def is_erased(self) -> bool:
+        """Return True if a table has fewer rows than at checkpoint 0, or none of them. A single row may just have been updated."""
+        self._catch_up()
+        for name, table in self._first.schema.tables.items():
+            copied = self._timeline.count_copied(table)
+            present = self._schema.tables.get(name)
+            counts = self._timeline.pending.get(present, {}).values() if present else []
+            if present != table:  # it has no copy, so all its rows are pending
+                if sum(counts) < copied:
+                    return True
+            elif sum(counts) < 0 or 1 < copied == -sum(count for count in counts if count < 0):
+                return True
+        return False
+
     def _find_fitting_surplus(self) -> Difference:
         """Return the surplus of the tables that have their earlier columns. Emptying any other would destroy rows."""
         return {table: counts for table, counts in self._find_surplus().items() if self._first.schema.tables.get(table[:2]) == table}
@@ -145,17 +160,21 @@ class RowsRecovery(SqlState):
     def _list_table_losses(self) -> Iterable[Loss]:
         for table in self._list_unfit(self._first.schema):
             saved = self._save_rows(table, self._timeline.read_copy(table))
-            yield Loss(table.database, f"{self._name_table(table[:2])} is gone or has other columns; its earlier rows are in {saved}")
+            yield Loss(
+                table.database, f"{self._name_table(table[:2])} is gone or has other columns; its earlier rows are in {saved}", table.name
+            )
         for table, counts in self._find_fitting_surplus().items():
             saved = self._save_rows(table, list_images(counts, -1))
             reason = self._rejections.get(table, "something keeps writing to it")
-            yield Loss(table.database, f"{self._name_table(table[:2])} has other rows ({reason}); those that it lacks are in {saved}")
+            yield Loss(
+                table.database, f"{self._name_table(table[:2])} has other rows ({reason}); those that it lacks are in {saved}", table.name
+            )
 
     def _list_counter_losses(self) -> Iterable[Loss]:
         present = self._server.read_counters()
         for name, wanted in self._find_moved(self._first.counters, present).items():
             if not self._server.is_ahead(name, present[name], wanted):
-                yield Loss(name[0], f"the counter of {self._name_table(name, '')} is behind {wanted[0]}, so it may repeat ids")
+                yield Loss(name[0], f"the counter of {self._name_table(name, '')} is behind {wanted[0]}, so it may repeat ids", name[1])
 
     def _save_rows(self, table: TableId, images: Iterable[bytes]) -> Path:
         """Write rows as CSV, and the table's columns to a file beside it. Return the first."""

@@ -104,6 +104,10 @@ class Timeline:
         found.subtract(since)
         self.add(table, found)
 
+    def count_copied(self, table: TableId) -> int:
+        """Return the number of a table's rows at checkpoint 0."""
+        return self._copies.get(table, Copy()).rows
+
     def read_copy(self, table: TableId) -> Iterator[bytes]:
         """Yield a table's images at checkpoint 0. In the end, raise RestoreError if they are not those that were written."""
         copy, rows, total = self._copies.get(table, Copy()), 0, 0
