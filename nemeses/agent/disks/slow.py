@@ -127,16 +127,16 @@ class DiskThrottler:
         # Choose the number and size of the writes so that they take about PROBE_S under the throttle.
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
         size = min(MAX_PROBE_BYTES, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
+        expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
         try:
-            took = call_in_child(lambda: self._time_synced_writes(size, writes), MAX_PROBE_S)
+            took = call_in_child(lambda: self._time_synced_writes(size, writes, max(expected, 2 * PROBE_S)), MAX_PROBE_S)
         except TimeoutError:
             took = MAX_PROBE_S
         except OSError as error:
             raise OSError(errno.EIO, f"a test write in its cgroup failed: {error.strerror or error}") from None
-        expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
         return float(took), min(expected / 2, MAX_PROBE_S)  # half, as a tolerance
 
-    def _time_synced_writes(self, size: int, writes: int) -> float:
+    def _time_synced_writes(self, size: int, writes: int, enough_s: float) -> float:
         self._groups.join(self.node)  # the limit applies to the group, so the writer, a child process, must be a member
         with opened_folder(self.place, "disk" if self.place.get("disk") else "data") as fd:
             probe = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=fd)
@@ -144,4 +144,6 @@ class DiskThrottler:
             for _ in range(writes):
                 os.write(probe, os.urandom(size))
                 os.fsync(probe)
+                if time.monotonic() - start > enough_s:
+                    break  # the last write of a probe that is killed at MAX_PROBE_S would count as the node's
             return time.monotonic() - start
