@@ -64,6 +64,7 @@ def measure(wallet: Wallet, site: Site) -> None:
             wallet.call("sql", change)
             begun = time.monotonic()
             remarks = state.finish()
+            assert not state.is_erased()  # the check after the application's restart
             ends[label].append(time.monotonic() - begun)
         assert (remarks, wallet.call("sql", CHECKSUM)) == ([], before)
     for label in cases:

@@ -16,6 +16,8 @@ ACCEPTED = (
     "no IPv6 here",
     # Debian has one Python
     "no python3.9 here",
+    # no package has the module
+    "neither Debian nor conda-forge has RediSearch 2",
 )
 
 

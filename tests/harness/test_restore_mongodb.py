@@ -202,3 +202,15 @@ def test_an_earlier_copy_leaves_alone_what_it_lacks(mongod, tmp_path):
         assert recovery.restore() == []
     assert read_all(mongod) == {}
     assert mongod.client.shop["system.js"].find_one() and mongod.client.admin.notes.find_one()
+
+
+def test_only_a_removed_document_counts_as_erased(mongod, tmp_path):
+    users = mongod.client.shop.users
+    users.insert_one({"_id": 1})
+    with contextlib.closing(restoring.open_state(build_site(mongod))) as state:
+        state.begin(tmp_path)
+        users.insert_one({"_id": 2})
+        users.update_one({"_id": 1}, {"$set": {"seen": True}})
+        assert not state.is_erased()
+        users.delete_one({"_id": 1})
+        assert state.is_erased()

@@ -364,3 +364,16 @@ def test_an_expired_hash_field_is_no_change(tmp_path):
             assert state.take_changes() == []
             assert state.finish() == []
         assert server.hgetall("some") == {"long": "2", "lasting": "3"} and not server.hgetall("all")
+
+
+@cluster
+def test_only_a_removed_key_without_a_deadline_counts_as_erased(tmp_path):
+    with start_redis() as server:
+        server.set("stock", 1)
+        server.set("lock", 1, ex=1000)
+        with begin(server.port, tmp_path) as state:
+            server.mset({"stock": 2, "new": 1})
+            server.delete("lock")
+            assert not state.is_erased()
+            server.flushall()
+            assert state.is_erased()

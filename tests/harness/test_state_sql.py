@@ -233,3 +233,14 @@ def test_sequences_with_blocks_and_caches(server):
         server.run(draw.format("blocks"))
         assert state.finish() == ["the counter of blocks in db/shop has advanced, which only leaves a gap in its ids"]
         assert server.run(draw.format("blocks")) == [{"id": 51}]
+
+
+def test_a_copy_with_only_the_files_of_an_earlier_release(server):
+    server.site_changes["run_program"] = None
+    before = server.dump()
+    server.begin().close()
+    for path in server.folder.iterdir():
+        if path.name not in ("rows", "index"):
+            path.unlink()
+    server.run("DELETE FROM item")
+    assert server.recover().restore() == [] and server.dump() == before
