@@ -21,6 +21,7 @@ RELAY_TABLE = f"""
 import socket
 from splitbrain.nemeses.intercept.firewall import Table
 table = Table("", "splitbrain_intercept_test", "reject")
+table.allow(["{NET}2", "{NET}3"])  # the lab's nodes keep calling each other
 table.set_members(["{NET}1"])
 table.allow(["192.0.2.0/24", "{NET}250", "198.51.100.7"])
 print(flush=True)
