@@ -116,7 +116,8 @@ def test_kill_and_heal(market):
     found = dump(market)
     code, output = run_python("-m", "splitbrain", "heal")
     assert (code, dump(market)) == (1, found), output
-    assert "the table products in postgres/market: 1 row new or changed, 1 gone or changed" in output and "heal --yes" in output
+    assert "the table products in postgres/market: 1 row new or changed, 1 gone or changed" in output
+    assert f"heal {folder.name} --yes" in output
     code, output = run_python("-m", "splitbrain", "heal", "--yes")
     assert (code, dump(market), list(journal.list_journals())) == (0, before, []), output
     print(output)
