@@ -137,7 +137,7 @@ async def test_a_new_container_a_shared_volume_and_unknown_servers(tmp_path, mon
         assert "/store" not in "".join(state.describe())
         state.begin()
         change()
-        [archive] = (tmp_path / "state").rglob("0.tar")
+        archive = min((tmp_path / "state").rglob("*.tar"))  # their numbers depend on the random names of volumes
         lines = (archive.parent / "HOW-TO-LOAD.txt").read_text().splitlines()
         subprocess.run(["sh", "-ec", "\n".join(line for line in lines if line.startswith(" "))], cwd=archive.parent, check=True)
         assert read_all() == original
