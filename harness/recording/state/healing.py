@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 import shutil
 import time
 from collections.abc import Callable, Collection
@@ -82,7 +83,7 @@ async def _heal_run(folder: Path, manifest: Manifest, is_confirmed: bool, say: S
             ensure_images(engine, None, False, say)  # the run may have been made by a version with another helper
         except SplitbrainError as error:  # a database can usually be restored without it
             say(error.seen)
-        run_id = folder.name  # if this process dies too, healing the same run removes what it leaves
+        run_id = secrets.token_hex(3)  # under the run's own id, its late clean-up would restart what is halted here
         application = ContainerApplication(engine, Attach(containers=tuple(sorted(running))), run_id)
         try:
             project = Project(application, run_id, manifest.mounts)
