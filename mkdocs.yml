@@ -159,6 +159,7 @@ nav:
       - reference/faults.md
       - reference/crash-points.md
       - reference/checkers.md
+      - reference/history-formats.md
       - reference/availability.md
       - reference/fixes.md
       - reference/system-files.md
@@ -168,6 +169,7 @@ nav:
       - reference/recording.md
       - reference/python-api.md
       - reference/results.md
+      - reference/foreign-runs.md
       - reference/stability.md
   - Evidence:
       - evidence/power.md
