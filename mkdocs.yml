@@ -157,12 +157,17 @@ nav:
       - reference/targets.md
       - reference/workloads.md
       - reference/faults.md
+      - reference/schedules.md
+      - reference/search.md
       - reference/crash-points.md
       - reference/checkers.md
       - reference/history-formats.md
       - reference/availability.md
       - reference/fixes.md
       - reference/system-files.md
+      - reference/connection-urls.md
+      - reference/kubernetes.md
+      - reference/ssh.md
       - reference/scenarios.md
       - reference/effects.md
       - reference/judging.md

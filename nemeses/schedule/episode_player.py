@@ -4,6 +4,9 @@
 
 The calm lets an episode reach its consequence. Writes that a deposed primary accepted are lost only when it is demoted, and a fault that
 came sooner could make it the primary again. The calm ends on what the system does, so a fast system gets more episodes than a slow one.
+
+The calm has three steps, each with a time limit. It waits for the affected nodes to rejoin. It then waits for a few acknowledged writes,
+and for a deposed primary to give up its role. If the run has had too small a share of its healthy rate of writes, it waits for more.
 """
 
 from __future__ import annotations

@@ -1,8 +1,12 @@
 """Generates the lines of a `[mix]`: a quiet start, then single faults chosen by weight, then overlapping pairs.
 
-Most people want every fault that finds bugs, scaled to their system's failover time T. How often each fault finds a bug is known
-(docs/guides/schedules.md), so the weights are data in a file that can be copied and edited. In a pair, a second fault of another class
-begins during the first, if possible when something changes: while the first is being undone, or just after an election.
+Most people want every fault that finds bugs, scaled to their system's failover time T. The weights are data, in a file that can be copied
+and edited. In a pair, a second fault of another class begins during the first, if possible when something changes: while the first is
+being undone, or just after an election.
+
+The weights of the built-in mix follow two studies. Of failures caused by partitions, 88 % need only one isolated node, 69 % a complete
+partition and 2 % a one-way partition (Alquraan et al., OSDI 2018). Most failures need at most three events, whose order matters in 88 %
+(Yuan et al., OSDI 2014).
 
 The keys of `[mix]`:
     quiet      the time without faults at the start; at most a fifth of the time limit

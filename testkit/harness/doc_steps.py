@@ -71,7 +71,8 @@ def isolate_steps(steps):
     text = "\n".join(step.text for step in steps if not step.name)
     projects = {name for name, _ in COMPOSE_UP.findall(text)}
     assert set(re.findall(r"--compose (\S+)", text)) <= projects, "the page must start each project that it attaches to"
-    assert set(re.findall(r"docker[ -]compose\b(?: -p \w+ )?", text)) <= {f"docker compose -p {name} " for name in projects}, (
+    calls = set(re.findall(r"docker[ -]compose\b(?!\.yml)(?: -p \w+ )?", text))  # docker-compose.yml is a file, not a call
+    assert calls <= {f"docker compose -p {name} " for name in projects}, (
         "write `docker compose -p NAME`, with a project that the page starts"
     )
     ports = {port: find_free_port() for port in LOOPBACK_PORT.findall(text)}
