@@ -160,6 +160,7 @@ nav:
       - reference/schedules.md
       - reference/search.md
       - reference/crash-points.md
+      - reference/sweeps.md
       - reference/checkers.md
       - reference/history-formats.md
       - reference/availability.md
@@ -168,6 +169,10 @@ nav:
       - reference/connection-urls.md
       - reference/kubernetes.md
       - reference/ssh.md
+      - reference/own-targets.md
+      - reference/client-protocol.md
+      - reference/maelstrom.md
+      - reference/pattern-stores.md
       - reference/scenarios.md
       - reference/effects.md
       - reference/judging.md

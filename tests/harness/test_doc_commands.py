@@ -100,7 +100,7 @@ def prepare_folder(page, tmp_path):
         shutil.copy(build_wheel(), folder)
         env = make_offline_env(tmp_path)
     else:
-        for part in ("examples", "bench/projects"):
+        for part in ("examples", "bench/projects", "testkit"):
             shutil.copytree(TOP / part, folder / part)
         (folder / ".venv").symlink_to(sys.prefix)
         env = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
