@@ -182,6 +182,7 @@ nav:
       - reference/foreign-runs.md
       - reference/stability.md
   - Evidence:
+      - evidence/index.md
       - evidence/power.md
       - evidence/track-record.md
       - evidence/failover.md

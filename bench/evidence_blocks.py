@@ -13,6 +13,7 @@ from validation import FIGURES, TOP
 
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
 LINE_WIDTH = 160
+MAX_LISTED_COMMITS = 4  # more are shown as a range
 Row = dict[str, Any]
 
 
@@ -48,6 +49,33 @@ def format_range(values: Iterable[float | None], unit: str = "", digits: int = 0
 def format_names(names: Iterable[str]) -> str:
     """Return the names as a list of code spans, or "none"."""
     return ", ".join(f"`{name}`" for name in names) or "none"
+
+
+def format_commits(name: str, rows: Iterable[Row]) -> str:
+    """Return the commits at which these rows of bench/figures/NAME.jsonl were measured, in the order in which they were stored."""
+    used = {row.get("commit") for row in rows}
+    stored = dict.fromkeys(row["commit"] for row in read_rows(name) if row.get("commit"))
+    commits = [commit for commit in stored if commit in used]
+    if not commits:
+        return "not recorded"
+    text = format_names(commits)
+    if len(commits) > MAX_LISTED_COMMITS:
+        text = f"{len(commits)} from `{commits[0]}` to `{commits[-1]}`"
+    if not all(used):
+        text += ", and some not recorded"
+    return text
+
+
+def format_data_link(name: str, title: str = "Data") -> str:
+    """Return a link from a page in docs/evidence/ to bench/figures/NAME.jsonl."""
+    return f"[{title}](../../bench/figures/{name}.jsonl)"
+
+
+def format_source(command: str, name: str, rows: Iterable[Row]) -> tuple[str, str]:
+    """Return the paragraph that ends a block: the command that measures it, and the commits of the rows of NAME.jsonl that it shows."""
+    commits = format_commits(name, rows)
+    label = "Commits" if commits.count("`") > 2 else "Commit"
+    return "", f"Command: `{command}`. {label}: {commits}. {format_data_link(name)}."
 
 
 def wrap_paragraphs(lines: Iterable[str]) -> Iterator[str]:

@@ -9,21 +9,22 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from evidence_blocks import format_table, read_rows
+from evidence_blocks import format_commits, format_data_link, format_table, read_rows
 from validation import FIGURES, describe_commit
 
 COLUMNS = ("fault", "cluster", "mechanism", "measured", "after_heal")
-SHOWN_ON_DOCKER = (
-    "partition, all links of 3 nodes",
-    "delay 50 ms, both ways",
-    "loss 20 %",
-    "duplicate 20 %",
-    "rate 1000 kbit/s",
-    "clock (java)",
-    "power",
-    "disk_slow",
-    "slow_cpu",
-)
+# The faults that the page shows, and the script that measures each.
+SHOWN_ON_DOCKER = {
+    "partition, all links of 3 nodes": "docker_faults",
+    "delay 50 ms, both ways": "docker_faults",
+    "loss 20 %": "docker_faults",
+    "duplicate 20 %": "docker_faults",
+    "rate 1000 kbit/s": "docker_faults",
+    "clock (java)": "docker_clocks",
+    "power": "disk_figures",
+    "disk_slow": "disk_figures",
+    "slow_cpu": "fault_tour",
+}
 # The words of the measuring scripts, and the manual's terms in which the rows are stored.
 MANUAL_TERMS = {
     "a link that is carried, not worsened": "forwarding overhead, no fault",
@@ -57,12 +58,16 @@ def add_fault_row(fault: str, cluster: str, mechanism: str, measured: str, after
 def format_faults() -> Iterator[str]:
     """Yield the number of measurements, a table of typical ones, and the forwarder's throughput."""
     rows = {(row["fault"], row["cluster"]): row for row in read_rows("faults")}
-    yield f"[The data](../../bench/figures/faults.jsonl) has {len(rows)} pairs of a fault and a kind of cluster. These are from Docker:"
+    yield f"{format_data_link('faults', 'The data')} has {len(rows)} pairs of a fault and a kind of cluster. These are from Docker:"
     yield ""
-    yield from format_table("fault | measured effect", ((fault, rows[fault, "docker"]["measured"]) for fault in SHOWN_ON_DOCKER))
+    lines = []
+    for fault, script in SHOWN_ON_DOCKER.items():
+        row = rows[fault, "docker"]
+        lines.append((fault, row["measured"], f"`./dev bench {script}`", format_commits("faults", [row])))
+    yield from format_table("fault | measured effect | command | commit", lines)
     forwarder = rows["forwarding overhead, no fault", "local"]
     yield ""
     yield (
-        f"On the local cluster, the userspace forwarder that degrades links carries {forwarder['measured']}, against "
-        f"{forwarder['after_heal']} without it."
+        f"On the local cluster, a forwarder in user space degrades the links. It carries {forwarder['measured']}, against "
+        f"{forwarder['after_heal']} without it. Command: `./dev bench link_faults`. Commit: {format_commits('faults', [forwarder])}."
     )

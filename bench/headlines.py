@@ -3,11 +3,24 @@
 from __future__ import annotations
 
 import textwrap
+from collections import Counter
 from collections.abc import Iterator
+from typing import NamedTuple
 
-from power_pages import format_percentage, read_current_power_rows
+from power_pages import format_percentage, read_current_power_rows, read_untuned_rows
 from program_list import FURTHER_PROGRAMS, PROGRAMS
-from series_pages import OWN_SYSTEMS, RECORDED, judge_published, list_recorded_defects, read_newest_rows, read_program_findings, read_rows
+from series_pages import (
+    OWN_SYSTEMS,
+    RECORDED,
+    count_judgements,
+    judge_published,
+    list_recorded_defects,
+    read_newest_rows,
+    read_program_findings,
+    read_recordings,
+    read_rows,
+)
+from untuned import VALID
 from validation import FIGURES, TOP
 
 from splitbrain.harness.check.findings import RISKY, SAFE, read_findings
@@ -15,55 +28,60 @@ from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.targets import FINDINGS
 
 LINE_WIDTH = 160
-METHOD_TITLES = {"default": "one default run of 30 s", "search": "a `search` of five minutes", "jepsen": "Jepsen's usual schedule"}
+METHOD_TITLES = {"default": "One default run of 30 s", "search": "A `search` of five minutes", "jepsen": "Jepsen's usual schedule"}
 NOTHING_OBSERVED = 2  # recorded histories that are UNKNOWN; tests/checkers/test_manifest.py names them, and checks the verdicts of all
+
+
+class Headline(NamedTuple):
+    """One item of the README's list: a result, and below it what was missed or what limits the result."""
+
+    title: str
+    page: str
+    result: str
+    caveats: list[str]
 
 
 def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list."""
-    items = (_describe_recordings(), _describe_track_record(), _describe_crash_findings(), _describe_checkers(), _describe_speed())
-    for item in (*_describe_power(), *items):
-        text, bracket, link = item.rpartition(" ([")
-        yield from textwrap.wrap(f"- {text}", LINE_WIDTH, subsequent_indent="  ", break_on_hyphens=False)
-        yield f" {bracket}{link}"
+    describers = (_describe_track_record, _describe_recordings, _describe_crash_findings, _describe_checkers, _describe_speed)
+    for headline in (*_describe_power(), *(describe() for describe in describers)):
+        yield f"- **[{headline.title}](docs/evidence/{headline.page}).**"
+        yield from _wrap(headline.result, "  ")
+        for caveat in headline.caveats:
+            yield from _wrap(caveat, "    - ")
 
 
-def _describe_power() -> Iterator[str]:
-    """Yield the share of the seeded bugs that each method finds, unless nothing has been measured."""
+def _wrap(text: str, prefix: str) -> list[str]:
+    return textwrap.wrap(text, LINE_WIDTH, initial_indent=prefix, subsequent_indent=" " * len(prefix), break_on_hyphens=False)
+
+
+def _describe_power() -> Iterator[Headline]:
+    """Yield how often each method finds a seeded bug, unless nothing has been measured."""
     rows = read_current_power_rows()
-    shares = []
+    if not rows:
+        return
+    is_set_aside = {row["bug"]: row["set_aside"] for row in rows}
+    result = (
+        f"Models wrote two servers for this benchmark, and seeded {len(is_set_aside)} bugs of published kinds in them. "
+        f"Of these, {sum(is_set_aside.values()) or 'none'} were set aside until the faults had been designed."
+    )
+    lines = []
     for method, title in METHOD_TITLES.items():
         tries = [row for row in rows if row["method"] == method]
         set_aside = [row for row in tries if row["set_aside"]]
         if set_aside:
-            shares.append(f"{title} finds {format_percentage(tries)} ({format_percentage(set_aside)} of those set aside)")
+            lines.append(f"{title} finds {format_percentage(tries)} of the bugs, and {format_percentage(set_aside)} of those set aside.")
         elif tries:
-            shares.append(f"{title} finds {format_percentage(tries)}")
-    if not shares:
-        return
-    bugs = {row["bug"]: row["set_aside"] for row in rows}
-    yield (
-        f"**Bugs found without tuning:** {len(bugs)} bugs of published kinds were seeded in servers written for this benchmark, and "
-        f"{sum(bugs.values()) or 'none'} of them were set aside while the faults were designed. Of all these bugs, {'; '.join(shares)} "
-        "([method, misses and real systems](docs/evidence/power.md))."
-    )
+            lines.append(f"{title} finds {format_percentage(tries)} of the bugs.")
+    if untuned := read_untuned_rows():
+        missed = sum(row["outcome"] == VALID for row in untuned)
+        lines.append(
+            f"Real bugs can be harder: {missed} of {len(untuned)} default runs missed bugs that tuned runs also miss or rarely show."
+        )
+    yield Headline("Bugs found without tuning", "power.md", result, lines)
 
 
-def _describe_recordings() -> str:
-    names = [name for name, case in RECORDED.items() if not case.planted]
-    defects = [defect for name in names for defect in list_recorded_defects(name).values()]
-    reported = sum(bool(defect["report"]) for defect in defects)
-    aided = sum("aid" in defect for defect in defects)
-    minor = sum(defect["severity"] == "low" for defect in defects)
-    return (
-        f"**Applications:** recordings of {len(names)} unchanged applications, driven by scripts written for this benchmark, found "
-        f"{len(defects)} model-labelled defects, and also harmless differences. Nearly all are races, {minor} are minor, and {reported} "
-        f"had been reported. Without Splitbrain, {len(defects) - aided} were reproduced with plain requests, and {aided} with a slowed "
-        "database ([results](docs/evidence/applications.md#recorded))."
-    )
-
-
-def _describe_track_record() -> str:
+def _describe_track_record() -> Headline:
     findings = read_findings(FINDINGS)
     systems = {each.name: each.system for each in findings if each.system not in OWN_SYSTEMS}
     rows = [row for row in read_track_results(FIGURES / "track.jsonl", findings) if row.finding in systems]
@@ -72,42 +90,80 @@ def _describe_track_record() -> str:
     stored = [row for row in read_rows("track") if row["side"] == RISKY and row["finding"].partition("/")[0] not in OWN_SYSTEMS]
     published = judge_published()
     missed = [name for name, is_reproduced in published.items() if not is_reproduced]
+    result = (
+        f"Splitbrain reproduced {len(found)} known anomalies of {len({systems[name] for name in found})} systems, each with a command "
+        f"chosen for it. With safe settings, {len(safe)} control runs gave {sum(row.valid is False for row in safe) or 'no'} false alarms."
+    )
+    caveats = [
+        f"It missed {len(missed)} of {len(published)} further published bugs.",
+        f"The chosen commands show their anomaly in {sum(row.right for row in risky)} of {len(risky)} runs. That is repeatability, not a "
+        f"detection rate. Counting the discarded commands too, it is {sum(row['right'] for row in stored)} of {len(stored)}.",
+    ]
+    return Headline("Real systems", "track-record.md", result, caveats)
+
+
+def _describe_recordings() -> Headline:
+    names = [name for name, case in RECORDED.items() if not case.planted]
+    defects = [defect for name in names for defect in list_recorded_defects(name).values()]
+    reported = sum(bool(defect["report"]) for defect in defects)
+    aided = sum("aid" in defect for defect in defects)
+    minor = sum(defect["severity"] == "low" for defect in defects)
+    result = (
+        f"Recordings of {len(names)} unchanged applications found {len(defects)} model-labelled defects, nearly all of them races. "
+        f"Of these, {minor} are minor, and {reported} had been reported before."
+    )
+    caveats = [
+        f"Each defect was reproduced without Splitbrain: {len(defects) - aided} with plain requests, and {aided} with a slowed database.",
+        f"The recorded scripts were written for this benchmark. {_describe_harmless_findings(names)}",
+    ]
+    return Headline("Applications", "applications.md#recorded", result, caveats)
+
+
+def _describe_harmless_findings(names: list[str]) -> str:
+    """Describe the newest runs without a scope: how few of their faults they tried, and how many of their findings were harmless."""
+    judgements, tried, planned = Counter[str](), 0, 0
+    for (name, _), runs in read_recordings().items():
+        unscoped = [row for row in runs if not row.get("scope")]
+        if name in names and unscoped:
+            newest = unscoped[-1]
+            judgements += count_judgements(name, newest)
+            tried += newest["coverage"]["cases_tried"]
+            planned += newest["coverage"]["cases"]
     return (
-        f"**Real systems:** {len(found)} known anomalies of {len({systems[name] for name in found})} other projects' systems were "
-        f"reproduced. Of {len(published)} further published bugs, {len(missed)} were missed. The command finally chosen for each anomaly "
-        f"repeats it in {sum(row.right for row in risky)} of {len(risky)} runs ({sum(row['right'] for row in stored)} of {len(stored)} "
-        "with earlier commands included), which is not a detection rate. "
-        f"The current controls gave {sum(row.valid is False for row in safe) or 'no'} "
-        f"false alarms in {len(safe)} runs ([track record, with caveats](docs/evidence/track-record.md))."
+        f"Time limits ended the runs after {100 * tried / planned:.0f} % of the planned faults. "
+        f"Of their {judgements.total()} findings, {judgements['harmless']} were harmless; expect a larger share in other applications."
     )
 
 
-def _describe_crash_findings() -> str:
+def _describe_crash_findings() -> Headline:
     counted = [row for row in read_program_findings() if row["counted"] == "yes"]
     swept = [row for row in counted if row["found by"] == "sweep"]
-    return (
-        f"**Crash points:** sweeps of {len(PROGRAMS) + len(FURTHER_PROGRAMS)} other programs gave {len(swept)} findings in "
-        f"{len({row['program'] for row in swept})} of them, and missed {len(counted) - len(swept)} "
-        "([reproductions](docs/evidence/programs.md))."
+    result = (
+        f"Sweeps of {len(PROGRAMS) + len(FURTHER_PROGRAMS)} other projects' programs gave {len(swept)} findings in "
+        f"{len({row['program'] for row in swept})} of them. A script reproduces each without Splitbrain."
     )
+    caveat = f"The sweeps missed {len(counted) - len(swept)} more, which a written schedule found."
+    return Headline("Crash points", "programs.md", result, [caveat])
 
 
-def _describe_checkers() -> str:
+def _describe_checkers() -> Headline:
     recorded = len((TOP / "tests" / "corpora" / "manifest.tsv").read_text().splitlines()) - 1
-    return (
-        f"**Checkers:** of {recorded} histories from other projects, {recorded - NOTHING_OBSERVED} get their known verdict and "
-        f"{NOTHING_OBSERVED} are UNKNOWN "
-        "([validation](docs/evidence/validation.md))."
-    )
+    result = f"Of {recorded} histories from other projects, {recorded - NOTHING_OBSERVED} get their known verdict."
+    caveat = f"The other {NOTHING_OBSERVED} are UNKNOWN instead of valid, because none of their operations observed anything."
+    return Headline("Checkers", "validation.md", result, [caveat])
 
 
-def _describe_speed() -> str:
+def _describe_speed() -> Headline:
     rows = {row["case"]: row for row in read_newest_rows("peers")}
     cas, append, small = rows["cas-register 1000000"], rows["list-append 1000000 under faults"], rows["cas-register 100000"]
     first = next(row for row in read_newest_rows("first_check") if row["case"] == "cas 1000000")["checks_s"][0]
-    return (
-        f"**Speed:** a million operations are checked in {cas['s']:.1f} s (registers, {cas['peer_s'] / cas['s']:.1f} times as fast as "
-        f"Porcupine) or {append['s']:.1f} s (list-append, {append['peer_s'] / append['s']:.0f} times as fast as Elle). At 100,000, "
-        f"Porcupine takes {small['peer_s']:.2f} s and Splitbrain {small['s']:.2f} s. Installed from source, the first check takes "
-        f"{first:.0f} s ([benchmarks](docs/evidence/benchmarks.md))."
+    result = (
+        f"Splitbrain checks a million register operations in {cas['s']:.1f} s, {cas['peer_s'] / cas['s']:.1f} times as fast as Porcupine. "
+        f"A million list-append transactions take {append['s']:.1f} s, {append['peer_s'] / append['s']:.0f} times as fast as Elle."
     )
+    caveats = [
+        f"Porcupine is faster on small histories: for 100,000 operations it takes {small['peer_s']:.2f} s, and Splitbrain "
+        f"{small['s']:.2f} s.",
+        f"After an installation from source, the first check of a million register operations takes {first:.0f} s.",
+    ]
+    return Headline("Speed", "benchmarks.md", result, caveats)

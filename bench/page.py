@@ -14,7 +14,20 @@ import power_pages
 import reported_page
 import scope_pages
 import series_pages
-from evidence_blocks import add_up, fill_blocks, format_names, format_range, format_table, read_newest_rows, read_rows, wrap_paragraphs
+from evidence_blocks import (
+    Row,
+    add_up,
+    fill_blocks,
+    format_commits,
+    format_data_link,
+    format_names,
+    format_range,
+    format_source,
+    format_table,
+    read_newest_rows,
+    read_rows,
+    wrap_paragraphs,
+)
 from fault_table import format_faults
 from headlines import format_headlines
 from matrix import write_pages
@@ -117,44 +130,57 @@ def format_shapes() -> Iterator[str]:
     )
 
 
+def _read_agreeing_rows(name: str) -> list[Row]:
+    """Return the rows of a checker's validation since each case's last disagreement with the oracle."""
+    cases: dict[str, list[Row]] = {}
+    for row in read_rows(name):
+        case = BATCH_NUMBERS.sub("", row["case"]).strip(" ,:")
+        if int(row.get("mismatches", row.get("differ", 0))):
+            cases[case] = []
+        elif row.get("histories"):
+            cases.setdefault(case, []).append(row)
+    return [row for rows in cases.values() for row in rows]
+
+
 def format_oracles() -> Iterator[str]:
-    """Yield the number of histories on which checkers and oracles agreed, counted since each case's last difference."""
-    totals = {}
+    """Yield the number of histories on which each checker and its oracle agreed."""
+    lines, total = [], 0
     for name in CHECKER_VALIDATIONS:
-        cases: dict[str, int] = {}
-        for row in read_rows(name):
-            case = BATCH_NUMBERS.sub("", row["case"]).strip(" ,:")
-            differ = int(row.get("mismatches", row.get("differ", 0)))
-            cases[case] = 0 if differ else cases.get(case, 0) + row.get("histories", 0)
-        totals[name] = sum(cases.values())
-    yield (
-        f"Counted since each case's last disagreement, they agreed on {sum(totals.values()):,} histories, at least "
-        f"{min(totals.values()):,} for each `./dev prove NAME`: {format_names(totals)}."
-    )
+        rows = _read_agreeing_rows(name)
+        histories = add_up(rows, "histories")
+        total += histories
+        lines.append((format_data_link(name, f"`./dev prove {name}`"), f"{histories:,}", format_commits(name, rows)))
+    yield from (f"The two answers agreed on {total:,} histories. A disagreement resets the count of its case to zero.", "")
+    yield from format_table("command | histories | commits", lines)
 
 
 def format_mutants() -> Iterator[str]:
-    """Yield the totals of the mutation tests, and name the lists with mutants that were not killed."""
-    total, alive = 0, {}
-    for path in sorted(FIGURES.glob("mutate_*.jsonl")):
-        parts = {row["part"]: row for row in read_rows(path.stem) if "mutants" in row}.values()
-        total += add_up(parts, "mutants")
-        alive[path.stem] = add_up(parts, "mutants") - add_up(parts, "killed")
-    survivors = ", ".join(f"{count} of `{name}`" for name, count in alive.items() if count)
-    yield f"The tests killed {total - sum(alive.values()):,} of {total:,} mutants{f'; {survivors} survived' if survivors else ''}."
+    """Yield how many mutants of each list the tests killed."""
+    lines, scores = [], []
+    for name in sorted(path.stem for path in FIGURES.glob("mutate_*.jsonl")):
+        rows = read_rows(name)
+        parts = {row["part"]: row for row in rows if "mutants" in row}.values()
+        mutants = {(row["part"], row["mutant"]): row for row in rows if "mutant" in row}.values()
+        scores.extend(parts)
+        killed = f"{add_up(parts, 'killed')} of {add_up(parts, 'mutants')}"
+        lines.append((format_data_link(name, f"`./dev bench {name}`"), killed, format_commits(name, mutants)))
+    yield from (f"The tests killed {add_up(scores, 'killed'):,} of {add_up(scores, 'mutants'):,} mutants.", "")
+    yield from format_table("command | killed | commits", lines)
+
+
+def _summarize_cases(name: str) -> tuple[str, str, str]:
+    """Return a validation's command as a link to its script, how many of its cases passed when they last ran, and at which commits."""
+    rows = [row for row in read_newest_rows(name) if RETIRED_CASE not in row["case"]]
+    command = f"[`./dev prove {name}`](../../bench/prove_{name}.py)"
+    return command, f"{add_up(rows, 'passed')} of {len(rows)}", format_commits(name, rows)
 
 
 def format_runs() -> Iterator[str]:
     """Yield how many cases of each validation that makes whole runs passed when they last ran."""
-    passed = {
-        name: [row["passed"] for row in read_newest_rows(name) if RETIRED_CASE not in row["case"]]
-        for name in (*RUN_VALIDATIONS, *OTHER_RUN_VALIDATIONS)
-    }
-    lines = ((f"`{name}`", about, f"{sum(passed[name])} of {len(passed[name])}") for name, about in RUN_VALIDATIONS.items())
-    yield from format_table("NAME | requirement | passed", lines)
-    others = [each for name in OTHER_RUN_VALIDATIONS for each in passed[name]]
-    names = format_names(OTHER_RUN_VALIDATIONS)
-    yield from ("", f"Of {len(others)} more cases, {sum(others)} passed: {names}. Each `bench/prove_NAME.py` states its requirement.")
+    lines = ((requirement, *_summarize_cases(name)) for name, requirement in RUN_VALIDATIONS.items())
+    yield from format_table("requirement | command | passed | commits", lines)
+    yield from ("", "The scripts of these further validations state their requirements:", "")
+    yield from format_table("command | passed | commits", map(_summarize_cases, OTHER_RUN_VALIDATIONS))
 
 
 def format_sweep() -> Iterator[str]:
@@ -165,11 +191,12 @@ def format_sweep() -> Iterator[str]:
     others = [f"{n} of `{name}`" for name, each in systems.items() if (n := add_up(each, "runs") - add_up(each, "valid"))]
     missing = [name for name, each in systems.items() if not each]
     yield (
-        f"Of {add_up(rows, 'runs'):,} runs on {len(systems) - len(missing)} set-ups, {add_up(rows, 'valid'):,} were valid"
-        f", and {add_up(rows, 'repeated')} had to be repeated."
+        f"Of {add_up(rows, 'runs'):,} runs on {len(systems) - len(missing)} set-ups, {add_up(rows, 'valid'):,} were VALID."
         + (f" The others are {', '.join(others)}." if others else "")
+        + f" The script had to repeat {add_up(rows, 'repeated')} runs."
         + (f" There is no run of {format_names(missing)}." if missing else "")
     )
+    yield from format_source("./dev prove sweep", "sweep", rows)
 
 
 def format_long_runs() -> Iterator[str]:
@@ -180,22 +207,26 @@ def format_long_runs() -> Iterator[str]:
         f"{format_range((mb for row in rows for mb in row['memory_mb']), ' MB')} under load and up to "
         f"{max(row['peak_mb'] for row in rows):,} MB while checking. The verdict took {format_range(row['verdict_s'] for row in rows)} s."
     )
+    yield from format_source("./dev prove long_runs", "long_runs", rows)
 
 
 def format_isolation() -> Iterator[str]:
-    """Return the table of the comparison with Hermitage."""
-    lines = ((row["system"], f"{len(row['differs'])} of {row['compared']}") for row in read_newest_rows("isolation") if "ours" in row)
-    return format_table("system | cells that differ", lines)
+    """Yield the table of the comparison with Hermitage."""
+    rows = [row for row in read_newest_rows("isolation") if "ours" in row]
+    lines = ((row["system"], f"{len(row['differs'])} of {row['compared']}") for row in rows)
+    yield from format_table("system | cells that differ", lines)
+    yield from format_source("./dev prove isolation", "isolation", rows)
 
 
 def format_sql_published() -> Iterator[str]:
-    """Return the table of the published anomalies that varied SQL was to find."""
-    rows = (row for row in read_newest_rows("sql") if row["case"] in SQL_PUBLISHED)
+    """Yield the table of the published anomalies that varied SQL was to find."""
+    rows = [row for row in read_newest_rows("sql") if row["case"] in SQL_PUBLISHED]
     lines = (
         (f"`{row['case']}`", ", ".join(row["versions"]), "; ".join(f"{kind}: {n} of {row['runs']}" for kind, n in row["shown"].items()))
         for row in rows
     )
-    return format_table("case | version | runs that showed the anomaly", lines)
+    yield from format_table("case | version | runs that showed the anomaly", lines)
+    yield from format_source("./dev prove sql", "sql", rows)
 
 
 def format_sql_controls() -> Iterator[str]:
@@ -204,23 +235,28 @@ def format_sql_controls() -> Iterator[str]:
     runs, valid, invalid, committed = (add_up(rows.values(), key) for key in ("runs", "valid", "invalid", "committed"))
     missing = [name for name in SQL_CONTROLS if name not in rows]
     yield (
-        f"Of {runs} runs with {committed:,} transactions on {format_names(rows)}, {valid} were valid, {runs - valid - invalid} unknown "
-        f"and {invalid} invalid." + (f" There is no run of {format_names(missing)}." if missing else "")
+        f"Of {runs} runs, {valid} were VALID, {runs - valid - invalid} UNKNOWN and {invalid} INVALID. "
+        f"They committed {committed:,} transactions on {format_names(rows)}."
+        + (f" There is no run of {format_names(missing)}." if missing else "")
     )
+    yield from format_source("./dev prove sql", "sql", rows.values())
 
 
 def format_etcd_bugs() -> Iterator[str]:
-    """Return the table of etcd's bugs under crash points."""
+    """Yield the table of etcd's bugs under crash points."""
     rows = sorted((row for row in read_newest_rows("crash_points") if "found" in row), key=lambda row: row["case"])
     lines = ((f"`{row['case']}`", row["found"], row["valid"], f"{statistics.median(row['command_s']):.0f} s") for row in rows)
-    return format_table("case | runs that lost writes | VALID runs | median time", lines)
+    yield from format_table("case | runs that lost writes | VALID runs | median time", lines)
+    yield from format_source("./dev prove crash_points", "crash_points", rows)
 
 
 def format_recording_cost() -> Iterator[str]:
-    """Return the table of the slowdown while calls are recorded."""
-    slowdown = {row["case"]: f"{row['slowdown']:.0%}" for row in read_newest_rows("crash_points") if "slowdown" in row}
+    """Yield the table of the slowdown while calls are recorded."""
+    rows = [row for row in read_newest_rows("crash_points") if "slowdown" in row]
+    slowdown = {row["case"]: f"{row['slowdown']:.0%}" for row in rows}
     lines = ((system, slowdown[f"learning-{system}"], slowdown[f"slowdown-{system}"]) for system in ("etcd", "postgres"))
-    return format_table("slowdown of | one client, as in a sweep | twelve clients", lines)
+    yield from format_table("slowdown of | one client, as in a sweep | twelve clients", lines)
+    yield from format_source("./dev prove crash_points", "crash_points", rows)
 
 
 def format_crash_bugs() -> Iterator[str]:
@@ -230,12 +266,13 @@ def format_crash_bugs() -> Iterator[str]:
     missing = [name for name in PLANTED if name not in newest]
     failed = [row["case"] for row in (*planted, *correct) if not row["passed"]]
     yield (
-        f"Of {len(PLANTED)} planted bugs, {len(planted)} have stored results: {add_up(planted, 'right')} of {add_up(planted, 'runs')} "
-        f"sweeps found their bug, in a median of {statistics.median(row['median_s'] for row in planted):.0f} s. Of {len(CORRECT)} correct "
-        f"stores, {len(correct)} were swept, and {add_up(correct, 'passed')} were VALID."
+        f"On {len(planted)} stores with a planted bug, {add_up(planted, 'right')} of {add_up(planted, 'runs')} sweeps found the bug. "
+        f"The median sweep took {statistics.median(row['median_s'] for row in planted):.0f} s. "
+        f"Of {len(CORRECT)} correct stores, {len(correct)} were swept, and {add_up(correct, 'passed')} were VALID."
         + (f" These failed: {format_names(failed)}." if failed else "")
         + (f" The bugs without results are {format_names(missing)}." if missing else "")
     )
+    yield from format_source("./dev prove crash_bugs", "crash_bugs", [*planted, *correct])
 
 
 def format_evidence() -> dict[str, list[str]]:

@@ -6,7 +6,7 @@ import statistics
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
-from evidence_blocks import Row, format_names, format_range, format_table, read_rows
+from evidence_blocks import Row, format_names, format_range, format_source, format_table, read_rows
 from hunt import PUBLISHED, UNTUNED
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
@@ -53,10 +53,20 @@ def _format_median(rows: Iterable[Row], key: str) -> str:
     return f"{statistics.median(times):.0f} s" if times else "-"
 
 
-def _describe_conditions(rows: Sequence[Row]) -> str:
-    commits = format_names(dict.fromkeys(row["commit"] for row in rows))
+def _format_conditions(command: str, name: str, rows: Sequence[Row]) -> tuple[str, str]:
+    """Return the paragraph with the command and the commits of these rows, and with how busy the machine was."""
+    gap, source = format_source(command, name, rows)
     jobs, load = format_range(row["jobs"] for row in rows), format_range((row["load"] for row in rows), digits=1)
-    return f"Measured at {commits}, with {jobs} at once and a load average of {load}."
+    return gap, f"{source} The machine ran {jobs} at once, at a load average of {load}."
+
+
+def _format_method_conditions(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield a paragraph of conditions for each method, since each can be measured on its own."""
+    for method in METHODS:
+        tries = [row for row in rows if row["method"] == method]
+        if tries:
+            seeds = len({row["seed"] for row in tries})
+            yield from _format_conditions(f"./dev bench power --methods {method} --seeds {seeds} --set-aside", "power", tries)
 
 
 def _describe_misses(rows: Sequence[Row]) -> str:
@@ -99,13 +109,22 @@ def format_bug_table(rows: Sequence[Row]) -> Iterator[str]:
 
 
 def format_power() -> Iterator[str]:
-    """Yield the shares with today's defaults, and with the former ones."""
+    """Yield the shares of each method, and for comparison those of a default run that draws its faults at random."""
     current = read_current_power_rows()
+    if not current:
+        yield NO_ROWS
+        return
+    yield from format_share_table(current)
+    yield from _format_method_conditions(current)
     former = _select_newest(row for row in read_rows("power") if row["commit"] == BEFORE)
-    yield from (*format_share_table(current), "", _describe_conditions(current)) if current else [NO_ROWS]
     if former:
-        yield from ("", "For comparison, these are the results of the version before episodes and before loads that keep the evidence:", "")
-        yield from (*format_share_table(former), "", _describe_conditions(former))
+        yield ""
+        yield (
+            f"Commit `{BEFORE}` shows what [episodes](../guides/schedules.md#episodes) and [the loads](../concepts/loads.md) contribute. "
+            "It has neither, and its default run draws faults at random:"
+        )
+        yield from ("", *format_share_table(former))
+        yield from _format_method_conditions(former)
 
 
 def format_power_misses() -> Iterator[str]:
@@ -114,6 +133,7 @@ def format_power_misses() -> Iterator[str]:
     missed = {row["bug"] for row in rows if row["method"] != "jepsen" and row["outcome"] != FOUND}
     if missed:
         yield from format_bug_table([row for row in rows if row["bug"] in missed])
+        yield from format_source("./dev bench power --methods default,search,jepsen --seeds 3 --set-aside", "power", rows)
     else:
         yield "No bug was missed." if rows else NO_ROWS
 
@@ -166,12 +186,17 @@ def _describe_verdict(row: Row) -> str:
 def format_controls() -> Iterator[str]:
     """Yield the verdicts on the systems whose verdict is known."""
     rows = _read_current_rows("controls")
-    yield from (*format_control_table(rows), "", _describe_conditions(rows)) if rows else [NO_ROWS]
+    yield from (*format_control_table(rows), *_format_conditions("./dev prove controls", "controls", rows)) if rows else [NO_ROWS]
+
+
+def read_untuned_rows() -> list[Row]:
+    """Return the newest default runs on real systems with known bugs, unless their command has changed since."""
+    return [row for row in _read_current_rows("hunt_untuned") if row["line"] == UNTUNED.get(row["published"])]
 
 
 def format_hunt_untuned() -> Iterator[str]:
     """Yield the verdicts of default runs on PySyncObj and on the versions that have published bugs."""
-    rows = [row for row in _read_current_rows("hunt_untuned") if row["line"] == UNTUNED.get(row["published"])]
+    rows = read_untuned_rows()
     if not rows:
         yield NO_ROWS
         return
@@ -180,4 +205,5 @@ def format_hunt_untuned() -> Iterator[str]:
         verdicts = Counter(_describe_verdict(row) for row in rows if row["published"] == name)
         outcome = "; ".join(f"{verdict} in {count} of {verdicts.total()}" for verdict, count in sorted(verdicts.items()))
         lines.append((f"[{name}]({PUBLISHED[name][1]})" if name in PUBLISHED else name, outcome or "not run"))
-    yield from (*format_table("case | verdicts", lines), "", _describe_conditions(rows))
+    yield from format_table("case | verdicts", lines)
+    yield from _format_conditions("./dev bench hunt --untuned", "hunt_untuned", rows)

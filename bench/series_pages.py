@@ -7,9 +7,19 @@ import math
 import re
 import statistics
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from evidence_blocks import Row, add_up, format_names, format_range, format_table, read_newest_rows, read_rows
+from evidence_blocks import (
+    Row,
+    add_up,
+    format_commits,
+    format_names,
+    format_range,
+    format_source,
+    format_table,
+    read_newest_rows,
+    read_rows,
+)
 from hunt import OTHER_ANOMALIES, PUBLISHED, PUBLISHED_CONTROLS, SEARCHES
 from program_list import CONTROLS
 from program_list import PROGRAMS as SWEPT
@@ -23,11 +33,18 @@ from validation import FIGURES
 
 from splitbrain.harness.check.findings import RISKY, read_findings
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.experiments.track import read_track_results
+from splitbrain.harness.experiments.track import TrackResult, read_track_results
 from splitbrain.harness.experiments.track_table import summarize_track_runs
 from splitbrain.targets import FINDINGS
 
 OWN_SYSTEMS = ("quorum_store", "order_service")  # their anomalies are planted, so they say nothing about real systems
+
+
+def find_track_commits(results: Iterable[TrackResult]) -> list[Row]:
+    """Return the rows of findings.jsonl that describe these runs. Only those rows have a commit, and only `./dev prove` writes them."""
+    rows = {(row["case"], row.get("command_to_verdict_s")): row for row in read_rows("findings")}
+    keys = ((f"{result.finding} {result.side} {result.seed}", result.seconds) for result in results)
+    return [rows[key] for key in keys if key in rows]
 
 
 def format_track() -> Iterator[str]:
@@ -39,8 +56,10 @@ def format_track() -> Iterator[str]:
         yield ""
     newest = {(row.finding, row.side): row for row in results if row.finding.partition("/")[0] not in OWN_SYSTEMS}.values()
     found, valid = ([row.right for row in newest if (row.side == RISKY) is is_risky] for is_risky in (True, False))
-    shown = f"{sum(found)} of {len(found)} findings on other projects' systems showed"
-    yield f"In their newest runs, {shown}, and {sum(valid)} of {len(valid)} controls were valid."
+    yield (
+        f"**The newest run of each finding** on other projects' systems showed the anomaly for {sum(found)} of {len(found)}. "
+        f"The newest control was VALID for {sum(valid)} of {len(valid)}. Commits: {format_commits('findings', find_track_commits(newest))}."
+    )
     yield ""
     risky = {each.name: [row.right for row in results if (row.finding, row.side) == (each.name, RISKY)] for each in findings}
     lines = []
@@ -54,17 +73,26 @@ def format_track() -> Iterator[str]:
     yield from format_table("system | versions | findings | runs that showed them", lines)
     if missed := [f"`{name}` (in {runs.count(False)} of {len(runs)})" for name, runs in risky.items() if not all(runs)]:
         yield from ("", f"These were missed in some runs: {', '.join(missed)}.")
+    with_commit = find_track_commits(results)
+    yield ""
+    yield (
+        f"Command: `./dev prove findings`. Commits: {format_commits('findings', with_commit)}, for the {len(with_commit)} of "
+        f"{len(results)} runs that [record one](../../bench/figures/findings.jsonl). [Data](../../bench/figures/track.jsonl)."
+    )
 
 
 def format_published() -> Iterator[str]:
     """Yield the verdicts on published findings that are not in the track record."""
     groups: dict[str, list[str]] = {}
+    shown = []
     for name, (_, source, line) in PUBLISHED.items():
         rows = [row for row in read_newest_rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]
-        verdicts = Counter(", ".join(row["broken"]) or ("valid" if row["valid"] is True else "unknown") for row in rows)
+        shown += rows
+        verdicts = Counter(", ".join(row["broken"]) or ("VALID" if row["valid"] is True else "UNKNOWN") for row in rows)
         outcome = "; ".join(f"{verdict} in {count} of {len(rows)} runs" for verdict, count in sorted(verdicts.items())) or "not run"
         groups.setdefault(outcome, []).append(f"[{name}]({source})")
-    return format_table("finding | verdicts", ((", ".join(links), outcome) for outcome, links in groups.items()))
+    yield from format_table("finding | verdicts", ((", ".join(links), outcome) for outcome, links in groups.items()))
+    yield from format_source("./dev bench hunt", "hunt", shown)
 
 
 def judge_published() -> dict[str, bool]:
@@ -217,11 +245,16 @@ def format_programs() -> Iterator[str]:
     for name, program in (SWEPT | CONTROLS).items():
         row = newest.get(name, {"verdict": "not run", "version": ""})
         link = f"[{name}]({program.source}) {row['version']}".strip() + (" (control)" if name in CONTROLS else "")
+        if name in newest:
+            link += f" at {format_commits('programs', [row])}"
         groups.setdefault((program.faults, row["verdict"]), []).append(link)
-    yield from format_table("faults | verdict | programs", ((*key, ", ".join(links)) for key, links in sorted(groups.items())))
+    yield from format_table(
+        "faults | verdict | programs, and the commit of each sweep", ((*key, ", ".join(links)) for key, links in sorted(groups.items()))
+    )
     tried, cases = (add_up((row["coverage"] for row in newest.values()), key) for key in ("cases_tried", "cases"))
     times = format_range((row["run_s"] for row in newest.values()), " s")
     yield from ("", f"The sweeps injected {tried:,} of {cases:,} planned faults, and took {times} each.")
+    yield from format_source("./dev prove programs", "programs", newest.values())
 
 
 def read_program_findings() -> list[Row]:
@@ -243,12 +276,13 @@ def format_program_findings() -> Iterator[str]:
 def format_searches() -> Iterator[str]:
     """Yield the totals of the searches under safe settings."""
     newest = {row["search"]: row for row in read_newest_rows("hunt") if row.get("line") == SEARCHES.get(row.get("search", ""), "")}
-    found = [f"{kind} in {format_count(n, 'run')} of `{name}`" for name, row in newest.items() for kind, n in row["anomalies"].items()]
+    found = [f"`{kind}` in {format_count(n, 'run')} of `{name}`" for name, row in newest.items() for kind, n in row["anomalies"].items()]
     minutes = format_range(row["searched_s"] / 60 for row in newest.values())
     yield (
-        f"In {minutes} minutes each, {len(newest)} searches made {add_up(newest.values(), 'runs')} runs, of which "
-        f"{add_up(newest.values(), 'unknown')} were unknown. They found {' and '.join(found) or 'nothing'}."
+        f"The {len(newest)} searches took {minutes} minutes each. They made {add_up(newest.values(), 'runs')} runs, of which "
+        f"{add_up(newest.values(), 'unknown')} were UNKNOWN. They found {' and '.join(found) or 'nothing'}."
     )
+    yield from format_source("./dev bench hunt", "hunt", newest.values())
 
 
 def _median(side: Row) -> tuple[float, bool]:
@@ -267,10 +301,11 @@ def _format_speedup(ours: tuple[float, bool], baseline: tuple[float, bool]) -> s
 def format_comparison() -> Iterator[str]:
     """Yield the table that compares the search with random faults, and a summary."""
     sides = {row["case"]: row for row in read_newest_rows("search") if row["passed"]}
-    lines, speeds, behaviour_ratios = [], [], []
+    lines, speeds, behaviour_ratios, shown = [], [], [], []
     for name in SEARCHED:
         if len(both := [sides[case] for how in SIDES if (case := f"{name}, {how}") in sides]) < len(SIDES):
             continue
+        shown += both
         ours, baseline = medians = [_median(side) for side in both]
         speeds += [baseline[0] / ours[0]] if ours[1] else []
         if minutes := min(len(side["behaviours"]) for side in both):
@@ -283,10 +318,11 @@ def format_comparison() -> Iterator[str]:
     yield from format_table("finding | search | random | speedup", lines)
     yield ""
     yield (
-        f"The search has a median for {len(speeds)} of {len(lines)} findings. On these it was at least "
-        f"{statistics.geometric_mean(speeds):.1f} times as fast (geometric mean). It saw "
+        f"The search found {len(speeds)} of the {len(lines)} anomalies in most of its trials. On these it was at least "
+        f"{statistics.geometric_mean(speeds):.1f} times as fast as random faults (geometric mean). It saw "
         f"{statistics.median(behaviour_ratios):.1f} times as many behaviours (median)."
     )
+    yield from format_source("./dev prove search", "search", shown)
 
 
 def format_shrunk() -> Iterator[str]:
@@ -295,7 +331,8 @@ def format_shrunk() -> Iterator[str]:
     shrunk = [row for row in rows if "after" in row]
     before, after = (format_range(int(row[key].split()[0]) for row in shrunk) for key in ("before", "after"))
     yield (
-        f"Of {len(rows)} runs, {len(shrunk)} were shrunk. They had {before} faults before and {after} after. The anomaly recurred in "
-        f"{add_up(shrunk, 'replayed')} of {add_up(shrunk, 'replays')} replays. "
-        f"The time limit ended {sum('the time was up' in row['took'] for row in shrunk)} of the searches for a smaller run."
+        f"`shrink` reduced {len(shrunk)} of {len(rows)} failing runs, which had {before} faults, to {after}. The anomaly recurred in "
+        f"{add_up(shrunk, 'replayed')} of {add_up(shrunk, 'replays')} replays of the reduced runs. "
+        f"In {sum('the time was up' in row['took'] for row in shrunk)} cases, the time limit ended the search for a still smaller run."
     )
+    yield from format_source("./dev prove shrink --for=260 --jobs=3", "shrink", rows)

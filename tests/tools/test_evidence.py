@@ -2,12 +2,18 @@
 
 import importlib
 import json
+import re
 import shutil
 from pathlib import Path
 
 import pytest
 
 TOP = Path(__file__).resolve().parents[2]
+COMMAND = re.compile(r"`(\./dev (prove|bench|test)|splitbrain) ")
+COMMIT = re.compile(r"`[0-9a-f]{7,8}\+?`")
+FIGURE = re.compile(r"<!-- figures: |\d of \d|\d ?%|\d s\b")
+SECTION = re.compile(r"^(?=#+ )", re.MULTILINE)
+PAGES_WITHOUT_SOURCES = ("applications.md", "benchmarks.md")
 
 
 @pytest.fixture
@@ -23,6 +29,33 @@ def test_the_pages_have_the_figures_of_the_stored_data(page):
     pattern = importlib.import_module("evidence_blocks").BLOCK
     marked = [name for path in (TOP / "docs/evidence").glob("*.md") for _, name, _ in pattern.findall(path.read_text())]
     assert sorted(marked) == sorted(blocks)
+
+
+@pytest.mark.parametrize(
+    "name", sorted(path.name for path in (TOP / "docs/evidence").glob("*.md") if path.name not in PAGES_WITHOUT_SOURCES)
+)
+def test_each_section_with_figures_names_a_command_and_a_commit(name):
+    sections = [" ".join(section.split()) for section in SECTION.split((TOP / "docs/evidence" / name).read_text())]
+    incomplete = [text[:60] for text in sections if FIGURE.search(text) and not (COMMAND.search(text) and COMMIT.search(text))]
+    assert not incomplete, "end a generated block with format_source(), or write the command and the commit beside the figures"
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        (["b"], "Commit: `b`."),
+        (["c", "b", "c"], "Commits: `b`, `c`."),
+        (["e", "d", "c", "b"], "Commits: `b`, `c`, `d`, `e`."),
+        (["f", "e", "d", "c", "b"], "Commits: 5 from `b` to `f`."),
+        (["b", ""], "Commit: `b`, and some not recorded."),
+        ([""], "Commit: not recorded."),
+    ],
+)
+def test_a_block_names_only_the_commits_of_the_rows_that_it_shows(page, monkeypatch, tmp_path, shown, expected):
+    (tmp_path / "trial.jsonl").write_text("".join(json.dumps({"commit": commit}) + "\n" for commit in ["", *"abcdefg"]))
+    monkeypatch.setattr("evidence_blocks.FIGURES", tmp_path)
+    _, source = page.format_source("./dev prove trial", "trial", [{"commit": commit} for commit in shown])
+    assert source == f"Command: `./dev prove trial`. {expected} [Data](../../bench/figures/trial.jsonl)."
 
 
 @pytest.mark.parametrize(

@@ -99,11 +99,12 @@ def test_the_shares_keep_versions_and_set_aside_bugs_apart(bench, tmp_path):
         "| `default` | 1 set aside | 0 % (0 of 1) | - | - | 1 | 0 |",
         "| `default` | 1 open | 0 % (0 of 1) | - | - | 0 | 0 |",
     ]
-    assert list(pages.format_power_misses())[2:] == [
+    assert list(pages.format_power_misses())[2:-2] == [
         "| `raft/a` | 2 of 3; 1 unknown |",
         "| `raft/b` (set aside) | 0 of 1; 1 not-recovered |",
     ]
-    assert "one default run of 30 s finds 50 % (0 % of those set aside)" in next(bench("headlines")._describe_power())
+    headline = next(bench("headlines")._describe_power())
+    assert headline.caveats == ["One default run of 30 s finds 50 % of the bugs, and 0 % of those set aside."]
 
 
 @pytest.mark.parametrize(
