@@ -45,7 +45,17 @@ def entry() -> None:
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(OSError, ValueError):  # the reader has closed the pipe
                 stream.flush()
+        if code != 130:  # after Ctrl-C, the user expects everything to stop
+            _start_background_compiler()
         os._exit(code)
+
+
+def _start_background_compiler() -> None:
+    """Leave a process that compiles the kernels, if a check of this command was slow without them."""
+    # A command that has not imported the module has checked nothing, and need not pay for the import.
+    if (module := sys.modules.get("splitbrain.harness.check.background_compiler")) is not None:
+        with contextlib.suppress(Exception, KeyboardInterrupt):  # the verdict is printed, so nothing may change the exit code
+            module.start_if_requested()
 
 
 class _Output(io.FileIO):

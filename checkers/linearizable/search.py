@@ -39,8 +39,10 @@ Source: Lowe, Testing for linearizability, CCPE 2017. Subsumption and symmetry a
 
 from __future__ import annotations
 
+import time
 from bisect import bisect_left
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from splitbrain.checkers.linearizable.crashed import CrashedOps, Uses
@@ -56,8 +58,11 @@ from splitbrain.checkers.linearizable.prepared import (
     prepare,
     step,
 )
+from splitbrain.harness.compiled import policy
 
 MAX_PYTHON_CONFIGS = 40_000  # configurations tried in Python before loading the compiled code, which takes half a second
+# The same if that code must first be compiled, which takes about ten seconds; and a checker's CPU time after which compiling pays off.
+MAX_UNCOMPILED_CONFIGS, MAX_UNCOMPILED_TIME_S = 500_000, 10.0
 OVERWRITING = (WRITE, HELD)  # ops that overwrite any state, so they may go unobserved and may hide other writes
 Config = tuple[Any, int, int, Uses]  # state, mask of applied pending ops, mask of satisfied pending ops, crashed ops used
 
@@ -70,15 +75,28 @@ def search(operations: Sequence[Operation], initial: Any, budget: int = 2_000_00
     prepared = prepare(operations)
     if exact or budget <= MAX_PYTHON_CONFIGS:
         return _search_in_python(operations, prepared, initial, budget, exact)
-    try:
+    with suppress(OutOfBudget):
         return _search_in_python(operations, prepared, initial, MAX_PYTHON_CONFIGS, exact)
-    except OutOfBudget:
-        from splitbrain.checkers.linearizable.compiled import SPEEDUP, compiled_search, search_depth_first
+    # No kernel searches a key with appends, so that one gets the whole budget in Python below.
+    if not any(op.f == APPEND for op in operations) and _should_avoid_compiling():
+        with suppress(OutOfBudget):
+            return _search_in_python(operations, prepared, initial, min(budget, MAX_UNCOMPILED_CONFIGS), exact)
+    from splitbrain.checkers.linearizable.compiled import SPEEDUP, compiled_search, search_depth_first
 
-        usable, stuck = search_depth_first(operations, prepared, initial, SPEEDUP * budget)
-        if not usable:
-            usable, stuck = compiled_search(operations, prepared, initial, budget)
-        return stuck if usable else _search_in_python(operations, prepared, initial, budget, exact)
+    usable, stuck = search_depth_first(operations, prepared, initial, SPEEDUP * budget)
+    if not usable:
+        usable, stuck = compiled_search(operations, prepared, initial, budget)
+    return stuck if usable else _search_in_python(operations, prepared, initial, budget, exact)
+
+
+def _should_avoid_compiling() -> bool:
+    """Return whether the compiled search is missing, and Python may be done before it is compiled. Raise NotCompiled as in policy.py."""
+    if policy.use_kernels() or policy.get_policy() is not policy.Policy.PLAIN:
+        return False
+    from splitbrain.checkers.linearizable.depth_first import search_keys
+    from splitbrain.harness.compiled.kernels import is_cold
+
+    return is_cold(search_keys) and time.process_time() < MAX_UNCOMPILED_TIME_S  # each checker has a process of its own
 
 
 def search_briefly(operations: Sequence[Operation], initial: Any, budget: int) -> bool | None:

@@ -11,8 +11,8 @@ predicted within 20 %, so both are tried at once:
 Invariant: the verdict is the one that compiled code gives. The two paths differ only in what they can decide within the budget, so if the
 plain path leaves anything undecided, it waits for the compiler's results.
 
-A short check ends before a large kernel is finished, so a series of them would never get it. Their CPU times are therefore added up, and
-once they exceed MAX_PLAIN_TIME_S the next one waits for the compiler. On one core that is the only time when kernels are compiled.
+A short check ends before a large kernel is finished, so a series of them would never get it. Such a check requests a compiler that works
+after the command has ended (background_compiler.py). No compiler runs beside a run's load, unless a verdict needs it.
 """
 
 from __future__ import annotations
@@ -21,30 +21,48 @@ import os
 import resource
 import signal
 import sys
+import threading
+import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from selectors import EVENT_READ, DefaultSelector
+from typing import TypeVar
 
-from splitbrain.harness.check import budget
+from splitbrain.harness.check import background_compiler, budget
+from splitbrain.harness.check.background_compiler import COMPILER_MEMORY
 from splitbrain.harness.check.case import STATS, Case
-from splitbrain.harness.compiled import cache, policy
-from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
+from splitbrain.harness.compiled import policy
 from splitbrain.harness.compiled.policy import NotCompiled, Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError, UsageError
-from splitbrain.harness.core.util import memory
+from splitbrain.harness.core.util import live_runs, memory
 from splitbrain.harness.core.util.child_process import fork_with_pipe
+from splitbrain.harness.history.pipes import get_kept_bytes, keep_pipes
 from splitbrain.harness.store.results import Results
 
-# Sizes are those of `_estimate_size`. The plain path is not tried beyond these, since compiling is faster.
-MAX_PLAIN_BYTES = 400 * memory.MB
-MAX_PLAIN_BYTES_ALONE = 120 * memory.MB  # if the compiler cannot run beside it: here both take about as long
+# Sizes are those of `_estimate_size`.
+MAX_PLAIN_BYTES = 400 * memory.MB  # from here on, compiling is faster than the plain path for every kind of history
+MIN_TAKEOVER_BYTES = 100 * memory.MB  # from here on, compiling may be faster, so the check's compiler replaces the background compiler
 BYTES_PER_LINE = 100  # a shorter line costs the plain path as much as one of this length
-RACE_MEMORY_FACTOR, COMPILER_MEMORY = 20, 600 * memory.MB  # both paths together need this multiple of the size, plus this
-MIN_PLAIN_TIME_S = 1.0  # kernels would not speed up a shorter check, so it is not counted and never waits
-MAX_PLAIN_TIME_S = 10.0
+RACE_MEMORY_FACTOR = 20  # both paths together need this multiple of the size, plus COMPILER_MEMORY
+MIN_PLAIN_TIME_S = 1.0  # kernels would not speed up a shorter check
 EXIT_TIMEOUT_S = 2.0  # for the checkers of a killed compiler to end
+# These reasons for `unknown` lie in what was recorded, so compiled code would give them too.
+RECORDING_REASONS = frozenset(
+    {
+        "ambiguous-history",
+        "malformed-history",
+        "no-final-read",
+        "no-real-time",
+        "not-healed",
+        "nothing-observed",
+        "other-model",
+        "replicas-not-compared",
+        "replicas-unsettled",
+    }
+)
+T = TypeVar("T")
 
 
 class _Overtaken(BaseException):
@@ -66,28 +84,58 @@ def check_soonest(
         case = read()
         return case, check(case)
 
-    if mode != "auto" or not (path.is_file() or path.is_dir()):  # a pipe can be read only once
+    if not _may_choose_path(path):
         return read_and_check()
-    with suppress(NotCompiled), apply_policy(Policy.TRY):
+    with keep_pipes():
+        with suppress(NotCompiled), apply_policy(Policy.TRY):
+            return read_and_check()
+        if (size := _estimate_size(path)) < MAX_PLAIN_BYTES:
+            races = precheck is not None and _should_race(size)
+            if races and background_compiler.is_running():
+                background_compiler.stop()
+            with closing(_Compiler(read, precheck if races else None)) as compiler:
+                if (outcome := _race(read, check, compiler)) is not None:
+                    return outcome
         return read_and_check()
-    size = _estimate_size(path)
-    free_memory = memory.measure_free_memory().size
-    races = precheck is not None and min(count_cores(), read_cpu_quota()) >= 2 and size * RACE_MEMORY_FACTOR + COMPILER_MEMORY < free_memory
-    if size < (MAX_PLAIN_BYTES if races else MAX_PLAIN_BYTES_ALONE):
-        overdue = cache.read_plain_time() >= MAX_PLAIN_TIME_S
-        with closing(_Compiler(read, precheck if races else None, in_background=not overdue)) as compiler:
-            if (outcome := _race(read, check, compiler, overdue)) is not None:
-                return outcome
-    outcome = read_and_check()
-    cache.clear_plain_time()
-    return outcome
 
 
-def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: _Compiler, overdue: bool) -> tuple[Case, Results] | None:
-    """Take the plain path while the compiler runs. Return None if the history must be read and checked again with kernels.
+def convert_soonest(path: Path, convert: Callable[[], T]) -> T:
+    """Return `convert()`, which reads `path` and may be called again. Missing kernels are compiled only if the file is very large."""
+    if not _may_choose_path(path):
+        return convert()
+    with keep_pipes():
+        with suppress(NotCompiled), apply_policy(Policy.TRY):
+            return convert()
+        if _estimate_size(path) >= MAX_PLAIN_BYTES:
+            return convert()
+        start = _measure_cpu_time()
+        with apply_policy(Policy.PLAIN):
+            converted = convert()
+        _request_compiler_if_slow(start)
+        return converted
 
-    If `overdue`, earlier checks have taken so long without kernels that this one waits for the compiler, unless it is short.
-    """
+
+def _may_choose_path(path: Path) -> bool:
+    """Return whether the user has left the choice open, and the history can be read again, which a terminal's input cannot."""
+    return policy.get_mode() in ("auto", "foreground") and (path.is_file() or path.is_dir() or path.is_fifo())
+
+
+def _should_race(size: int) -> bool:
+    """Return whether a compiler should run beside the plain path, for a history of this size."""
+    if not background_compiler.has_spare_core() or live_runs.is_any_run_live():
+        return False
+    if size < MIN_TAKEOVER_BYTES and background_compiler.is_running():  # it would only repeat that one's work
+        return False
+    return size * RACE_MEMORY_FACTOR + COMPILER_MEMORY < memory.measure_free_memory().size
+
+
+def _request_compiler_if_slow(start: float) -> None:
+    if _measure_cpu_time() - start >= MIN_PLAIN_TIME_S:
+        background_compiler.request_compiler()
+
+
+def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: _Compiler) -> tuple[Case, Results] | None:
+    """Take the plain path while the compiler runs. Return None if the history must be read and checked again with kernels."""
     start, case = _measure_cpu_time(), None
 
     def stop_if_overtaken() -> None:
@@ -99,10 +147,8 @@ def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: 
             case = read()
             stop_if_overtaken()
             results = check(case)
-        is_slow = (seconds := _measure_cpu_time() - start) >= MIN_PLAIN_TIME_S
-        if _is_decided(case, results) and not (overdue and is_slow):
-            if is_slow:
-                cache.add_plain_time(seconds)
+        if _is_decided(case, results):
+            _request_compiler_if_slow(start)
             policy.set_policy(Policy.PLAIN)  # until the next check: what the command does with these results must not compile either
             return case, results
     except (_Overtaken, MemoryError):
@@ -115,7 +161,6 @@ def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: 
     if case is None:
         compiler.wait(None)
     elif (compiled_results := compiler.get_results(case, timeout_s=None)) is not None:
-        cache.clear_plain_time()
         return case, compiled_results
     return None
 
@@ -123,10 +168,16 @@ def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: 
 def _is_decided(case: Case, results: Results) -> bool:
     """Return whether the other path could not say more. A checker of the run's faults or of counts is `unknown` for the same reasons."""
     model_checkers = {spec.name for spec in case.clients_only().specs} - {STATS.name} if results.valid is not True else set()
-    return not any(
-        entry["valid"] == "unknown" and (name in model_checkers or budget.STOPPED in entry.get("codes", ()))
-        for name, entry in results.checkers.items()
-    )
+    for name, entry in results.checkers.items():
+        if entry["valid"] != "unknown":
+            continue
+        codes = set(entry.get("codes", ()))
+        if budget.STOPPED in codes:
+            return False
+        is_due_to_recording = bool(codes) and codes <= RECORDING_REASONS
+        if name in model_checkers and not is_due_to_recording:
+            return False
+    return True
 
 
 def _measure_cpu_time() -> float:
@@ -135,27 +186,34 @@ def _measure_cpu_time() -> float:
 
 
 def _estimate_size(path: Path) -> int:
-    """Return the size of a JSON history that would take the plain path about as long as this file or folder."""
+    """Return the size of a JSON history that would take the plain path about as long as this file, folder or pipe."""
     from splitbrain.harness.history.read import JEPSEN_FILES
 
+    if (data := get_kept_bytes(path)) is not None:
+        return _weigh_lines(len(data), data[: memory.HEAD_BYTES])
     with suppress(OSError):
         files = [path] if path.is_file() else [path / name for name in ("history.jsonl", *JEPSEN_FILES) if (path / name).is_file()][:1]
         if files := files or [file for file in path.iterdir() if file.is_file()]:
             with files[0].open("rb") as file:
                 head = file.read(memory.HEAD_BYTES)
-            return int(sum(file.stat().st_size for file in files) * max(1, head.count(b"\n") * BYTES_PER_LINE / (len(head) + 1)))
+            return _weigh_lines(sum(file.stat().st_size for file in files), head)
     return 0
+
+
+def _weigh_lines(size: int, head: bytes) -> int:
+    """Return the size that a text with this beginning would have if its lines were at least BYTES_PER_LINE long."""
+    return int(size * max(1, head.count(b"\n") * BYTES_PER_LINE / (len(head) + 1)))
 
 
 class _Compiler:
     """A child process that reads and checks the history with kernels. Without `check`, or if it cannot start, it has no results."""
 
-    def __init__(self, read: Callable[[], Case], check: Callable[[Case], Results | None] | None, *, in_background: bool) -> None:
+    def __init__(self, read: Callable[[], Case], check: Callable[[Case], Results | None] | None) -> None:
         self.pid, self.pipe = 0, -1
         self.answer: tuple[int, Results | None] = (0, None)  # the length of the history that it read, and its results
         if check is not None:
             with suppress(OSError):  # a limit on processes
-                self.pid, self.pipe = fork_with_pipe(partial(_run_compiler, read, check, in_background))
+                self.pid, self.pipe = fork_with_pipe(partial(_run_compiler, read, check))
 
     def is_running(self) -> bool:
         """Return whether the child has not answered yet."""
@@ -194,11 +252,18 @@ def _is_readable(fd: int, timeout_s: float | None) -> bool:
         return bool(selector.select(timeout_s))
 
 
-def _run_compiler(read: Callable[[], Case], check: Callable[[Case], Results | None], in_background: bool, write_fd: int) -> None:
+def _exit_when_a_run_starts() -> None:
+    while not live_runs.is_any_run_live():
+        time.sleep(background_compiler.POLL_INTERVAL_S)
+    os._exit(1)
+
+
+def _run_compiler(read: Callable[[], Case], check: Callable[[Case], Results | None], write_fd: int) -> None:
     """In the child: check the history and send the results. If anything fails, send nothing: the parent meets the same error."""
     import pickle
 
-    policy.in_background = in_background
+    policy.in_background = True
+    threading.Thread(target=_exit_when_a_run_starts, daemon=True).start()
     # Whatever it prints, the parent prints too. Under pytest the streams are not descriptors 1 and 2.
     with open(os.devnull, "w") as nowhere, os.fdopen(write_fd, "wb") as pipe:
         sys.stdout = sys.stderr = nowhere

@@ -13,7 +13,8 @@ from concurrent.futures import ProcessPoolExecutor
 from importlib import import_module
 from multiprocessing import get_context
 
-from splitbrain.harness.check.first_check import COMPILER_MEMORY
+from splitbrain.harness.check import background_compiler
+from splitbrain.harness.check.background_compiler import COMPILER_MEMORY
 from splitbrain.harness.compiled import cache, policy
 from splitbrain.harness.compiled.kernels import Kernel
 from splitbrain.harness.compiled.machine_code import ship_runtime
@@ -42,6 +43,7 @@ def prepare_kernels(*, ship: bool = False) -> None:
             missing.setdefault(module, {})[name] = signatures
     if missing:
         policy.announce_compilation()
+        background_compiler.stop()  # it would compile the same kernels
         count = max(1, int(min(count_cores(), read_cpu_quota(), measure_free_memory().size // COMPILER_MEMORY, len(missing))))
         with ProcessPoolExecutor(count, get_context("fork"), exit_with_parent, (os.getpid(),)) as pool:
             list(pool.map(_compile_module, missing, missing.values(), [ship] * len(missing)))

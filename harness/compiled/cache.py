@@ -1,7 +1,7 @@
-"""The folders that hold compiled kernels, and a record of the time that checks took because kernels were missing.
+"""The folders that hold compiled kernels.
 
-Any process may be killed at any moment, and several may write at once. So a file appears only by renaming a complete one, and the record
-is only appended to. The cache is optional: if no folder is writable, nothing is kept.
+Any process may be killed at any moment, and several may write at once. So a file appears only by renaming a complete one.
+The cache is optional: if no folder is writable, nothing is kept.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from pathlib import Path
 
 FOLDER_VARIABLE = "SPLITBRAIN_KERNEL_CACHE"
 SHIPPED_FOLDER = Path(__file__).with_name("shipped")  # only a release has it; its kernels run on any CPU of their architecture
-PLAIN_TIME_FILE = "plain-milliseconds"
 
 
 def list_cache_folders() -> list[Path]:
@@ -83,25 +82,3 @@ def write_shipped_file(prefix: str, digest: str, content: bytes) -> None:
     for stale in SHIPPED_FOLDER.glob(f"{prefix}.*.kernel"):
         stale.unlink()
     (SHIPPED_FOLDER / f"{prefix}.{digest}.kernel").write_bytes(content)
-
-
-def add_plain_time(seconds: float) -> None:
-    """Record the duration of a check that lacked kernels, if possible."""
-    if (folder := find_writable_folder()) is not None:
-        with suppress(OSError), (folder / PLAIN_TIME_FILE).open("ab") as file:
-            file.write(b"%d\n" % (seconds * 1000))
-
-
-def read_plain_time() -> float:
-    """Return the total of the recorded durations, in seconds."""
-    if (folder := find_writable_folder()) is not None:
-        with suppress(OSError):
-            return sum(int(word) for word in (folder / PLAIN_TIME_FILE).read_bytes().split() if word.isdigit()) / 1000
-    return 0.0
-
-
-def clear_plain_time() -> None:
-    """Forget the recorded durations, once the kernels are compiled."""
-    if (folder := find_writable_folder()) is not None:
-        with suppress(OSError):
-            (folder / PLAIN_TIME_FILE).unlink()

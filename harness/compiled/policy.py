@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from splitbrain.harness.compiled import cache
 
-MODE_VARIABLE, MODES = "SPLITBRAIN_KERNELS", ("auto", "compile", "plain")
+MODE_VARIABLE, MODES = "SPLITBRAIN_KERNELS", ("auto", "foreground", "compile", "plain")
 T = TypeVar("T")
 
 
@@ -60,6 +60,11 @@ def is_jit_disabled() -> bool:
 def get_mode() -> str:
     """Return the user's choice, which should be one of MODES."""
     return os.environ.get(MODE_VARIABLE) or "auto"
+
+
+def make_command_environment() -> dict[str, str]:
+    """Return the environment for a `splitbrain` command that is one step of a program. It then leaves no background compiler."""
+    return os.environ | ({MODE_VARIABLE: "foreground"} if get_mode() == "auto" else {})
 
 
 def get_policy() -> Policy:

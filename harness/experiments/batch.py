@@ -24,6 +24,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.compiled.policy import make_command_environment
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SetupError, strip_error_prefix
 from splitbrain.harness.core.undecided import Undecided
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
@@ -101,7 +102,9 @@ class _ChildProcesses:
             if self.stopping:
                 return None
             pipe, devnull = subprocess.PIPE, subprocess.DEVNULL
-            child = subprocess.Popen(command, stdin=devnull, stdout=pipe, stderr=pipe, text=True, process_group=0, cwd=cwd)
+            child = subprocess.Popen(
+                command, stdin=devnull, stdout=pipe, stderr=pipe, text=True, process_group=0, cwd=cwd, env=make_command_environment()
+            )
             self.children.add(child)
             return child
 

@@ -33,6 +33,7 @@ from splitbrain.harness.core.masking import get_registered_secrets, mask, regist
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import defer_hangup
+from splitbrain.harness.core.util.live_runs import mark_run_as_live
 from splitbrain.harness.core.util.user_code import to_user_error
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.kinds import RunReport, make_report
@@ -93,7 +94,7 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
     the run is executed in this process, and raises those too. `meanwhile` is called with the run's folder again and again while the child
     runs.
     """
-    with defer_hangup(False):  # this may be a confirming run within a sweep's check
+    with mark_run_as_live(), defer_hangup(False):  # this may be a confirming run within a sweep's check
         run_id = secrets.token_hex(3)
         folder = run.prepare(run_id)
         execute = partial(run.execute, folder, run_id)

@@ -17,6 +17,7 @@ from splitbrain.harness.history.app_logs import strip_log_prefixes
 from splitbrain.harness.history.formats import FOLDER_FORMATS, NON_TEXT_FORMATS, Format, detect_format, load_format
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen import maelstrom
+from splitbrain.harness.history.pipes import read_bytes
 from splitbrain.harness.history.route import collect_reasons
 
 PATH_HINT = "give a run's folder or a history file"
@@ -116,7 +117,7 @@ def _read_text(path: Path) -> bytes:
     """Return the file's text as UTF-8, after checking that there is enough memory."""
     try:
         _check_memory(path, path.stat().st_size)
-        data = normalize_text(path, path.read_bytes())
+        data = normalize_text(path, read_bytes(path))
     except OSError as error:
         raise _make_read_error(path, error) from error
     if not data or data.isspace():  # strip() would copy a large file

@@ -20,6 +20,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.compiled.policy import make_command_environment
 from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError, strip_error_prefix
 from splitbrain.harness.core.registry import ALLOW_CODE
@@ -141,7 +142,14 @@ def _run_process(command: list[str]) -> tuple[int, str, str]:
     """Run the command and return its exit code, stdout and stderr. If the caller is interrupted, interrupt the run and let it heal."""
     pipe = subprocess.PIPE
     with subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True, start_new_session=True, preexec_fn=_end_with_caller
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=pipe,
+        stderr=pipe,
+        text=True,
+        start_new_session=True,
+        preexec_fn=_end_with_caller,
+        env=make_command_environment(),
     ) as process:
         try:
             out, err = process.communicate()

@@ -3,6 +3,7 @@
 Most tests give `check_soonest` a check whose two paths say which of them ran, and that calls one real, tiny kernel.
 """
 
+import fcntl
 import json
 import os
 import resource
@@ -11,22 +12,25 @@ import subprocess
 import sys
 import threading
 import time
+from itertools import count
 from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check import budget, checking, first_check
+from splitbrain.harness.check import background_compiler, budget, checking, first_check
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import Case, CheckRequest
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.cli.commands.convert_command import convert_command
 from splitbrain.harness.compiled import cache, machine_code, parallel, policy
 from splitbrain.harness.compiled.kernels import Kernel, is_cold
 from splitbrain.harness.compiled.policy import NotCompiled, Policy, apply_policy, run_without_compiling, use_kernels
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.util import memory
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.util import live_runs, memory
+from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.history import pipes, write_edn
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
 
@@ -53,12 +57,14 @@ def _load_numba():
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
-    """Return an empty cache, on a machine with two cores."""
+    """Return an empty cache, on a machine with two cores and no runs."""
     monkeypatch.setenv(cache.FOLDER_VARIABLE, str(tmp_path / "kernels"))
     monkeypatch.delenv(policy.MODE_VARIABLE)
     monkeypatch.delenv("NUMBA_DISABLE_JIT", raising=False)
-    monkeypatch.setattr(first_check, "count_cores", lambda: 2)
-    monkeypatch.setattr(first_check, "read_cpu_quota", lambda: 2)
+    monkeypatch.setattr(background_compiler, "count_cores", lambda: 2)
+    monkeypatch.setattr(background_compiler, "read_cpu_quota", lambda: 2)
+    monkeypatch.setattr(background_compiler, "_is_requested", False)
+    monkeypatch.setattr(live_runs, "MARKER_PATH", str(tmp_path / "live-runs"))
     monkeypatch.setattr(policy, "_announced", False)
     yield tmp_path / "kernels"
     policy.set_policy(None)
@@ -154,7 +160,7 @@ def fail_for_memory():
 @pytest.mark.parametrize("cores", [1, 2])
 @pytest.mark.parametrize("plain", [lambda: Verdict("unknown", reason="too hard"), fail_for_memory, never])
 def test_what_the_plain_path_cannot_decide_gets_the_compiled_verdict(plain, cores, monkeypatch):
-    monkeypatch.setattr(first_check, "count_cores", lambda: cores)
+    monkeypatch.setattr(background_compiler, "count_cores", lambda: cores)
     assert race(plain, timeout_s=2 if plain is never else 100)["facts"]["by"] == "kernel"
 
 
@@ -201,32 +207,80 @@ def test_results_for_a_file_that_grew_are_not_mixed_with_the_shorter_history():
     assert facts == {"for": parent}
 
 
-def test_short_checks_add_up_until_one_waits_for_the_compiler(folder, monkeypatch, capfd):
-    monkeypatch.setattr(first_check, "count_cores", lambda: 1)
-    cache.add_plain_time(first_check.MAX_PLAIN_TIME_S - 0.0005)
-    monkeypatch.setattr(first_check, "MIN_PLAIN_TIME_S", 0)
-    assert race()["facts"]["by"] == "python" and cache.is_empty()
-    monkeypatch.setattr(first_check, "MIN_PLAIN_TIME_S", 1000)
-    assert race()["facts"]["by"] == "python", "kernels would not speed this one up"
-    monkeypatch.setattr(first_check, "MIN_PLAIN_TIME_S", 0)
-    assert capfd.readouterr().err == ""
-    assert race()["facts"]["by"] == "kernel"
-    assert "`splitbrain prepare --kernels`" in capfd.readouterr().err
-    assert [path.suffix for path in folder.iterdir()] == [".kernel"]
+@pytest.mark.parametrize(("min_time_s", "is_requested"), [(0, True), (1000, False)])
+def test_no_check_of_a_series_waits_and_only_a_slow_one_requests_the_compiler(min_time_s, is_requested, monkeypatch, capfd):
+    monkeypatch.setattr(first_check, "MIN_PLAIN_TIME_S", min_time_s)
+    if is_requested:
+        monkeypatch.setattr(first_check, "_measure_cpu_time", count(step=100).__next__)
+    assert [race(compiled=never)["facts"]["by"] for _ in range(3)] == ["python"] * 3
+    assert background_compiler._is_requested is is_requested
+    assert capfd.readouterr() == ("", "")
 
 
-@pytest.mark.parametrize("overdue", [False, True])
-def test_the_compiler_has_a_low_priority_unless_it_is_awaited(overdue, tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("codes", "answering"), [(["nothing-observed"], "python"), (["over-budget"], "kernel"), (["no-real-time", "over-budget"], "kernel")]
+)
+def test_an_unknown_waits_for_the_compiler_only_if_kernels_could_change_it(codes, answering, monkeypatch):
+    monkeypatch.setattr(background_compiler, "count_cores", lambda: 1)
+
+    def plain():
+        verdict = Verdict("unknown", facts={"by": "python"})
+        verdict.set_reasons(*(Reason(code, code) for code in codes))
+        return verdict
+
+    assert race(plain)["facts"]["by"] == answering
+
+
+def count_compilers(**options):
+    """Return how many compilers run beside the plain path."""
+    before = list_descendants(os.getpid())
+
+    def plain():
+        children = Path(f"/proc/{os.getppid()}/task/{os.getppid()}/children").read_text().split()
+        return Verdict(True, facts={"compilers": len(set(map(int, children)) - before - {os.getpid()})})
+
+    return race(plain, never, **options)["facts"]["compilers"]
+
+
+def test_no_compiler_starts_while_a_run_is_live():
+    with live_runs.mark_run_as_live():
+        assert count_compilers() == 0
+    assert count_compilers() == 1
+
+
+def test_a_run_that_starts_stops_the_compiler(tmp_path):
+    def compiled():
+        (tmp_path / "pid").write_text(f"{os.getppid()} ")
+        never()
+
+    def plain():
+        pid = wait_until(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text().strip())
+        with live_runs.mark_run_as_live():
+            wait_until(lambda: not is_alive(int(pid)))
+        return by_python()
+
+    assert race(plain, compiled)["facts"] == {"by": "python"}
+
+
+@pytest.mark.parametrize("takes_over", [False, True])
+def test_only_a_large_history_replaces_the_background_compiler(takes_over, folder, monkeypatch):
+    monkeypatch.setattr(first_check, "MIN_TAKEOVER_BYTES", first_check._estimate_size(Path(__file__)) + (0 if takes_over else 1))
+    folder.mkdir()
+    with (folder / background_compiler.LOCK_FILE).open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert count_compilers() == int(takes_over)
+        assert background_compiler.is_running() is not takes_over
+
+
+def test_the_compiler_has_a_low_priority(tmp_path, monkeypatch):
     def compile_noting_priority(kernel, signature, real=Kernel._compile):
         (tmp_path / "nice").write_text(str(os.nice(0)))
         return real(kernel, signature)
 
     monkeypatch.setattr(Kernel, "_compile", compile_noting_priority)
-    cache.add_plain_time(first_check.MAX_PLAIN_TIME_S * overdue)
     facts = race(never, lambda: Verdict(True, facts={"twice": make_kernel()(1), "nice": os.nice(0)}))["facts"]
     assert facts == {"twice": 2, "nice": os.nice(0)}, "a checker's time limit needs the usual priority"
-    assert int((tmp_path / "nice").read_text()) == min(19, os.nice(0) + (0 if overdue else parallel.LOW_PRIORITY))
-    assert cache.read_plain_time() == 0
+    assert int((tmp_path / "nice").read_text()) == min(19, os.nice(0) + parallel.LOW_PRIORITY)
 
 
 def test_a_very_large_history_is_not_tried_on_the_plain_path(tmp_path):
@@ -240,18 +294,47 @@ def test_short_lines_count_as_longer_ones(tmp_path):
     assert first_check._estimate_size(tmp_path / "h") == pytest.approx(1000 * first_check.BYTES_PER_LINE, rel=0.01)
 
 
-def test_a_pipe_is_read_only_once(tmp_path):
-    os.mkfifo(tmp_path / "pipe")
-    reads = []
-    assert race(read=lambda: reads.append(1) or read_case(), path=tmp_path / "pipe")["facts"]["by"] == "kernel"
-    assert reads == [1]
+@pytest.mark.parametrize(("max_plain_bytes", "answering"), [(1001, "python"), (1000, "kernel")])
+def test_a_pipe_is_read_once_and_then_treated_like_a_file(max_plain_bytes, answering, monkeypatch):
+    monkeypatch.setattr(first_check, "MAX_PLAIN_BYTES", max_plain_bytes)
+    monkeypatch.setattr(background_compiler, "count_cores", lambda: 1)
+    read_fd, write_fd = os.pipe()
+    os.write(write_fd, b"x" * 1000)
+    os.close(write_fd)
+    path = Path(f"/dev/fd/{read_fd}")
+
+    def read():
+        assert pipes.read_bytes(path) == b"x" * 1000
+        return read_case()
+
+    with os.fdopen(read_fd):
+        assert race(read=read, path=path)["facts"]["by"] == answering
+        assert pipes.get_kept_bytes(path) is None
+
+
+def test_a_history_from_a_pipe_is_checked_without_compiling(tmp_path, monkeypatch):
+    monkeypatch.setattr(background_compiler, "count_cores", lambda: 1)
+    with subprocess.Popen(["cat", write_queue(tmp_path / "h.log", 10_000)], stdout=subprocess.PIPE) as writer:
+        results = checking.check_path(Path(f"/dev/fd/{writer.stdout.fileno()}"), CheckRequest())
+    assert results.valid is False and cache.is_empty()
+    assert not use_kernels(), "the history was too small to need kernels"
+
+
+def test_a_conversion_does_not_wait_for_the_compiler(tmp_path, monkeypatch):
+    monkeypatch.setattr(write_edn, "MIN_KERNEL_OPS", 1)
+    monkeypatch.setattr(first_check, "MIN_PLAIN_TIME_S", 0)
+    ops = [{"process": 0, "type": kind, "f": "write", "value": 1} for kind in ("invoke", "ok")]
+    (tmp_path / "h.jsonl").write_text("".join(json.dumps(op) + "\n" for op in ops))
+    assert convert_command(tmp_path / "h.jsonl", tmp_path / "h.edn", "auto", "") == 0
+    assert (tmp_path / "h.edn").read_text().count(":f :write") == 2
+    assert cache.is_empty() and background_compiler._is_requested
 
 
 @pytest.mark.parametrize(
     ("name", "value"), [("count_cores", lambda: 1), ("read_cpu_quota", lambda: 1.5), ("COMPILER_MEMORY", 1 << 62)], ids=lambda _: ""
 )
 def test_no_compiler_starts_without_a_spare_core_and_memory(name, value, monkeypatch):
-    monkeypatch.setattr(first_check, name, value)
+    monkeypatch.setattr(first_check if name == "COMPILER_MEMORY" else background_compiler, name, value)
     before = list_descendants(os.getpid())
     assert race(lambda: Verdict(True, facts={"processes": len(list_descendants(os.getppid()) - before)}), never)["facts"]["processes"] == 1
 
@@ -293,6 +376,8 @@ def test_a_library_may_check_from_any_thread():
 def test_the_environment_chooses_a_path(monkeypatch):
     monkeypatch.setenv(policy.MODE_VARIABLE, "plain")
     assert race(compiled=never)["facts"]["by"] == "python"
+    monkeypatch.setenv(policy.MODE_VARIABLE, "foreground")
+    assert race(compiled=never)["facts"]["by"] == "python"
     monkeypatch.setenv(policy.MODE_VARIABLE, "compile")
     assert race()["facts"]["by"] == "kernel"
     monkeypatch.setenv(policy.MODE_VARIABLE, "fast")
@@ -301,7 +386,7 @@ def test_the_environment_chooses_a_path(monkeypatch):
 
 
 def test_a_kernel_that_the_verdict_needs_is_compiled_on_the_plain_path_too(monkeypatch):
-    monkeypatch.setattr(first_check, "count_cores", lambda: 1)
+    monkeypatch.setattr(background_compiler, "count_cores", lambda: 1)
     assert race(by_kernel, never)["facts"]["twice"] == 42
 
 
@@ -391,12 +476,12 @@ def write_queue(path, count):
 def test_no_compiler_outlives_the_command(tmp_path, number, platform):
     start = (
         "import types; from splitbrain.harness.check import first_check; from splitbrain.harness.core.util import child_process\n"
-        "first_check.count_cores = first_check.read_cpu_quota = lambda: 2\n"
+        f"first_check.background_compiler.has_spare_core, first_check.live_runs.MARKER_PATH = lambda: True, {live_runs.MARKER_PATH!r}\n"
+        "first_check._is_decided = lambda case, results: False\n"  # so the command cannot end before the compiler
         f"child_process.sys = types.SimpleNamespace(platform={platform!r})\n"
         "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n"
         "from splitbrain.__main__ import entry; entry()"
     )
-    cache.add_plain_time(first_check.MAX_PLAIN_TIME_S)  # so the command cannot end before the compiler
     command = [sys.executable, "-P", "-c", start, "check", write_queue(tmp_path / "h.log", 100_000)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as check:
         wait_until(lambda: any(map(is_compiling, list_descendants(check.pid))))
@@ -421,7 +506,7 @@ def test_every_check_gives_the_same_results_until_all_is_compiled(tmp_path):
     path = write_queue(tmp_path / "h.log", 10_000)
     plain = check(SPLITBRAIN_KERNELS="plain")
     assert cache.is_empty() and plain[1] == ""
-    assert check() == plain
+    assert check(SPLITBRAIN_KERNELS="foreground") == plain
     compiled, notice = check(SPLITBRAIN_KERNELS="compile")
     assert compiled == plain[0] and "compiling code" in notice
     assert check(SPLITBRAIN_KERNELS="compile") == check() == plain

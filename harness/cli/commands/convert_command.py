@@ -8,9 +8,11 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from splitbrain.harness.check.first_check import convert_soonest
 from splitbrain.harness.cli.options import resolve_history_path
 from splitbrain.harness.cli.stored_verdict import require_history
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
 
@@ -19,8 +21,12 @@ def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:
     """Convert the history and print the number of operations."""
     source = resolve_history_path(source)
     require_history(source, "history to convert")
-    history = read_history(source, format, every_op=True)
-    written = write_history(history, to, to_format)
+
+    def convert() -> tuple[History, str]:
+        history = read_history(source, format, every_op=True)
+        return history, write_history(history, to, to_format)
+
+    history, written = convert_soonest(source, convert)
     for note in history.notes:
         print(f"note: {escape_line(note)}", file=sys.stderr)
     count = history.operations

@@ -1,0 +1,211 @@
+"""Compiles the missing kernels in a detached process, after a command that was slow without them has printed its verdict.
+
+A check only *requests* the compiler. The command line starts it as its last step (splitbrain/__main__.py), so a library's caller never gets
+a process, and neither does a series between two of its runs. The compiler takes the kernels from compiled/signatures.tsv, so it needs
+neither the history nor anything else of the command. Each finished kernel stays cached.
+
+Invariant: a compiler runs only while it holds the lock on the cache's LOCK_FILE, and while that file exists. So there is at most one for
+each cache, and deleting the file or the cache stops it.
+
+The file also records the attempt. A compiler that gives way to a run deletes it, and the next slow check starts another. After any other
+end it stays, so that a compiler that fails, or cannot provide what a check lacks, is not started after every check.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import sys
+import time
+from collections.abc import Collection
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+
+from splitbrain.harness.compiled import cache, policy
+from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
+from splitbrain.harness.core.util import live_runs, memory
+
+LOCK_FILE = "compiler.pid"
+COMPILER_MEMORY = 600 * memory.MB
+TIME_LIMIT_S = 900  # all kernels take about two minutes on an idle core
+RETRY_AFTER_S = 3600
+POLL_INTERVAL_S = 0.05
+LOWEST_PRIORITY = 19  # a nice value
+
+_CHECKERS, _ARRAYS = "splitbrain.checkers", "splitbrain.harness.history.arrays"
+# Most checks need none of these kernel modules. A command that does has imported the module on the right. This decides only the order.
+_RARELY_NEEDED = {
+    f"{_ARRAYS}.csv_kernels": "splitbrain.harness.history.formats.csv_table",
+    f"{_ARRAYS}.edn_to_json_kernels": "splitbrain.harness.history.formats.jepsen_edn",
+    f"{_ARRAYS}.fressian_kernels": "splitbrain.harness.history.jepsen.fressian",
+    f"{_ARRAYS}.node_kernels": f"{_ARRAYS}.nodes",
+    f"{_ARRAYS}.session_kernels": f"{_CHECKERS}.weak_isolation",
+    f"{_ARRAYS}.text_kernels": f"{_CHECKERS}.monitors",
+    f"{_ARRAYS}.txn_kernels": f"{_CHECKERS}.transactions",
+    f"{_ARRAYS}.write_edn_kernels": "splitbrain.harness.history.write_edn",
+    f"{_CHECKERS}.linearizable.frontier": f"{_CHECKERS}.linearizable.frontier",
+}
+
+_is_requested = False
+
+
+def request_compiler() -> None:
+    """Note that this process was slow because kernels were missing."""
+    global _is_requested
+    _is_requested = True
+
+
+def has_spare_core() -> bool:
+    """Return whether a compiler can run without slowing a check. Under a CPU quota even idle time is taken from the other processes."""
+    return min(count_cores(), read_cpu_quota()) >= 2
+
+
+def start_if_requested() -> None:
+    """Start the compiler if it was requested and can run, and say so. If it cannot, say how to compile."""
+    if not _is_requested or policy.get_mode() != "auto" or is_running():
+        return
+    if (folder := cache.find_writable_folder()) is None:
+        _say(f"large histories are checked faster if compiled code can be kept: set {cache.FOLDER_VARIABLE} to a writable folder")
+    elif (pid := _try_to_start(folder)) is None:
+        _say("large histories are checked faster after `splitbrain prepare --kernels`, which takes a few minutes")
+    else:
+        _say(
+            f"process {pid} compiles code for faster checks, in the background for a few minutes ({policy.MODE_VARIABLE}=foreground: never)"
+        )
+
+
+def is_running() -> bool:
+    """Return whether this cache has a background compiler."""
+    if (folder := cache.find_writable_folder()) is None:
+        return False
+    try:
+        with (folder / LOCK_FILE).open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
+
+
+def stop() -> None:
+    """Make this cache's background compiler exit, if there is one."""
+    if (folder := cache.find_writable_folder()) is not None:
+        with suppress(OSError):
+            (folder / LOCK_FILE).unlink()
+
+
+def _say(line: str) -> None:
+    with suppress(OSError, ValueError):  # a closed stream must not change the exit code
+        if sys.stderr is not None:  # `print` would write to stdout instead
+            print(line, file=sys.stderr, flush=True)
+
+
+def _try_to_start(folder: Path) -> int | None:
+    """Start a compiler and return its pid, or None if this is no time for one."""
+    if not has_spare_core() or memory.measure_free_memory().size < 2 * COMPILER_MEMORY or live_runs.is_any_run_live():
+        return None
+    try:
+        with (folder / LOCK_FILE).open("ab", buffering=0) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the compiler inherits the lock, so nobody can take it in between
+            last_attempt = os.fstat(lock.fileno())
+            if last_attempt.st_size and abs(time.time() - last_attempt.st_mtime) < RETRY_AFTER_S:
+                return None
+            lock.truncate(0)
+            pid = _spawn(folder, lock.fileno())
+            with suppress(OSError):  # a full disk
+                lock.write(b"%d\n" % pid)
+            return pid
+    except OSError:  # another command was faster, or a limit on processes
+        return None
+
+
+def _spawn(folder: Path, lock_fd: int) -> int:
+    """Start `main` in a new interpreter that has none of this process's terminal, open files or working folder. Return its pid."""
+    import subprocess
+
+    imported = [name for name in list(sys.modules) if name.startswith((_CHECKERS, "splitbrain.harness.history"))]
+    variables = {
+        cache.FOLDER_VARIABLE: str(folder.absolute()),
+        "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path)),  # it must compile this very source
+        "SPLITBRAIN_IMPORTED": " ".join(imported),  # too long for a readable command line
+        "OPENBLAS_NUM_THREADS": "1",
+    }
+    nowhere = subprocess.DEVNULL
+    process = subprocess.Popen(
+        [sys.executable, "-P", "-m", __name__, str(lock_fd), live_runs.MARKER_PATH],
+        stdin=nowhere,
+        stdout=nowhere,
+        stderr=nowhere,
+        pass_fds=[lock_fd],
+        cwd="/",
+        env=os.environ | variables,
+        start_new_session=True,
+    )
+    process.returncode = 0  # nobody will wait for it, and Popen would warn about that
+    _lower_priority(process.pid)
+    return process.pid
+
+
+def _lower_priority(pid: int) -> None:
+    """Give a process only the CPU time that nobody else wants, as far as the system allows. Its threads inherit that."""
+    with suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, pid, LOWEST_PRIORITY)
+    if sys.platform == "linux":
+        with suppress(OSError):
+            os.sched_setscheduler(pid, os.SCHED_IDLE, os.sched_param(0))
+        with suppress(OSError):  # Linux may share the CPU equally between sessions, whatever their processes' priorities
+            Path(f"/proc/{pid}/autogroup").write_text(str(LOWEST_PRIORITY))
+        with suppress(OSError):  # if memory runs out, the OOM killer should pick the compiler
+            Path(f"/proc/{pid}/oom_score_adj").write_text("1000")
+
+
+def is_probably_needed(kernel_module: str, imported: Collection[str]) -> bool:
+    """Return whether a command that imported these modules on the plain path would probably have called this module's kernels."""
+    package = kernel_module.rpartition(".")[0]
+    return _RARELY_NEEDED.get(kernel_module, package) in imported
+
+
+def _compile_all(imported: Collection[str]) -> None:
+    """Compile each listed kernel that is missing, beginning with those that the command probably lacked."""
+    from splitbrain.harness.check.prepare_kernels import read_signatures
+
+    signatures = read_signatures()
+    for module, name in sorted(signatures, key=lambda kernel: not is_probably_needed(kernel[0], imported)):
+        getattr(import_module(module), name).load(signatures[module, name])
+
+
+def _owns_cache(lock_path: Path, lock_fd: int) -> bool:
+    try:
+        return os.path.samestat(lock_path.stat(), os.fstat(lock_fd))
+    except OSError:
+        return False
+
+
+def _exit_when_unwanted(lock_path: Path, lock_fd: int) -> None:
+    """Watch for a reason to stop, and then end the process. Exiting frees the memory too, which pausing would not."""
+    while _owns_cache(lock_path, lock_fd):
+        if live_runs.is_any_run_live() or memory.is_memory_low():
+            with suppress(OSError):
+                lock_path.unlink()
+            break
+        time.sleep(POLL_INTERVAL_S)
+    os._exit(0)
+
+
+def main(lock_fd: int, marker_path: str) -> None:
+    """Be the compiler that `_spawn` has started."""
+    import threading
+
+    # The default action of SIGALRM kills the process, even inside LLVM. The command's caller may have ignored or blocked the signal.
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    signal.alarm(TIME_LIMIT_S)
+    live_runs.MARKER_PATH = marker_path
+    lock_path = Path(os.environ[cache.FOLDER_VARIABLE], LOCK_FILE)
+    threading.Thread(target=_exit_when_unwanted, args=(lock_path, lock_fd), daemon=True).start()
+    _compile_all(os.environ["SPLITBRAIN_IMPORTED"].split())
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), sys.argv[2])
