@@ -81,8 +81,10 @@ def format_speed() -> Iterator[str]:
     for row in (newest[name] for name in SHOWN_HISTORIES):
         over = "over " if "none" in row["peer_verdict"] else ""
         theirs = f"{PEERS[row['peer']].title}: {over}{row['peer_s']:.2f} s, {row['peer_own_mb']:,} MB"
-        lines.append((row["case"], f"{row['s']:.2f} s, {row['own_mb']:,} MB", theirs, f"{over}{row['peer_s'] / row['s']:.1f}"))
-    yield from format_table("history | Splitbrain | other tool | speedup", lines)
+        lines.append(
+            (row["case"], f"{row['s']:.2f} s, {row['own_mb']:,} MB", theirs, f"{over}{row['peer_s'] / row['s']:.1f}", f"`{row['commit']}`")
+        )
+    yield from format_table("history | Splitbrain | other tool | speedup | commit", lines)
     names = [row.name for group in ("realistic", "synthetic") for row in GROUPS[group]()]
     compared = [newest[name] for name in names if "peer_verdict" in newest.get(name, {})]
     behind = [row["s"] - row["peer_s"] for row in compared if row["s"] > row["peer_s"]]
@@ -90,7 +92,7 @@ def format_speed() -> Iterator[str]:
     yield (
         f"Of all {len(compared)} comparisons, Splitbrain is slower in {len(behind)}, by at most {max(behind, default=0):.1f} s, and "
         f"needs more memory in {sum(row['own_mb'] > row['peer_own_mb'] for row in compared)}. "
-        f"There were {sum(not row['passed'] for row in compared) or 'no'} wrong or differing verdicts."
+        f"There were {sum(not row['passed'] for row in compared) or 'no'} wrong or differing verdicts. Commits: {format_commits('peers', compared)}."
     )
 
 
@@ -105,16 +107,21 @@ def format_workload_speed() -> Iterator[str]:
         longest = f"{slowest['s']:.1f} s (`{slowest['case'].removeprefix('run of ').removesuffix(suffix)}`)"
         median = f"{statistics.median(row['s'] for row in rows):.1f} s"
         lines.append((f"{len(rows)} {title}", median, longest, format_range((row["own_mb"] for row in rows), " MB")))
-    return format_table("runs | median | longest | memory", lines)
+    yield from format_table("runs | median | longest | memory", lines)
+    yield ""
+    measured = [newest[name + suffix] for name in names for suffix in ("", ", invalid")]
+    yield f"Commits: {format_commits('peers', measured)}."
 
 
 def format_first_checks() -> Iterator[str]:
     """Return the table of the first checks of each history."""
-    lines = (
-        (row["case"], *(f"{seconds:.1f} s" for seconds in (row["checks_s"][0], max(row["checks_s"]), row["checks_s"][-1])))
-        for row in read_newest_rows("first_check")
-    )
-    return format_table("history | first check | slowest check | last check", lines)
+    lines = []
+    for row in read_newest_rows("first_check"):
+        times = row["checks_s"]
+        first_five = ", ".join(f"{seconds:.1f}" for seconds in times[:5]) + " s"
+        with_kernels = f"{times[-1]:.1f} s, after {row['fast_after_s']:.0f} s" if row.get("fast_after_s") else "not measured"
+        lines.append((row["case"], first_five, f"{max(times):.1f} s", with_kernels, f"`{row['commit']}`"))
+    return format_table("history | first five checks | slowest check | with kernels | commit", lines)
 
 
 def format_shapes() -> Iterator[str]:
@@ -127,6 +134,7 @@ def format_shapes() -> Iterator[str]:
         f"JSON lines, with a median of {statistics.median(row['ratio'] for row in rows):.1f}; {add_up(rows, 'is_right')} verdicts were "
         f"right. Per uncompressed byte, it took up to {max(row['per_byte'] for row in rows):.1f} times as long"
         + (f", and more than twice as long for {', '.join(slow)}." if slow else ".")
+        + f" Commits: {format_commits('shapes', rows)}."
     )
 
 

@@ -18,7 +18,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Collection
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
@@ -29,32 +29,32 @@ from splitbrain.harness.core.util import live_runs, memory
 
 LOCK_FILE = "compiler.pid"
 COMPILER_MEMORY = 600 * memory.MB
-TIME_LIMIT_S = 900  # all kernels take about two minutes on an idle core
+TIME_LIMIT_S = 900  # all kernels take two to four minutes of CPU time
 RETRY_AFTER_S = 3600
 POLL_INTERVAL_S = 0.05
 LOWEST_PRIORITY = 19  # a nice value
 
-_CHECKERS, _ARRAYS = "splitbrain.checkers", "splitbrain.harness.history.arrays"
-# Most checks need none of these kernel modules. A command that does has imported the module on the right. This decides only the order.
-_RARELY_NEEDED = {
-    f"{_ARRAYS}.csv_kernels": "splitbrain.harness.history.formats.csv_table",
-    f"{_ARRAYS}.edn_to_json_kernels": "splitbrain.harness.history.formats.jepsen_edn",
-    f"{_ARRAYS}.fressian_kernels": "splitbrain.harness.history.jepsen.fressian",
-    f"{_ARRAYS}.node_kernels": f"{_ARRAYS}.nodes",
-    f"{_ARRAYS}.session_kernels": f"{_CHECKERS}.weak_isolation",
-    f"{_ARRAYS}.text_kernels": f"{_CHECKERS}.monitors",
-    f"{_ARRAYS}.txn_kernels": f"{_CHECKERS}.transactions",
-    f"{_ARRAYS}.write_edn_kernels": "splitbrain.harness.history.write_edn",
-    f"{_CHECKERS}.linearizable.frontier": f"{_CHECKERS}.linearizable.frontier",
+# The packages and modules whose kernels a check probably needs. They decide only the order of compilation, so they need not be complete.
+_COMMON_KERNELS = ("call_classes", "code_kernels", "field_kernels", "json_values", "scan", "table_kernels", "tokens")
+_KERNELS_BY_CHECKER = {
+    "linearizable-register": ("linearizable.depth_first", "linearizable.kernels"),
+    "linearizable": ("objects",),
+    "list-append": ("list_append", "transactions", "txn_kernels"),
+    "rw-register": ("rw_register", "transactions", "txn_kernels"),
+    "serial": ("rw_register", "transactions", "txn_kernels"),
+    "weak-isolation": ("weak_isolation", "transactions", "txn_kernels", "session_kernels"),
+    **dict.fromkeys(("queue", "stack", "priority-queue", "set-object"), ("monitors", "text_kernels")),
 }
 
 _is_requested = False
+_slow_checkers: set[str] = set()
 
 
-def request_compiler() -> None:
-    """Note that this process was slow because kernels were missing."""
+def request_compiler(checker_names: Iterable[str]) -> None:
+    """Note that this process was slow because kernels were missing, and which checkers it ran."""
     global _is_requested
     _is_requested = True
+    _slow_checkers.update(_KERNELS_BY_CHECKER.keys() & checker_names)
 
 
 def has_spare_core() -> bool:
@@ -124,16 +124,14 @@ def _spawn(folder: Path, lock_fd: int) -> int:
     """Start `main` in a new interpreter that has none of this process's terminal, open files or working folder. Return its pid."""
     import subprocess
 
-    imported = [name for name in list(sys.modules) if name.startswith((_CHECKERS, "splitbrain.harness.history"))]
     variables = {
         cache.FOLDER_VARIABLE: str(folder.absolute()),
         "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path)),  # it must compile this very source
-        "SPLITBRAIN_IMPORTED": " ".join(imported),  # too long for a readable command line
         "OPENBLAS_NUM_THREADS": "1",
     }
     nowhere = subprocess.DEVNULL
     process = subprocess.Popen(
-        [sys.executable, "-P", "-m", __name__, str(lock_fd), live_runs.MARKER_PATH],
+        [sys.executable, "-P", "-m", __name__, str(lock_fd), live_runs.MARKER_PATH, *sorted(_slow_checkers)],
         stdin=nowhere,
         stdout=nowhere,
         stderr=nowhere,
@@ -160,18 +158,20 @@ def _lower_priority(pid: int) -> None:
             Path(f"/proc/{pid}/oom_score_adj").write_text("1000")
 
 
-def is_probably_needed(kernel_module: str, imported: Collection[str]) -> bool:
-    """Return whether a command that imported these modules on the plain path would probably have called this module's kernels."""
-    package = kernel_module.rpartition(".")[0]
-    return _RARELY_NEEDED.get(kernel_module, package) in imported
+def _rank_module(module: str, checker_names: Sequence[str]) -> int:
+    """Return 0 for kernels that these checkers probably need, 1 for the readers of other formats, and 2 for all others."""
+    needed = [*_COMMON_KERNELS, *(part for name in checker_names for part in _KERNELS_BY_CHECKER[name])]
+    if any(f".{part}." in f"{module}." for part in needed):
+        return 0
+    return 1 if module.startswith("splitbrain.harness.history.") else 2
 
 
-def _compile_all(imported: Collection[str]) -> None:
+def _compile_all(checker_names: Sequence[str]) -> None:
     """Compile each listed kernel that is missing, beginning with those that the command probably lacked."""
     from splitbrain.harness.check.prepare_kernels import read_signatures
 
     signatures = read_signatures()
-    for module, name in sorted(signatures, key=lambda kernel: not is_probably_needed(kernel[0], imported)):
+    for module, name in sorted(signatures, key=lambda kernel: _rank_module(kernel[0], checker_names)):
         getattr(import_module(module), name).load(signatures[module, name])
 
 
@@ -193,7 +193,7 @@ def _exit_when_unwanted(lock_path: Path, lock_fd: int) -> None:
     os._exit(0)
 
 
-def main(lock_fd: int, marker_path: str) -> None:
+def main(lock_fd: int, marker_path: str, checker_names: Sequence[str]) -> None:
     """Be the compiler that `_spawn` has started."""
     import threading
 
@@ -204,8 +204,8 @@ def main(lock_fd: int, marker_path: str) -> None:
     live_runs.MARKER_PATH = marker_path
     lock_path = Path(os.environ[cache.FOLDER_VARIABLE], LOCK_FILE)
     threading.Thread(target=_exit_when_unwanted, args=(lock_path, lock_fd), daemon=True).start()
-    _compile_all(os.environ["SPLITBRAIN_IMPORTED"].split())
+    _compile_all(checker_names)
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), sys.argv[2])
+    main(int(sys.argv[1]), sys.argv[2], sys.argv[3:])

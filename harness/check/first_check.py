@@ -111,7 +111,7 @@ def convert_soonest(path: Path, convert: Callable[[], T]) -> T:
         start = _measure_cpu_time()
         with apply_policy(Policy.PLAIN):
             converted = convert()
-        _request_compiler_if_slow(start)
+        _request_compiler_if_slow(start, [])
         return converted
 
 
@@ -129,9 +129,9 @@ def _should_race(size: int) -> bool:
     return size * RACE_MEMORY_FACTOR + COMPILER_MEMORY < memory.measure_free_memory().size
 
 
-def _request_compiler_if_slow(start: float) -> None:
+def _request_compiler_if_slow(start: float, checker_names: list[str]) -> None:
     if _measure_cpu_time() - start >= MIN_PLAIN_TIME_S:
-        background_compiler.request_compiler()
+        background_compiler.request_compiler(checker_names)
 
 
 def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: _Compiler) -> tuple[Case, Results] | None:
@@ -148,7 +148,7 @@ def _race(read: Callable[[], Case], check: Callable[[Case], Results], compiler: 
             stop_if_overtaken()
             results = check(case)
         if _is_decided(case, results):
-            _request_compiler_if_slow(start)
+            _request_compiler_if_slow(start, [spec.name for spec in case.specs])
             policy.set_policy(Policy.PLAIN)  # until the next check: what the command does with these results must not compile either
             return case, results
     except (_Overtaken, MemoryError):

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from splitbrain.checkers.linearizable import compiled
 from splitbrain.checkers.linearizable import search as searching
 from splitbrain.checkers.linearizable.compiled import search_depth_first
 from splitbrain.checkers.linearizable.operations import INFINITY, Operation, operations_by_key
@@ -11,6 +12,8 @@ from splitbrain.checkers.linearizable.prepared import prepare
 from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.compiled import kernels
+from splitbrain.harness.compiled.policy import Policy, apply_policy
 from testkit.checkers.histories_linearizable import valid_history
 from testkit.checkers.oracle_linearizable import random_history
 
@@ -99,3 +102,20 @@ def test_slots_of_crashed_ops_are_used_again():
 def test_more_pending_ops_than_slots_are_left_to_python():
     many = [Operation("write", number % 5, None, number, 1000 + number, number, -1, number) for number in range(63)]
     assert decide(many[:62]) is True and decide(many) is None
+
+
+@pytest.mark.parametrize(
+    ("is_cold", "max_configs", "max_time_s", "uses_kernel"),
+    [(True, 1000, INFINITY, False), (False, 1000, INFINITY, True), (True, 0, INFINITY, True), (True, 1000, 0, True)],
+)
+def test_the_plain_path_searches_longer_before_it_compiles(is_cold, max_configs, max_time_s, uses_kernel, monkeypatch):
+    calls = []
+    monkeypatch.setattr(compiled, "search_depth_first", lambda *arguments: calls.append(1) or search_depth_first(*arguments))
+    monkeypatch.setattr(kernels, "is_cold", lambda kernel: is_cold)
+    monkeypatch.setattr(searching, "MAX_PYTHON_CONFIGS", 0)
+    monkeypatch.setattr(searching, "MAX_UNCOMPILED_CONFIGS", max_configs)
+    monkeypatch.setattr(searching, "MAX_UNCOMPILED_TIME_S", max_time_s)
+    for read, is_valid in ((1, True), (2, False)):
+        with apply_policy(Policy.PLAIN):
+            assert (searching.search(in_sequence(("write", 1), ("read", read)), None) is None) == is_valid
+    assert len(calls) == (2 if uses_kernel else 0)

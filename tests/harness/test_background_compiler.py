@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 from contextlib import suppress
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -17,6 +16,7 @@ from splitbrain.harness.check import background_compiler
 from splitbrain.harness.check.background_compiler import LOCK_FILE, _lower_priority
 from splitbrain.harness.check.prepare_kernels import read_signatures
 from splitbrain.harness.compiled import cache, policy
+from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util import live_runs
 from splitbrain.harness.core.util.live_runs import is_any_run_live, mark_run_as_live
 from splitbrain.harness.experiments import batch
@@ -53,6 +53,7 @@ def folder(tmp_path, monkeypatch):
     monkeypatch.setattr(background_compiler, "read_cpu_quota", lambda: 2)
     monkeypatch.setattr(background_compiler, "COMPILER_MEMORY", 0)
     monkeypatch.setattr(background_compiler, "_is_requested", True)
+    monkeypatch.setattr(background_compiler, "_slow_checkers", set())
     monkeypatch.setattr(background_compiler, "_lower_priority", lambda pid: None)  # it would starve beside other tests
     return tmp_path / "kernels"
 
@@ -253,19 +254,29 @@ def test_the_kernels_of_the_check_come_first(monkeypatch):
             order.append(self.name.removeprefix("splitbrain."))
 
     monkeypatch.setattr(background_compiler, "import_module", Module)
-    background_compiler._compile_all({"splitbrain.checkers.list_append", "splitbrain.checkers.transactions"})
+    background_compiler._compile_all(["list-append"])
     assert len(order) == len(read_signatures())
-    assert list(dict.fromkeys(order))[:4] == [
-        "checkers.list_append.edge_kernels",
+    expected = [
         "checkers.list_append.kernels",
-        "checkers.transactions.graph_kernels",
         "harness.history.arrays.txn_kernels",
+        "harness.history.arrays.csv_kernels",
+        "checkers.linearizable.kernels",
     ]
+    assert sorted(expected, key=order.index) == expected
 
 
-def test_the_modules_that_decide_the_order_exist():
-    assert set(background_compiler._RARELY_NEEDED) <= {module for module, _ in read_signatures()}
-    assert all(map(find_spec, background_compiler._RARELY_NEEDED.values()))
+def test_the_compiler_is_told_which_checkers_were_slow(started, tmp_path):
+    background_compiler.request_compiler(["list-append", "stats", "./mine.py"])
+    background_compiler.start_if_requested()
+    wait_until((tmp_path / "waiting").exists)
+    assert Path(f"/proc/{started[0]}/cmdline").read_text().endswith(f"{live_runs.MARKER_PATH}\0list-append\0")
+
+
+def test_the_names_that_decide_the_order_exist():
+    by_checker = background_compiler._KERNELS_BY_CHECKER
+    assert set(by_checker) <= set(list_registered("checkers"))
+    for part in set(background_compiler._COMMON_KERNELS).union(*by_checker.values()):
+        assert any(f".{part}." in f"{module}." for module, _ in read_signatures()), part
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.plan import Plan, locate_files, read_plan, write_plan
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -109,7 +110,7 @@ def test_a_missing_library_is_named_with_the_package_that_has_it(tmp_path):
     path.write_text("import aio_pika.no_such\n")
     with pytest.raises(UsageError, match="imports aio_pika, which is not installed in Splitbrain's environment") as refused:
         find("workloads", str(path))
-    assert refused.value.way_out.endswith("-m pip install aio-pika")
+    assert refused.value.way_out.endswith(install_hint("aio-pika"))
 
 
 def test_file_may_import_modules_from_its_folder(tmp_path):

@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.targets.mariadb import Mariadb, connection, preflight, start
 from splitbrain.targets.mariadb.client import MariadbClient
@@ -259,4 +260,4 @@ def test_missing_library_error_names_install_command(monkeypatch):
     monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Mariadb({})
-    assert refused.value.way_out.endswith("pip install pymysql")
+    assert refused.value.way_out.endswith(install_hint("pymysql"))

@@ -9,6 +9,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node, get_declared_options
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.nats import Nats, connection, preflight, start, streams
 from splitbrain.targets.nats.connection import classify_error
 
@@ -143,4 +144,4 @@ def test_missing_library_error_names_install_command(monkeypatch):
     monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Nats({})
-    assert refused.value.way_out.endswith("pip install nats-py")
+    assert refused.value.way_out.endswith(install_hint("nats-py"))

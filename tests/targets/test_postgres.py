@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.targets.postgres import Postgres, preflight
 from splitbrain.targets.postgres.client import PostgresClient
@@ -229,7 +230,7 @@ def test_missing_library_error_names_install_command(monkeypatch):
     monkeypatch.setattr("importlib.import_module", missing)
     with pytest.raises(UsageError) as refused:
         Postgres({})
-    assert refused.value.way_out.endswith("pip install 'psycopg[binary]'")
+    assert refused.value.way_out.endswith(install_hint("psycopg[binary]"))
 
 
 async def log_in_and_never_answer(reader, writer):

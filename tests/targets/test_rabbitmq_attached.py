@@ -10,6 +10,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.rabbitmq import RabbitMQ, connection, preflight, start, topology
 from splitbrain.targets.rabbitmq.connection import classify_error
 from splitbrain.targets.rabbitmq.detect import detect_rabbitmq
@@ -141,7 +142,7 @@ def test_missing_library_error_names_install_command(monkeypatch):
     monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         RabbitMQ({})
-    assert refused.value.way_out.endswith("pip install aiormq")
+    assert refused.value.way_out.endswith(install_hint("aiormq"))
 
 
 def test_nodes_that_share_a_network_are_refused():

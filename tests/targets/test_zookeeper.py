@@ -9,6 +9,7 @@ import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.zookeeper import Zookeeper, connection, topology
 from splitbrain.targets.zookeeper.connection import Refused, classify_error
 from testkit.lab import Lab, LoopbackSite
@@ -261,4 +262,4 @@ def test_missing_library_error_names_install_command(monkeypatch):
     monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Zookeeper({})
-    assert refused.value.way_out.endswith("pip install kazoo")
+    assert refused.value.way_out.endswith(install_hint("kazoo"))
