@@ -92,7 +92,8 @@ def format_speed() -> Iterator[str]:
     yield (
         f"Of all {len(compared)} comparisons, Splitbrain is slower in {len(behind)}, by at most {max(behind, default=0):.1f} s, and "
         f"needs more memory in {sum(row['own_mb'] > row['peer_own_mb'] for row in compared)}. "
-        f"There were {sum(not row['passed'] for row in compared) or 'no'} wrong or differing verdicts. Commits: {format_commits('peers', compared)}."
+        f"There were {sum(not row['passed'] for row in compared) or 'no'} wrong or differing verdicts. "
+        f"Commits: {format_commits('peers', compared)}."
     )
 
 

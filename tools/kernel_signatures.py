@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 
-from splitbrain.harness.check.prepare_kernels import SIGNATURES, read_signatures
 from splitbrain.harness.compiled.kernels import Kernel
+from splitbrain.harness.compiled.signatures import SIGNATURES, read_signatures
 
 TOP = Path(__file__).parents[1]
 HEADER = "# The module, name and signature (kernels.py) of each call of a kernel from Python. Written by tools/kernel_signatures.py.\n"

@@ -211,6 +211,14 @@ def search_in_threads(
     run_in_threads(search_share, count if len(keys) else 0)
 
 
+def is_search_missing() -> bool:
+    """Return whether `search_depth_first` would have to compile its kernel."""
+    from splitbrain.checkers.linearizable.depth_first import search_keys
+    from splitbrain.harness.compiled.kernels import is_cold
+
+    return is_cold(search_keys)
+
+
 def search_depth_first(operations: Sequence[Operation], prepared: Prepared, initial: Any, work: int) -> tuple[bool, Stuck | None]:
     """Return (whether the depth-first search decides the key, the result as in search.py). `work` is as for `search_keys`."""
     if any(op.f == APPEND for op in operations):

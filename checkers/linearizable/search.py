@@ -93,10 +93,9 @@ def _should_avoid_compiling() -> bool:
     """Return whether the compiled search is missing, and Python may be done before it is compiled. Raise NotCompiled as in policy.py."""
     if policy.use_kernels() or policy.get_policy() is not policy.Policy.PLAIN:
         return False
-    from splitbrain.checkers.linearizable.depth_first import search_keys
-    from splitbrain.harness.compiled.kernels import is_cold
+    from splitbrain.checkers.linearizable.compiled import is_search_missing
 
-    return is_cold(search_keys) and time.process_time() < MAX_UNCOMPILED_TIME_S  # each checker has a process of its own
+    return is_search_missing() and time.process_time() < MAX_UNCOMPILED_TIME_S  # each checker has a process of its own
 
 
 def search_briefly(operations: Sequence[Operation], initial: Any, budget: int) -> bool | None:

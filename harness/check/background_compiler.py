@@ -25,6 +25,7 @@ from pathlib import Path
 
 from splitbrain.harness.compiled import cache, policy
 from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
+from splitbrain.harness.compiled.signatures import read_signatures
 from splitbrain.harness.core.util import live_runs, memory
 
 LOCK_FILE = "compiler.pid"
@@ -168,8 +169,6 @@ def _rank_module(module: str, checker_names: Sequence[str]) -> int:
 
 def _compile_all(checker_names: Sequence[str]) -> None:
     """Compile each listed kernel that is missing, beginning with those that the command probably lacked."""
-    from splitbrain.harness.check.prepare_kernels import read_signatures
-
     signatures = read_signatures()
     for module, name in sorted(signatures, key=lambda kernel: _rank_module(kernel[0], checker_names)):
         getattr(import_module(module), name).load(signatures[module, name])

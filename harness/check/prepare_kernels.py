@@ -19,18 +19,9 @@ from splitbrain.harness.compiled import cache, policy
 from splitbrain.harness.compiled.kernels import Kernel
 from splitbrain.harness.compiled.machine_code import ship_runtime
 from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
+from splitbrain.harness.compiled.signatures import read_signatures
 from splitbrain.harness.core.util.child_process import exit_with_parent
 from splitbrain.harness.core.util.memory import measure_free_memory
-
-SIGNATURES = cache.SHIPPED_FOLDER.with_name("signatures.tsv")
-
-
-def read_signatures() -> dict[tuple[str, str], list[str]]:
-    """Return the signatures of each kernel, by (its module, its name)."""
-    signatures: dict[tuple[str, str], list[str]] = {}
-    for module, name, signature in (line.split("\t") for line in SIGNATURES.read_text().splitlines() if not line.startswith("#")):
-        signatures.setdefault((f"splitbrain.{module}", name), []).append(signature)
-    return signatures
 
 
 def prepare_kernels(*, ship: bool = False) -> None:

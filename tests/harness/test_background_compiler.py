@@ -14,8 +14,8 @@ import pytest
 
 from splitbrain.harness.check import background_compiler
 from splitbrain.harness.check.background_compiler import LOCK_FILE, _lower_priority
-from splitbrain.harness.check.prepare_kernels import read_signatures
 from splitbrain.harness.compiled import cache, policy
+from splitbrain.harness.compiled.signatures import read_signatures
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util import live_runs
 from splitbrain.harness.core.util.live_runs import is_any_run_live, mark_run_as_live
@@ -26,7 +26,7 @@ from tests.harness.test_first_check import is_alive, wait_until, write_queue
 
 STAND_IN = """
 import os, pathlib, signal, time, types
-from splitbrain.harness.check import prepare_kernels
+from splitbrain.harness.compiled import signatures
 
 HERE = pathlib.Path(__file__).parent
 
@@ -38,7 +38,7 @@ def wait(signatures):
 
 quick = types.SimpleNamespace(load=lambda signatures: pathlib.Path(os.environ["SPLITBRAIN_KERNEL_CACHE"], "quick.kernel").touch())
 slow = types.SimpleNamespace(load=wait)
-prepare_kernels.read_signatures = lambda: {("sitecustomize", "quick"): ["i"], ("sitecustomize", "slow"): ["i"]}
+signatures.read_signatures = lambda: {("sitecustomize", "quick"): ["i"], ("sitecustomize", "slow"): ["i"]}
 """
 ADVICE = "`splitbrain prepare --kernels`"
 
