@@ -18,6 +18,7 @@ from splitbrain.harness.check.scenarios.judge import Broken, Judge
 from splitbrain.harness.check.scenarios.roles import FAILURE, RETRY, STATE_COLUMN, UNDONE_COLUMN, has_name, is_queue_table
 from splitbrain.harness.check.scenarios.weights import Probed
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.recording.late_work import has_all_writes, has_open_job, is_driven_by_jobs, measure_pause
 from splitbrain.harness.recording.probing import Prober, is_cheap
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.sending import describe_answer, send_again
@@ -35,6 +36,7 @@ LATE_FACTOR = 1.5  # late work may take so much longer than it did in the record
 FINAL_FACTOR = 3  # a trial whose effect is missing is watched for so many times `within`, since it may yet come
 RECONNECT_S = 2.0  # for a pool to replace the connections that the relay's start or a restore has ended
 MAY_COME_RIGHT = (effects.MISSING, effects.PENDING, effects.REFUSED)
+LATE_WORK_MAY_REPAIR = (effects.RACE, effects.HALF_DONE, effects.OTHER)
 
 
 @dataclass(frozen=True, eq=False)
@@ -142,7 +144,9 @@ class ReplayRunner(TrialRunner):
         restore: Callable[[int], None],
     ) -> None:
         super().__init__(suite, application, observer, tracker, log, say)
-        self._restore, self._came_late = restore, set[int]()
+        self._restore = restore
+        self._came_late: set[int] = set()  # the trials whose missing effect came after their deadline
+        self._lasting: set[tuple[str, str]] = set()  # a scenario, and what one of its races had left at its deadline
         self._latest: dict[str, RecordedRequest] = {}  # route -> the request whose late work took longest
         self._has_broken_connections = False
         self.prober = Prober(tracker)
@@ -168,18 +172,29 @@ class ReplayRunner(TrialRunner):
     async def run(self, plan: Plan, attempt: int = 0, watch: bool = False, look_first: bool = False) -> TrackedTrial:
         """Run a trial to its end."""
         trial = await super().run(plan, attempt)
-        trial.due, ended = math.inf, time.monotonic()
-        if plan.faults and trial.record.injections[0].at_s is not None:
-            judge = self._make_judge(trial)
-            await super().follow(trial, lambda: time.monotonic() >= ended + self._measure_patience(judge, trial))
-        trial.record.quiet, trial.record.deadline = None, trial.latest
-        self._unspoiled, new_keys = trial, list_new_keys(trial.ledger)
+        trial.due = math.inf
+        was_injected = bool(plan.faults) and trial.record.injections[0].at_s is not None
+        if was_injected:
+            await self._watch_while_wrong(trial)
+        trial.record.quiet = None
+        trial.record.deadline = trial.latest
+        self._unspoiled = trial
+        new_keys = list_new_keys(trial.ledger)
         for request in trial.record.requests:
             if (answer := trial.session.trial.values[request.step]).status:
                 request.shown = self.prober.describe(get_request(trial.scenario, request.step), answer, new_keys)
-        if plan.faults and trial.record.injections[0].at_s is not None and self._needs_probes(trial):
+        if was_injected and self._needs_probes(trial):
             await self.probe(trial)
         return trial
+
+    async def _watch_while_wrong(self, trial: TrackedTrial) -> None:
+        """Watch a quiet trial for as long as it may come right, and remember what a race has left although it had the whole time."""
+        judge, ended = self._make_judge(trial), time.monotonic()
+        first_rules = {broken.rule for broken in judge.list_broken(trial.record, trial.latest)}
+        await super().follow(trial, lambda: time.monotonic() >= ended + self._measure_patience(judge, trial))
+        if trial.record.injections[0].fault == "race" and time.monotonic() >= ended + self._suite.within:
+            last_rules = {broken.rule for broken in judge.list_broken(trial.record, trial.latest)}
+            self._lasting |= {(trial.scenario.name, rule) for rule in first_rules & last_rules}
 
     def list_probes(self, scenario: Scenario) -> list[RecordedRequest]:
         """Return the requests that are sent after a scenario's trials."""
@@ -234,7 +249,8 @@ class ReplayRunner(TrialRunner):
             finally:
                 trial.record.deadline = deadline
             trial.record.final = trial.latest
-            self._came_late |= set() if is_missing() else {trial.record.number}
+            if not is_missing():
+                self._came_late.add(trial.record.number)
             trial.latest = deadline or trial.latest
 
     async def _prepare(self, plan: Plan, look_first: bool) -> TrackedTrial:
@@ -283,22 +299,50 @@ class ReplayRunner(TrialRunner):
         await self._wait_for_late_work(trial, RECOVERY_S)
 
     async def _wait_for_late_work(self, trial: TrackedTrial, patience_s: float) -> None:
-        """Wait as long as in the recording. Then wait while a job is queued, or a table that changed late there has not changed."""
+        """Wait for the trial's jobs. Then wait while a job is queued in a table, or a table that changed late in the recording has not."""
         if not (sent := self.list_late(trial.scenario, [each.step for each in trial.record.requests])):
             return
-        await asyncio.sleep(LATE_FACTOR * max(each.late_s for each in sent))
+        await self._wait_for_jobs(trial, sent)
         await self.tracker.update(trial.ledger)
-        first = min(trial.record.requests, key=lambda each: each.answered_s)  # a later one may succeed without any effect
-        due = self.list_late(trial.scenario, [first.step] * (first.outcome == "ok"))
-        late = (row for each in due for row in each.ledger.rows.values() if row.table in each.late and row.before != row.after)
-        tables = {row.table for row in late if not (row.expires or is_queue_table(row.table))}
-        kept_jobs = sum(_count_jobs(get_request(trial.scenario, each.step).ledger) for each in trial.record.requests)
-        kept_jobs = max(kept_jobs, sum(_count_jobs(each.ledger) for each in sent))
+        tables = self._list_due_tables(trial)
+        # Some queues keep the rows of finished jobs.
+        kept_by_steps = sum(_count_jobs(get_request(trial.scenario, each.step).ledger) for each in trial.record.requests)
+        kept_jobs = max(kept_by_steps, sum(_count_jobs(each.ledger) for each in sent))
 
         def is_done() -> bool:
             return tables <= trial.ledger.arrivals and _count_jobs(trial.ledger) <= kept_jobs
 
         await self._poll(trial.ledger, is_done, time.monotonic() + patience_s)
+
+    async def _wait_for_jobs(self, trial: TrackedTrial, sent: Sequence[RecordedRequest]) -> None:
+        """Wait a little longer than the late work of `sent` took in the recording, or until it is seen to be over (late_work.py)."""
+        end = time.monotonic() + LATE_FACTOR * max(each.late_s for each in sent)
+        # After a lost message, a retry may follow any pause.
+        has_loss = any(injection.fault != "race" for injection in trial.record.injections)
+        if has_loss or not all(map(is_driven_by_jobs, sent)):
+            await asyncio.sleep(end - time.monotonic())
+            return
+        silence_s = max(QUIET_S, LATE_FACTOR * max(map(measure_pause, sent)))
+        working = self.list_late(trial.scenario, [each.step for each in trial.record.requests if each.outcome != "refused"])
+        while (left_s := end - time.monotonic()) > 0:
+            await asyncio.sleep(min(QUIET_S, left_s))
+            # A message that is collected before its answer has come loses that answer.
+            if not await self._wait_for_quiet(silence_s, min(RECOVERY_S, left_s)):
+                continue
+            await self._collect(trial)
+            if not has_open_job(trial.record.messages) and has_all_writes(trial.record.messages, working):
+                return
+
+    def _list_due_tables(self, trial: TrackedTrial) -> set[str]:
+        """Return the tables that must still change: those that the request which was answered first changed late in the recording."""
+        first = min(trial.record.requests, key=lambda each: each.answered_s)  # a later one may succeed without any effect
+        if first.outcome != "ok":
+            return set()
+        tables = set()
+        for request in self.list_late(trial.scenario, [first.step]):
+            late_rows = [row for row in request.ledger.rows.values() if row.table in request.late and row.before != row.after]
+            tables |= {row.table for row in late_rows if not (row.expires or is_queue_table(row.table))}
+        return tables
 
     async def _wait_for_retry(self, trial: TrackedTrial) -> None:
         """Do nothing: `_measure_patience` allows for it."""
@@ -313,20 +357,36 @@ class ReplayRunner(TrialRunner):
         """Return for how long a trial with a fault is to be watched after the application has become quiet, by how it looks now."""
         if self._may_repeat_unseen(trial):
             return self._suite.within
-        is_race = trial.record.injections[0].fault == "race"
         is_late = bool(self.list_late(trial.scenario, trial.record.steps))
+        broken = judge.list_broken(trial.record, trial.latest)
+        if trial.record.injections[0].fault == "race":
+            # A race without late work is over with its answers.
+            may_come_right = is_late and any(self._may_repair_race(trial, each) for each in broken)
+            return self._suite.within if may_come_right else 0.0
+        least_s = RECOVERY_S if is_late else 0.0  # a job may be delivered again, although all looks right
+        return max([least_s, *(self._measure_patience_after_loss(each, is_late) for each in broken)])
 
-        def measure(broken: Broken) -> float:
-            if (broken.difference and broken.difference.amount == "more" and broken.check != effects.OTHER) or (is_race and not is_late):
-                return 0.0
-            if is_race and broken.check == effects.OTHER and broken.difference and _is_settled(broken.difference):
-                return 0.0
-            if broken.check in MAY_COME_RIGHT or (is_late and broken.check in (effects.RACE, effects.HALF_DONE, effects.OTHER)):
-                return self._suite.within
-            return RECOVERY_S if broken.check == effects.HALF_DONE else 0.0
+    def _may_repair_race(self, trial: TrackedTrial, broken: Broken) -> bool:
+        """Return True if late work may still put right what a race has left."""
+        if _is_too_much(broken):
+            return False
+        if broken.check == effects.OTHER and broken.difference and _is_settled(broken.difference):
+            return False
+        if (trial.scenario.name, broken.rule) in self._lasting and not has_open_job(trial.record.messages):
+            return False  # an earlier race has shown that this stays
+        return broken.check in (*MAY_COME_RIGHT, *LATE_WORK_MAY_REPAIR)
 
-        # A job may be delivered again, although all looks right.
-        return max([RECOVERY_S if is_late and not is_race else 0.0, *map(measure, judge.list_broken(trial.record, trial.latest))])
+    def _measure_patience_after_loss(self, broken: Broken, is_late: bool) -> float:
+        if _is_too_much(broken):
+            return 0.0
+        if broken.check in MAY_COME_RIGHT or (is_late and broken.check in LATE_WORK_MAY_REPAIR):
+            return self._suite.within
+        return RECOVERY_S if broken.check == effects.HALF_DONE else 0.0
+
+
+def _is_too_much(broken: Broken) -> bool:
+    """Return True if more was done than in any order, which more work will not take back."""
+    return broken.difference is not None and broken.difference.amount == "more" and broken.check != effects.OTHER
 
 
 def _is_settled(difference: effects.Difference) -> bool:

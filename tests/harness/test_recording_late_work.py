@@ -1,0 +1,158 @@
+"""A trial with late work ends when its jobs are seen to be done, and not before."""
+
+import asyncio
+import time
+
+import pytest
+
+from splitbrain.harness.recording import replaying
+from tests.harness.simulated_recording import RecordedApplication, count_rows, list_names
+
+SLOW_POLL_S, QUICK_POLL_S = 2.0, 0.1
+SHIPPED_TWICE = "race: orders (more rows), shipments (more rows) in POST /order"
+
+
+class Shop(RecordedApplication):
+    """Its worker polls slowly during the recording, and then quickly, as one with a back-off does."""
+
+    def __init__(self, handler):
+        super().__init__(order=handler)
+        self.poll_s = SLOW_POLL_S
+
+    async def call(self, do, /, **fields):
+        answer = await super().call(do, **fields)
+        if do == "quiet":
+            answer["quiet"] = time.monotonic() >= self._active_at + fields["seconds"]
+        return answer
+
+    async def publish(self, work):
+        await self.query("RPUSH jobs", route="api queue")
+        self._messages[-1]["meanings"] = ["publish"]
+        self.start_job(self._deliver(work))
+
+    async def _deliver(self, work):
+        await asyncio.sleep(self.poll_s)
+        await self.query("LPOP jobs", route="worker queue")
+        self._messages[-1] |= {"on": "answer", "meanings": ["other"]}
+        await work()
+
+    async def ship(self):
+        await self.query("INSERT shipments", lambda: self.db.add("shipments", account_id=1), "worker db")
+
+    def run_races(self, monkeypatch):
+        monkeypatch.setattr("tests.harness.simulated_recording.RECORDED_WAIT_S", 5)
+        return self.test(monkeypatch, "order", scope="likely-races", after_recording=lambda: setattr(self, "poll_s", QUICK_POLL_S))
+
+    def list_serial_trials(self):
+        return [trial for trial in self.log.trials if trial.messages and len(trial.steps) == 2 and not trial.injections]
+
+
+def count_sent(trial, name):
+    return sum(message.point.name == name for message in trial.messages)
+
+
+async def order(app, body):
+    await app.query("INSERT orders", lambda: app.db.add("orders", account_id=1))
+    await app.publish(app.ship)
+    return 201
+
+
+async def order_once(app, body):
+    if await app.query("SELECT orders", lambda: count_rows(app, "orders")):
+        return 409
+    return await order(app, body)
+
+
+@pytest.mark.parametrize(("handler", "shipments"), [(order, 2), (order_once, 1)])
+def test_a_trial_ends_when_its_jobs_are_done(monkeypatch, handler, shipments):
+    app = Shop(handler)
+    app.run_races(monkeypatch)
+    trials = app.list_serial_trials()
+    assert trials
+    for trial in trials:
+        assert count_sent(trial, "INSERT shipments") == shipments
+        assert trial.deadline.at_s < SLOW_POLL_S
+
+
+def test_the_job_that_a_race_adds_is_awaited(monkeypatch):
+    assert list_names(Shop(order_once).run_races(monkeypatch)) == [SHIPPED_TWICE]
+
+
+def test_a_call_of_a_timer_is_awaited_although_it_followed_a_delivery_in_the_recording(monkeypatch):
+    async def remind(app):
+        await asyncio.sleep(SLOW_POLL_S + 0.05)
+        await app.query("POST /reminders", route="api mail")
+
+    async def order_and_remind(app, body):
+        app.start_job(remind(app))
+        return await order(app, body)
+
+    app = Shop(order_and_remind)
+    assert app.run_races(monkeypatch).valid is True
+    assert {count_sent(trial, "POST /reminders") for trial in app.list_serial_trials()} == {2}
+
+
+def test_a_worker_is_given_the_pause_that_it_took_in_the_recording(monkeypatch):
+    async def ship_slowly(app):
+        await asyncio.sleep(1)
+        await app.ship()
+
+    async def order_with_a_gift_the_second_time(app, body):
+        async def work():
+            await ship_slowly(app)
+            if count_rows(app, "shipments") == 2:
+                await asyncio.sleep(1)
+                await app.query("POST /gifts", route="worker mail")
+
+        await app.query("INSERT orders", lambda: app.db.add("orders", account_id=1))
+        await app.publish(work)
+        return 201
+
+    app = Shop(order_with_a_gift_the_second_time)
+    app.run_races(monkeypatch)
+    assert {count_sent(trial, "POST /gifts") for trial in app.list_serial_trials()} == {1}
+
+
+def test_late_work_without_a_visible_job_gets_the_whole_time(monkeypatch):
+    async def order_in_a_thread(app, body):
+        async def work():
+            await asyncio.sleep(app.poll_s)
+            await app.ship()
+
+        await app.query("INSERT orders", lambda: app.db.add("orders", account_id=1))
+        app.start_job(work())
+        return 201
+
+    app = Shop(order_in_a_thread)
+    app.run_races(monkeypatch)
+    assert min(trial.deadline.at_s for trial in app.list_serial_trials()) > 2 * replaying.LATE_FACTOR * SLOW_POLL_S
+
+
+def pay_and_ship(repair_s):
+    async def pay(app, body):
+        async def work():
+            await app.ship()
+            if repair_s and app.account["balance"] != 10 - count_rows(app, "shipments") and count_rows(app, "shipments") == 2:
+                await asyncio.sleep(repair_s)
+                await app.query("UPDATE accounts", lambda: app.account.update(balance=8), "worker db")
+
+        balance = await app.query("SELECT accounts", lambda: app.account["balance"])
+        await app.query("UPDATE accounts", lambda: app.account.update(balance=balance - 1))
+        await app.publish(work)
+        return 201
+
+    return pay
+
+
+def test_only_the_first_race_that_stays_wrong_is_watched_until_its_deadline(monkeypatch):
+    app = Shop(pay_and_ship(repair_s=0))
+    assert list_names(app.run_races(monkeypatch)) == ["race: accounts (balance changed less) in POST /order"]
+    within = app.log.scenarios[0].within
+    first, *repeats = [trial.deadline.at_s for trial in app.log.trials if trial.injections and trial.injections[0].point.receiver == "db"]
+    assert first > within
+    assert repeats
+    assert max(repeats) < within
+
+
+def test_a_race_that_a_worker_repairs_before_the_deadline_is_no_finding(monkeypatch):
+    assert Shop(pay_and_ship(repair_s=3)).run_races(monkeypatch).valid is True
