@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.accesses import share_table
 from splitbrain.harness.store.trials import Message, Staleness, TrialRecord, normalize_table
+
+AGGREGATE = re.compile(r"SELECT\s+(COUNT|SUM|MAX|MIN|AVG)\s*\(", re.IGNORECASE)
 
 
 class StaleRead(NamedTuple):
@@ -42,15 +45,52 @@ def list_stale_reads(trial: TrialRecord) -> list[StaleRead]:
 
 def choose_stale_read(trial: TrialRecord, tables: Collection[str]) -> StaleRead | None:
     """Return the read to blame for wrong data in these tables. Return None if none was stale, or if it could be one of several tables."""
-    candidates, wrong = list_stale_reads(trial), [normalize_table(table) for table in tables]
+    wrong = [normalize_table(table) for table in tables]
+    candidates = [each for each in list_stale_reads(trial) if _may_be_cause(each, trial)]
     # A request that is refused in turn leaves its later reads without a comparison. The read that refuses it is the cause.
     candidates = [each for each in candidates if each.staleness.is_proved] or candidates
+    if aggregate := _find_used_aggregate(candidates, trial, wrong):
+        return aggregate
     of_wrong_tables = [each for each in candidates if each.is_in(wrong)]
     if not of_wrong_tables and len({tuple(each.write.writes) for each in candidates}) != 1:
         return None
+    held_tables = [normalize_table(table) for message in trial.messages if message.fault == "race" for table in message.writes]
 
-    def rank(candidate: StaleRead) -> tuple[bool, bool, float]:
-        # A read that misses a row, or finds one that is gone, is a check. Of several reads of one row, the last is usually written back.
-        return candidate.staleness.is_held, bool(candidate.staleness.answer_in_turn), candidate.read.at_s
+    def rank(candidate: StaleRead) -> tuple[bool, bool, bool, float]:
+        is_check = bool(candidate.staleness.answer_in_turn)  # it misses a row, or finds one that is gone
+        # Other tables may only follow from the held write. Of several reads of its table, the last is usually written back.
+        return candidate.staleness.is_held, is_check, candidate.is_in(held_tables), candidate.read.at_s
 
     return max(of_wrong_tables or candidates, key=rank)
+
+
+def _may_be_cause(candidate: StaleRead, trial: TrialRecord) -> bool:
+    """Return False for a read that shows only that the other request came first, which it may."""
+    if candidate.staleness.is_held:
+        return True
+    has_missed_row = candidate.read.answer.startswith("0 ")  # as a worker does that was started before the commit
+    return has_missed_row or not _has_writer_overtaken(trial)
+
+
+def _has_writer_overtaken(trial: TrialRecord) -> bool:
+    """Return True if the held request's rivals all ended during the hold, and are not mere reads, whose answer would be the wrong thing."""
+    released_s = trial.injections[0].released_s if trial.injections else None
+    if released_s is None:
+        return False
+    rivals = [request for request in trial.requests if request.step != trial.steps[0]]
+    if any(request.shown is not None and request.shown.is_read for request in rivals):
+        return False
+    return all(request.answered_s <= released_s for request in rivals)
+
+
+def _find_used_aggregate(candidates: Sequence[StaleRead], trial: TrialRecord, wrong: Collection[str]) -> StaleRead | None:
+    """Return the held request's last stale read if it is a count or sum, which is computed only to be checked or stored."""
+    own = [each for each in candidates if each.staleness.is_held]
+    if not own or not AGGREGATE.match(own[-1].read.statement):
+        return None
+    last = own[-1]
+    if last.is_in(wrong):
+        return last
+    # One of another table counts only if the held write comes next.
+    following = next((message for message in trial.messages if message.at_s > last.read.at_s), None)
+    return last if following is not None and following.fault == "race" else None

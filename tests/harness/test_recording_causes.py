@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.check.blame import choose_stale_read
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.scenarios.stale_reads import mark_stale_reads
-from splitbrain.harness.store.trials import Injection, Message, Point, Staleness, TrialRecord
+from splitbrain.harness.store.trials import Injection, Message, Point, Request, Shown, Staleness, TrialRecord
 from tests.harness.simulated_recording import RecordedApplication, count_rows
 
 
@@ -129,3 +129,65 @@ def test_races_at_one_hold_with_different_stale_reads_are_not_merged(monkeypatch
     results = app.test(monkeypatch, "order", "close", "ban", scope="races")
     causes = sorted(each.witness["statements"][0] for each in results.anomalies)
     assert causes == ["SELECT shops WHERE id = ?", "SELECT users WHERE id = ?"]
+
+
+RELEASED_S = 10.0
+
+
+def build_race(*reads, held="UPDATE posts", requests=()):
+    """Return a race with these stale reads, each given as its statement, table and staleness, and then the held write."""
+    messages = []
+    for position, (statement, table, staleness) in enumerate(reads):
+        answer = staleness.pop("answer", "1 row")
+        stale = Staleness(len(reads) + 1 + position, **{"is_held": True, "is_proved": True} | staleness)
+        point = Point("api", "db", f"SELECT {table}")
+        messages.append(Message(point, position, answer=answer, reads=[table], statement=statement, stale=stale))
+    messages.append(Message(Point("api", "db", held), len(reads), fault="race", writes=[held.split()[1]]))
+    messages += [Message(Point("api", "db", f"UPDATE {table}"), len(reads) + 1, writes=[table]) for _, table, _ in reads]
+    hold = Injection("race", messages[len(reads)].point, released_s=RELEASED_S)
+    return TrialRecord(0, "", "", ["first", "second"], requests=list(requests), injections=[hold], messages=messages)
+
+
+def name_cause(race, *tables):
+    stale = choose_stale_read(race, tables)
+    return stale and stale.read.statement
+
+
+POST, COUNT = "SELECT * FROM posts", "SELECT COUNT(*) FROM comments"
+
+
+def test_a_count_that_is_stored_next_is_the_cause_although_it_is_of_another_table():
+    assert name_cause(build_race((POST, "posts", {}), (COUNT, "comments", {})), "posts") == COUNT
+    assert name_cause(build_race((COUNT, "comments", {}), (POST, "posts", {})), "posts") == POST
+
+
+def test_a_count_of_another_table_is_no_cause_if_more_happens_before_the_held_write():
+    race = build_race((POST, "posts", {}), (COUNT, "comments", {}))
+    race.messages[2].at_s = 2.5
+    race.messages.insert(2, Message(Point("api", "db", "INSERT statistics"), 2, writes=["statistics"]))
+    for read in race.messages[:2]:
+        read.stale.write += 1
+    assert name_cause(race, "posts") == POST
+
+
+def test_a_last_count_of_the_wrong_table_is_preferred_to_a_list_of_its_rows():
+    race = build_race(("SELECT * FROM comments", "comments", {"answer_in_turn": "2 rows"}), (COUNT, "comments", {}), held="INSERT comments")
+    assert name_cause(race, "comments") == COUNT
+
+
+def test_the_read_of_the_held_writes_table_is_preferred_to_a_later_one():
+    assert name_cause(build_race((POST, "posts", {}), ("SELECT * FROM terms", "terms", {})), "posts", "terms") == POST
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_read", "answered_s", "cause"),
+    [
+        ("1 row", False, RELEASED_S, None),
+        ("1 row", False, RELEASED_S + 1, POST),  # it had to wait, and then acted on its read
+        ("0 rows", False, RELEASED_S, POST),
+        ("1 row", True, RELEASED_S, POST),
+    ],
+)
+def test_a_writer_that_only_came_first_is_not_blamed(answer, is_read, answered_s, cause):
+    rival = Request("second", "GET /posts", "api", "ok", "200", 0.0, answered_s, shown=Shown(1, "GET /posts", {}, is_read=is_read))
+    assert name_cause(build_race((POST, "posts", {"is_held": False, "answer": answer}), requests=[rival]), "posts") == cause
