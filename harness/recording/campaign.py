@@ -15,7 +15,7 @@ from __future__ import annotations
 import math
 import statistics
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -157,12 +157,7 @@ class ReplayCampaign(Campaign):
         self._say(f"testing {format_count(len(singles), 'distinct request')}, and up to {format_count(in_scope, 'pair')}")
         try:
             self._tasks = await self._list_tasks(singles, pairs)
-            self._recorded.unplanned = len(self._tasks)
-            for task in self._tasks:
-                if self._is_within_limit():
-                    await task.take_up()
-                    self._recorded.unplanned -= 1
-                    await self._sweep.run(self._try_case, lambda case: case.cost < STAGE_COST and self._has_time(case))
+            await self._take_up(self._tasks, lambda case: case.cost < STAGE_COST and self._has_time(case))
             await self._sweep.run(self._try_case, self._has_time)
             await self._account()
             await self._confirmer.confirm_rest()
@@ -238,37 +233,59 @@ class ReplayCampaign(Campaign):
 
     async def _test_after_restarts(self, singles: Sequence[Sequence[Footprint]]) -> None:
         """Take up once more the requests that depend on a cache in memory, now with a restart before each trial (memory.py)."""
-        suspects: dict[Kind, Suspect] = {}
-        for first in (members[0] for members in singles if self._is_selected([members[0].kind.route])):
-            request = first.request
-            problem = self._problems.get(request.number)
-            if (problem and MEMORY_REASON in problem) or (problem == "" and self._replayer.varying.get(request.number)):
-                suspects[first.kind] = Suspect(request, is_trusted=not problem)
         if self._recorded.unplanned or not self._is_within_limit():
             return
+        suspects = self._list_suspects(singles)
         restarted = await self._cache_finder.find(sorted(suspects.values(), key=lambda suspect: suspect.is_trusted))
         has_pairs = self._last_stage > Stage.LIKELY_RACE  # restarts are too slow for the pairs of the quickest scope
+        self._announce_restarts(restarted, has_pairs)
+        self._forget_routes(restarted.keys())
+        cached = {kind for kind in suspects if kind.route in restarted}
+        tasks = [task for task in self._tasks if not cached.isdisjoint(task.kinds)]
+        if not has_pairs:
+            tasks = [task for task in tasks if len(task.kinds) == 1]
+        await self._take_up(tasks, self._has_time)
+        if tasks:
+            await self._confirmer.confirm_rest()
+
+    async def _take_up(self, tasks: Sequence[Task], is_due: Callable[[Case[Plan]], bool]) -> None:
+        """Plan each task while there is time, and at once try the cases that are due."""
+        self._recorded.unplanned = len(tasks)
+        for task in tasks:
+            if self._is_within_limit():
+                await task.take_up()
+                self._recorded.unplanned -= 1
+                await self._sweep.run(self._try_case, is_due)
+
+    def _list_suspects(self, singles: Sequence[Sequence[Footprint]]) -> dict[Kind, Suspect]:
+        """Return the first request of each kind whose replay was not quite the recording, as a cache in memory would cause."""
+        suspects = {}
+        for first, *_ in singles:
+            request = first.request
+            problem = self._problems.get(request.number)
+            if problem is None or not self._is_selected([first.kind.route]):
+                continue
+            if MEMORY_REASON in problem:
+                suspects[first.kind] = Suspect(request, is_trusted=False)
+            elif not problem and self._replayer.varying.get(request.number):
+                suspects[first.kind] = Suspect(request, is_trusted=True)
+        return suspects
+
+    def _announce_restarts(self, restarted: Mapping[str, Sequence[str]], has_pairs: bool) -> None:
         if restarted and not has_pairs:
             self._log.notes.append("the requests that need restarts were raced only against themselves; --scope races adds their pairs")
         for route, services in restarted.items():
             note = f"{route} depends on a cache in memory, so it is tested again, with a restart of {', '.join(services)} before each trial"
             self._log.notes.append(note)
             self._say(mask_problem(note, self.names))
-        numbers = {request.number for request in self.recording.requests if request.route in restarted}
+
+    def _forget_routes(self, routes: Collection[str]) -> None:
+        """Forget how the requests on these routes were replayed, so that they are checked anew."""
+        numbers = {request.number for request in self.recording.requests if request.route in routes}
         self._replayer.forget(numbers)
         self._problems = {number: problem for number, problem in self._problems.items() if number not in numbers}
         self._note_uncompared()  # that stays true of a request for which no time is left
-        self._tested = {name: group for name, group in self._tested.items() if group.route not in restarted}
-        cached = {kind for kind in suspects if kind.route in restarted}
-        tasks = [task for task in self._tasks if not cached.isdisjoint(task.kinds) and (has_pairs or len(task.kinds) == 1)]
-        self._recorded.unplanned = len(tasks)
-        for task in tasks:
-            if self._is_within_limit():
-                await task.take_up()
-                self._recorded.unplanned -= 1
-                await self._sweep.run(self._try_case, self._has_time)
-        if tasks:
-            await self._confirmer.confirm_rest()
+        self._tested = {name: group for name, group in self._tested.items() if group.route not in routes}
 
     def _is_within_limit(self) -> bool:
         return time.monotonic() - self._begun < (math.inf if self._settings.time_limit_s is None else self._settings.time_limit_s)
@@ -380,14 +397,15 @@ class ReplayCampaign(Campaign):
         routes, steps = [each.route for each in requests], [Resend(each, self._application) for each in requests]
         label = name_routes(routes)
         count = sum(name_routes(each.routes) == label for each in self._log.scenarios)
-        scenario = Replay(label + f" ({count + 1})" * bool(count), {FIRST: steps[0], SECOND: steps[-1]}, checkpoint=checkpoint)
+        name = f"{label} ({count + 1})" if count else label
+        scenario = Replay(name, {FIRST: steps[0], SECOND: steps[-1]}, checkpoint=checkpoint)
         record = ScenarioRecord(scenario.name, [FIRST, SECOND], {}, self._suite.within, has_effects=True, routes=routes)
         record.ignore = list(self._suite.ignore)
         labels = self._list_names(routes)
-        record.accept = {split_name(name)[0]: reason for name, reason in self._accept.items() if split_name(name)[1] in labels}
+        record.accept = {split_name(line)[0]: reason for line, reason in self._accept.items() if split_name(line)[1] in labels}
         # A request that stands for its kind has shown what varies in all of them.
         same = (each.number for each in self.recording.requests if each.route in routes)
-        record.varying = sorted({name for number in same for name in self._replayer.varying.get(number, ())})
+        record.varying = sorted({column for number in same for column in self._replayer.varying.get(number, ())})
         self._log.scenarios.append(record)
         references = self._confirmer.learners[scenario.name] = References(scenario, self._replayer, self._confirmer.keep)
         try:

@@ -90,12 +90,21 @@ class Pair(NamedTuple):
         return [each.kind.route for each in self.candidates[0]]
 
 
+class Signature(NamedTuple):
+    """What a conflict has in common with those of other pairs if the same code causes them."""
+
+    table: TableId
+    statements: frozenset[str]  # the reads
+    changed_columns: frozenset[frozenset[str]]  # of each written row
+    locks: frozenset[str]
+
+
 class Conflict(NamedTuple):
     """What each of two requests sees of the other's writes to one table, and what that has in common with the same in other pairs."""
 
     table: TableId
     sightings: list[tuple[Footprint, Footprint, Sighting]]  # the reader, the writer, and what the first sees
-    signature: object
+    signature: Signature
     has_same_row: bool
 
 
@@ -209,43 +218,76 @@ def _find_conflicts(one: Footprint, other: Footprint) -> list[Conflict]:
     for reader, writer in ((one, other), (other, one)):
         for table, sighting in find_sightings(reader.request.messages, list(writer.written.values())).items():
             by_table.setdefault(table, []).append((reader, writer, sighting))
-    # A request cannot know the id of a row before it is added, but one on the same route may find the row by other means.
-    shared = [row for row_id, row in one.written.items() if row_id in other.written]
-    shared = [row for row in shared if row.change.before is not None or one.kind.route == other.kind.route]
+    shared = _list_shared_rows(one, other)
     with_same_row = {(row.service, row.table) for row in shared}
     # Requests that take different locks may race, although others with the same statements do not.
     locks = frozenset(message.statement for each in (one, other) for message in each.request.messages if takes_lock(message))
     conflicts = []
     for table in sorted(by_table.keys() | with_same_row):
         sightings = by_table.get(table, [])
-        statements = frozenset(each.statement or each.point.name for _, _, sighting in sightings for each in sighting.messages)
-        rows = [*(row for _, _, sighting in sightings for row in sighting.rows), *(row for row in shared if row.table == table[1])]
-        signature = table, statements, frozenset(row.changed_columns for row in rows), locks
+        signature = _sign_conflict(table, [sighting for _, _, sighting in sightings], shared, locks)
         conflicts.append(Conflict(table, sightings, signature, table in with_same_row))
     return conflicts
 
 
+def _list_shared_rows(one: Footprint, other: Footprint) -> list[WrittenRow]:
+    """Return the rows that both requests have written, and would both write in a race."""
+    shared = [row for row_id, row in one.written.items() if row_id in other.written]
+    # A request cannot know the id of a row before it is added, but one on the same route may find the row by other means.
+    if one.kind.route == other.kind.route:
+        return shared
+    return [row for row in shared if row.change.before is not None]
+
+
+def _sign_conflict(table: TableId, sightings: Sequence[Sighting], shared: Sequence[WrittenRow], locks: frozenset[str]) -> Signature:
+    statements = frozenset(message.statement or message.point.name for sighting in sightings for message in sighting.messages)
+    rows = [row for sighting in sightings for row in sighting.rows]
+    rows += [row for row in shared if row.table == table[1]]
+    return Signature(table, statements, frozenset(row.changed_columns for row in rows), locks)
+
+
 def _choose_link(one: Footprint, other: Footprint, conflicts: Sequence[Conflict]) -> Link | None:
     """Return why two requests are a pair, or None if they do not conflict."""
-    is_same_route = one.kind.route == other.kind.route
-    readers = {reader for conflict in conflicts for reader, _, _ in conflict.sightings}
-    if one.is_refused or other.is_refused:
-        refused, writer = (one, other) if one.is_refused else (other, one)
-        if is_same_route:
-            return Link.SAME_ROW
-        if readers and _may_see_refused(writer, refused):
-            return Link.MUTUAL
-    elif any(conflict.has_same_row for conflict in conflicts):
+    if one.is_refused:
+        link = _link_refusal(one, other, conflicts)
+    elif other.is_refused:
+        link = _link_refusal(other, one, conflicts)
+    else:
+        link = _link_successes(one, other, conflicts)
+    if link is not None:
+        return link
+    has_written_parent = one.parents & other.written.keys() or other.parents & one.written.keys()
+    return Link.ONE_LOOK if conflicts or has_written_parent else None
+
+
+def _link_refusal(refused: Footprint, writer: Footprint, conflicts: Sequence[Conflict]) -> Link | None:
+    """Return why a request that was refused might have succeeded together with another one, or None."""
+    if refused.kind.route == writer.kind.route:
         return Link.SAME_ROW
-    elif _removes_parent(one, other) or _removes_parent(other, one):
-        return Link.REMOVED_PARENT
-    elif is_same_route and (one.parents & other.parents or not (one.parents or other.parents)):
-        return Link.SAME_ROUTE
-    elif len(readers) > 1 or any(fills_cache_of(reader, other if reader is one else one) for reader in readers):
+    if any(conflict.sightings for conflict in conflicts) and _may_see_refused(writer, refused):
         return Link.MUTUAL
-    elif _count_looks(conflicts) > 1:
-        return Link.TWO_LOOKS
-    return Link.ONE_LOOK if conflicts or one.parents & other.written.keys() or other.parents & one.written.keys() else None
+    return None
+
+
+def _link_successes(one: Footprint, other: Footprint, conflicts: Sequence[Conflict]) -> Link | None:
+    """Return the likeliest way in which two requests that were not refused conflict twice, or None."""
+    if any(conflict.has_same_row for conflict in conflicts):
+        return Link.SAME_ROW
+    if _removes_parent(one, other) or _removes_parent(other, one):
+        return Link.REMOVED_PARENT
+    if one.kind.route == other.kind.route and _are_siblings(one, other):
+        return Link.SAME_ROUTE
+    readers = {reader for conflict in conflicts for reader, _, _ in conflict.sightings}
+    if len(readers) > 1:
+        return Link.MUTUAL
+    if any(fills_cache_of(reader, other if reader is one else one) for reader in readers):
+        return Link.MUTUAL
+    return Link.TWO_LOOKS if _count_looks(conflicts) > 1 else None
+
+
+def _are_siblings(one: Footprint, other: Footprint) -> bool:
+    """Return True if the rows of two requests have a parent in common, or no parents at all."""
+    return bool(one.parents & other.parents) or not (one.parents or other.parents)
 
 
 def fills_cache_of(read: Footprint, writer: Footprint) -> bool:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from splitbrain.harness.check.scenarios.facts import Place, collect_facts
 from splitbrain.harness.recording.recorded import RecordedRequest
@@ -40,6 +41,14 @@ class Kind:
     late_s: float = 0.0
     late_writes: int = 0
     tables: set[str] = field(default_factory=set)
+
+
+class News(NamedTuple):
+    """The late work that one look has found: when that was, the tables that have changed, and how many messages may have written."""
+
+    at: float
+    tables: set[str]
+    writes: int
 
 
 class EffectWatcher:
@@ -111,35 +120,56 @@ class EffectWatcher:
     async def _watch(self, request: RecordedRequest, origin: float, kind: Kind, has_job: bool) -> tuple[int, bool]:
         """Wait until the application is quiet. Return the number of late writes, and False if a waiting request cut that short."""
         begun = active_at = now = time.monotonic()
-        writes, looked_at = 0, float("-inf")
-        first_s = FIRST_QUIET_S if self._spent_s["learning"] < LEARNING_S else SHORT_QUIET_S
+        writes = 0
+        looked_at = float("-inf")
         # What was still under way at the answer may have been committed after `read` had looked.
         unfinished = (each for each in request.messages if each.answered_s is None or each.answered_s > request.duration_s)
         written_at = {each.point.receiver: begun for each in unfinished if may_write(each)}
         while now < begun + MAX_LATE_S:
-            if not kind.is_learned:
-                quiet_s = 2 * FIRST_QUIET_S if has_job and not writes else first_s
-            else:
-                quiet_s = QUIET_S if writes >= kind.late_writes and kind.tables <= request.late else kind.late_s + SHORT_QUIET_S
-            if looked_at >= active_at + quiet_s:  # not the present time, since this process may have been held up
+            # This is not the present time, since this process may have been held up.
+            if looked_at >= active_at + self._choose_silence(request, kind, has_job, writes):
                 break
             is_expected = has_job or kind.late_s or now < active_at + SHORT_QUIET_S
-            if not is_expected and (await self._application.call("next", timeout=0)).get("waited_s", 0) > MAX_DELAY_S:
+            if not is_expected and await self._is_client_impatient():
                 return writes, False
             await asyncio.sleep(POLL_S + (now - active_at) / 10)
             await self._application.call("quiet", seconds=0, timeout=SHORT_QUIET_S)  # taking a message would lose its answer
-            looked_at, recent = time.monotonic(), min(now, time.monotonic() - COMMIT_S)
-            changes, messages = await self._take(request, origin)
-            now, writing = time.monotonic(), [each for each in messages if may_write(each)]
-            written_at |= {each.point.receiver: now for each in writing}
-            written = {service for service, at in written_at.items() if at >= recent} | request.embedded_stores
-            added = self._merge(request.ledger, changes, written)
-            own = {each.table for each in added.rows.values()} if self._list_places(replace(request, ledger=added)) else set()
-            news = [each for each in writing if "background" not in each.traits and each.point.sender not in self.proxies]
-            if own or news:
-                active_at, writes, request.late_s = now, writes + len(news), round(now - begun, 3)
-                request.late |= own
+            looked_at = time.monotonic()
+            news = await self._look(request, origin, written_at, since=min(now, looked_at - COMMIT_S))
+            now = news.at
+            if news.tables or news.writes:
+                active_at = now
+                writes += news.writes
+                request.late_s = round(now - begun, 3)
+                request.late |= news.tables
         return writes, True
+
+    def _choose_silence(self, request: RecordedRequest, kind: Kind, has_job: bool, writes: int) -> float:
+        """Return after how much silence a request's late work is taken to be over, when it has made so many writes."""
+        if kind.is_learned:
+            is_complete = writes >= kind.late_writes and kind.tables <= request.late
+            return QUIET_S if is_complete else kind.late_s + SHORT_QUIET_S
+        if has_job and not writes:  # its worker has not begun
+            return 2 * FIRST_QUIET_S
+        return FIRST_QUIET_S if self._spent_s["learning"] < LEARNING_S else SHORT_QUIET_S
+
+    async def _is_client_impatient(self) -> bool:
+        """Return True if the next request has waited so long that its client may give up."""
+        waiting = await self._application.call("next", timeout=0)
+        return bool(waiting.get("waited_s", 0) > MAX_DELAY_S)
+
+    async def _look(self, request: RecordedRequest, origin: float, written_at: dict[str, float], since: float) -> News:
+        """Add what is new to a request. A change counts only in a service that was sent a write at `since` or later, by `written_at`."""
+        changes, messages = await self._take(request, origin)
+        now = time.monotonic()
+        writing = [each for each in messages if may_write(each)]
+        written_at |= {each.point.receiver: now for each in writing}
+        written = {service for service, at in written_at.items() if at >= since} | request.embedded_stores
+        added = self._merge(request.ledger, changes, written)
+        is_own = bool(self._list_places(replace(request, ledger=added)))
+        tables = {each.table for each in added.rows.values()} if is_own else set()
+        writes = sum("background" not in each.traits and each.point.sender not in self.proxies for each in writing)
+        return News(now, tables, writes)
 
     def has_writes(self, request: RecordedRequest) -> bool:
         """Return True if a request has changed data, or sent something such as a mail or a job. A read may fill a cache that expires."""

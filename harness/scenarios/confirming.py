@@ -79,12 +79,7 @@ class Confirmer:
             self._runner.expect_late_messages(trial)
         if not self._find_suspicion(trial):
             return False
-        learner = self.learners[plan.scenario.name]
-        # Waiting rarely helps a race without late work, or a trial that has done too much. Its repeat still waits for the whole deadline.
-        is_over = plan.faults[0][0] == "race" and not learner.has_late_work
-        waits = (_may_come_right(each) and not (each.difference and each.difference.amount == "more") for each in self.list_broken(trial))
-        limit_s = math.inf if not is_over and any(waits) else RECOVERY_S
-        await self._runner.follow(trial, lambda: not self._find_suspicion(trial), limit_s)
+        await self._runner.follow(trial, lambda: not self._find_suspicion(trial), self._choose_patience(plan, trial))
         if not (suspicion := self._find_suspicion(trial)):
             return False
         if self._is_replay and not suspicion.broken.difference:
@@ -93,6 +88,24 @@ class Confirmer:
             suspicion.repeats_left = 0  # a warning is confirmed at the end, so that it does not delay the findings
             return False
         suspicion.repeats_left -= 1
+        return await self._confirm(trial, suspicion)
+
+    def _choose_patience(self, plan: Plan, trial: TrackedTrial) -> float:
+        """Return for how long a suspicious trial is watched before it is repeated. Its repeat still waits for the whole deadline."""
+        if self._is_plain_race(plan):
+            return RECOVERY_S
+        for broken in self.list_broken(trial):
+            has_done_too_much = broken.difference is not None and broken.difference.amount == "more"
+            if _may_come_right(broken) and not has_done_too_much:
+                return math.inf
+        return RECOVERY_S
+
+    def _is_plain_race(self, plan: Plan) -> bool:
+        """Return True for a race without late work, which waiting rarely helps."""
+        return plan.faults[0][0] == "race" and not self.learners[plan.scenario.name].has_late_work
+
+    async def _confirm(self, trial: TrackedTrial, suspicion: Suspicion) -> bool:
+        """Repeat a suspicious trial. Return True if that has confirmed a finding that is not accepted."""
         if not (repeat := await self._repeat(trial.record.number, suspicion.broken)):
             return False
         if not any(suspicion.broken.overlaps(each) for each in self.list_broken(repeat)):
@@ -105,16 +118,13 @@ class Confirmer:
     async def confirm_rest(self) -> None:
         """Repeat a trial of each finding that is not confirmed yet, now that no fault is in effect."""
         await self._observe_again()
-        for _ in range(0 if self._is_replay else MAX_REPEATS):
+        if self._is_replay:
+            return
+        for _ in range(MAX_REPEATS):
             wanted: dict[int, Finding] = {}
             for finding in group_findings(self._log):
-                # A trial is repeated once, unless that repeat broke the rule but was disturbed itself. A race may need more tries.
-                cleared = [each.repeats for each in finding.clean_repeats]
-                allowed = 2 if finding.check in VIOLATIONS and not finding.is_warning and len(cleared) < 2 else 1
-                fresh = [each for each in finding.trials if cleared.count(each.number) < allowed and each.repeats is None]
-                fresh.sort(key=lambda each: _rank_example(each, finding.pattern))
-                if fresh and not (finding.is_confirmed and finding.stands) and not (finding.is_warning and cleared):
-                    wanted.setdefault(fresh[0].number, finding)
+                if trial := _choose_trial_to_repeat(finding):
+                    wanted.setdefault(trial.number, finding)
             if not wanted:
                 break
             for number, finding in wanted.items():
@@ -160,7 +170,7 @@ class Confirmer:
             await self.learners[plan.scenario.name].rerun(plan.steps, max(MIN_LINGER_S, self._kept[number][1].latest.at_s))
             patience_s = self._make_judge(self._kept[number][1]).scenario.within
         for left in reversed(range(broken.repeats)):
-            is_over = left and plan.faults[0][0] == "race" and not self.learners[plan.scenario.name].has_late_work
+            is_over = left and self._is_plain_race(plan)
             limit_s = math.inf if _may_come_right(broken) else RECOVERY_S
             if 0 < left < broken.repeats - 1:
                 # In strict alternation, a timer of the application's can fire in every reference and in no repeat.
@@ -217,6 +227,19 @@ class Confirmer:
 def _may_come_right(broken: Broken) -> bool:
     """Return True if it is worth waiting for the deadline. A difference in bookkeeping is not."""
     return not broken.difference or broken.check in (*VIOLATIONS, PENDING, HALF_DONE)
+
+
+def _choose_trial_to_repeat(finding: Finding) -> TrialRecord | None:
+    """Return the clearest trial of a finding that may still be repeated, or None if the finding is settled."""
+    if finding.is_confirmed and finding.stands:
+        return None
+    cleared = [each.repeats for each in finding.clean_repeats]
+    if finding.is_warning and cleared:
+        return None
+    # A trial is repeated once, unless that repeat broke the rule but was disturbed itself. A race may need more tries.
+    allowed = 2 if finding.check in VIOLATIONS and not finding.is_warning and len(cleared) < 2 else 1
+    fresh = [each for each in finding.trials if cleared.count(each.number) < allowed and each.repeats is None]
+    return min(fresh, key=lambda each: _rank_example(each, finding.pattern), default=None)
 
 
 def _rank_example(trial: TrialRecord, pattern: str) -> tuple[bool, list[tuple[int, bool, bool]]]:

@@ -22,45 +22,80 @@ class Turns(NamedTuple):
     second: Sequence[Message]
 
 
+class Phases(NamedTuple):
+    """The messages of a race: the held request's before the hold, the rival's during it, and those of both from its release on."""
+
+    before: list[Message]
+    held: Message
+    during: list[Message]
+    after: list[Message]
+    released_s: float
+
+
 def mark_stale_reads(race: TrialRecord, trials: Sequence[TrialRecord]) -> None:
     """Set `stale` in the messages of a race. `trials` are those of the run."""
-    held = next((message for message in race.messages if message.fault == "race"), None)
-    released_s = race.injections[0].released_s
-    if held is None or released_s is None:
+    if (phases := _split_at_hold(race)) is None:
         return
-    before = [message for message in race.messages if message.at_s < held.at_s]
-    during = [message for message in race.messages if held.at_s < message.at_s < released_s]
-    after = [held, *(message for message in race.messages if message.at_s >= released_s)]
     serial = [each for each in trials if each.scenario == race.scenario and len(each.requests) > 1 and not each.injections]
-    held_turns, rival_turns = _find_turns(serial, race.steps[0]), _find_turns(serial, race.steps[1])
-    callers = {message.point.sender for message in race.messages}  # a call to one of these only leads to the real read
+    held_turns = _find_turns(serial, race.steps[0])
+    rival_turns = _find_turns(serial, race.steps[1])
+    callers = {message.point.sender for message in race.messages}
 
     def mark(reads: Sequence[Message], until_s: float, writes: Sequence[Message], turns: Turns, is_held: bool) -> None:
         for read in reads:
-            if _is_plain_read(read, until_s) and read.point.receiver not in callers and (write := _find_write(read, writes)):
+            if not _is_plain_read(read, until_s):
+                continue
+            if read.point.receiver in callers:  # such a call only leads to the real read
+                continue
+            if write := _find_write(read, writes):
                 position = next(at for at, message in enumerate(race.messages) if message is write)
                 read.stale = _compare_with_turns(read, reads, turns, Staleness(position, is_held))
 
-    mark(before, held.at_s, list(_list_committed(during, released_s)), held_turns, is_held=True)
+    rivals_writes = list(_list_committed(phases.during, phases.released_s))
+    mark(phases.before, phases.held.at_s, rivals_writes, held_turns, is_held=True)
+    mark(phases.during, phases.released_s, _list_unseen_messages(phases, held_turns), rival_turns, is_held=False)
+
+
+def _split_at_hold(race: TrialRecord) -> Phases | None:
+    """Return the phases of a race, or None if nothing was held and released."""
+    held = next((message for message in race.messages if message.fault == "race"), None)
+    released_s = race.injections[0].released_s
+    if held is None or released_s is None:
+        return None
+    before = [message for message in race.messages if message.at_s < held.at_s]
+    during = [message for message in race.messages if held.at_s < message.at_s < released_s]
+    after = [message for message in race.messages if message.at_s >= released_s]
+    return Phases(before, held, during, after, released_s)
+
+
+def _list_unseen_messages(phases: Phases, held_turns: Turns) -> list[Message]:
+    """Return the held request's messages whose effect the rival could not see: those not committed before the hold, and the later ones."""
+    committed = list(_list_committed(phases.before, phases.held.at_s))
+    pending = [message for message in phases.before if not any(message is each for each in committed)]
     # After the hold, a rival that had to wait sends messages too.
-    own = {message.point.name for message in held_turns.first}
-    later = [message for message in after if message is held or message.point.name in own]
-    committed = list(_list_committed(before, held.at_s))
-    pending = [message for message in before if not any(message is each for each in committed)]
-    mark(during, released_s, [*pending, *later], rival_turns, is_held=False)
+    own_names = {message.point.name for message in held_turns.first}
+    later = [message for message in phases.after if message.point.name in own_names]
+    return [*pending, phases.held, *later]
 
 
 def _find_turns(serial: Sequence[TrialRecord], step: str) -> Turns:
-    """Return a step's messages in the latest serial orders. An order that was copied, not run, has the same request twice."""
+    """Return a step's messages in the latest serial orders."""
     ran = [trial for trial in reversed(serial) if trial.messages]
-    if not ran:
-        return Turns([], [])
-    is_symmetric = any(trial.is_copy for trial in serial)
-    begins = next((trial for trial in ran if is_symmetric or trial.steps[0] == step), None)
-    follows = next((trial for trial in ran if is_symmetric or trial.steps[0] != step), None)
-    first = [message for message in begins.messages if message.at_s < begins.requests[1].at_s] if begins else []
-    second = [message for message in follows.messages if message.at_s >= follows.requests[1].at_s] if follows else []
+    # An order that was copied, not run, has the same request twice. So one trial shows it in both places.
+    if any(trial.is_copy for trial in serial):
+        begun = followed = ran
+    else:
+        begun = [trial for trial in ran if trial.steps[0] == step]
+        followed = [trial for trial in ran if trial.steps[0] != step]
+    first = _split_turns(begun[0]).first if begun else []
+    second = _split_turns(followed[0]).second if followed else []
     return Turns(first, second)
+
+
+def _split_turns(serial: TrialRecord) -> Turns:
+    """Return the messages of a serial order's first request, and those of its second."""
+    second_s = serial.requests[1].at_s
+    return Turns([each for each in serial.messages if each.at_s < second_s], [each for each in serial.messages if each.at_s >= second_s])
 
 
 def _is_plain_read(message: Message, until_s: float) -> bool:

@@ -26,7 +26,7 @@ from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.sends import SendFilter
 from splitbrain.harness.scenarios.steps import Session
 from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
-from splitbrain.harness.store.trials import Injection, Message, Observation, Point, TrialLog, TrialRecord
+from splitbrain.harness.store.trials import Injection, Message, Observation, Outcome, Point, TrialLog, TrialRecord
 
 QUIET_S, LEARNING_QUIET_S = 0.12, 0.7  # how long no message must pass
 IDLE_S = 2.5  # how long background traffic is learned
@@ -105,9 +105,11 @@ class TrialRunner:
         await self._begin(trial, [_describe_trap(fault, message, strict) for fault, message in plan.faults])
         if plan.faults:
             await self._send_with_faults(trial, plan, attempt)
-        for step in () if plan.faults else plan.steps:
-            await self._send_alone(trial, step, LEARNING_QUIET_S if watch else 2 * QUIET_S)
-        await self._poll(trial.ledger, lambda: False, plan.linger_s and time.monotonic() + plan.linger_s)
+        else:
+            for step in plan.steps:
+                await self._send_alone(trial, step, LEARNING_QUIET_S if watch else 2 * QUIET_S)
+        if plan.linger_s:
+            await self._poll(trial.ledger, lambda: False, time.monotonic() + plan.linger_s)
         trial.due = time.monotonic() + self._suite.get_within(plan.scenario)
         await self._watch(trial, watch or not plan.faults)
         trial.late |= trial.ledger.arrivals
@@ -116,7 +118,8 @@ class TrialRunner:
         await self._wait_for_retry(trial)
         await self._begin(None, [])
         if not plan.steps and not plan.linger_s:  # only the `see` steps ran
-            self._readers |= {message.point.sender for message in record.messages if plan.scenario.see}
+            if plan.scenario.see:
+                self._readers |= {message.point.sender for message in record.messages}
             record.messages = []
         return trial
 
@@ -204,7 +207,8 @@ class TrialRunner:
         await self.tracker.update(self._current.ledger if self._current else None)
         changes, begun = [*self.tracker.list_changes(trial.ledger), *self._sends.list_sends(trial.record)], time.monotonic()
         observation, masker = await self._observer.observe(trial, patient), self.tracker.masker
-        self._reads += [(begun, time.monotonic())] if trial.scenario.see and trial.record.steps else []
+        if trial.scenario.see and trial.record.steps:
+            self._reads.append((begun, time.monotonic()))
         observation.changes = changes if trial.ledger.is_complete else None
         observation.seen = observation.seen and {name: masker.mask_seen(value, name) for name, value in observation.seen.items()}
         observation.broken = {rule: masker.mask_text(values) for rule, values in observation.broken.items()}
@@ -398,15 +402,10 @@ class TrialRunner:
             return False
         calls = {(each.source, each.table) for each in self._sends.list_sends(record) if not each.is_temporary}
         tables = {each.lower().rpartition(".")[2] for each in self._list_unlinked_tables(trial)}
-        if not (calls - trial.recognizable or tables):
+        if calls <= trial.recognizable and not tables:  # a repeat would carry the trial's values
             return False
-        outcome, is_call = record.requests[0].outcome, (hit.point.receiver, hit.point.name) in calls
-        if outcome != "ok":  # the request's own work is over, but a call may have been left to a job
-            return outcome == "unsure" and is_call and hit.fault == "lost-answer"
-        if hit.fault in UNANSWERED and (is_call or (tables and not {"*", *tables}.isdisjoint(hit.writes))):
-            return True  # the message itself may be sent again
-        # If its sender's last message fails, a job is not known to be done, and may run again.
-        return [each for each in points if each.sender == hit.point.sender and each.on == "request"][-1:] == [hit.point]
+        is_call = (hit.point.receiver, hit.point.name) in calls
+        return _invites_repeat(hit, record.requests[0].outcome, is_call, tables, points)
 
     def _list_unlinked_tables(self, trial: TrackedTrial) -> set[str]:
         return {row[1] for row in trial.ledger.rows.keys() - trial.ledger.linked}
@@ -443,6 +442,18 @@ class TrialRunner:
             if any(len(value) >= DISTINCTIVE_LENGTH for value in values):
                 trial.recognizable.add((entry["receiver"], entry["name"]))
             self._sends.note(append_message(trial.record.messages, entry, self._offset + trial.begun, self.tracker.stores))
+
+
+def _invites_repeat(hit: Message, outcome: Outcome, is_call: bool, tables: set[str], usual: Sequence[Point]) -> bool:
+    """Return True if a fault at this message may make the application repeat a call, or a write to one of these tables."""
+    if outcome != "ok":  # the request's own work is over, but a call may have been left to a job
+        return outcome == "unsure" and is_call and hit.fault == "lost-answer"
+    writes_tables = bool(tables) and not {"*", *tables}.isdisjoint(hit.writes)
+    if hit.fault in UNANSWERED and (is_call or writes_tables):
+        return True  # the message itself may be sent again
+    # If its sender's last message fails, a job is not known to be done, and may run again.
+    sent = [point for point in usual if point.sender == hit.point.sender and point.on == "request"]
+    return sent[-1:] == [hit.point]
 
 
 def _is_retried(hit: Message, messages: Sequence[Message], usual: Sequence[Point]) -> bool:

@@ -140,22 +140,33 @@ class Comparison:
             return []
         closest = sorted(self.closest, key=lambda reference: -len(reference.requests))
         probed = [reference for reference in closest if reference.observation.probes is not None]
-        unprobed = [each for each in closest if all(each.trial.steps != other.trial.steps for other in probed)]
         if not probed:
             self.wanted.append(tuple(closest[0].trial.steps))
             return []
         ids = self.relate_ids(probed[0])
         compared, mismatches = [], []
         for probe in list_comparable(self.observation.probes, ids):
-            if usual := [each for reference in probed for each in reference.observation.probes or () if each.number == probe.number]:
+            if usual := _list_same_probes(probe, probed):
                 compared.append(probe)
                 mismatches += self.baseline.variation.list_impossible(probe, usual, ids)
-        twins = [reference for reference in probed if reference.trial.steps == probed[0].trial.steps]
-        if mismatches and (unprobed or not self._shows_variation(twins)):  # another order may explain it, or it may vary
-            self.wanted.append(tuple((unprobed or probed)[0].trial.steps))
+        if mismatches and (order := self._find_excusing_order(closest, probed)) is not None:
+            self.wanted.append(order)
             return []
-        self.probed = summarize_probes([probe for probe in compared if not (probe.is_page and ids is Ids.SKIPPED)], bool(mismatches))
+        if ids is Ids.SKIPPED:  # the ids in a page cannot be told from its other numbers
+            compared = [probe for probe in compared if not probe.is_page]
+        self.probed = summarize_probes(compared, bool(mismatches))
         return mismatches
+
+    def _find_excusing_order(self, closest: Sequence[Reference], probed: Sequence[Reference]) -> Order | None:
+        """Return an order that must run with probes before a mismatch counts, or None."""
+        probed_orders = [reference.trial.steps for reference in probed]
+        for reference in closest:
+            if reference.trial.steps not in probed_orders:  # it may show the same as the trial
+                return tuple(reference.trial.steps)
+        twins = [reference for reference in probed if reference.trial.steps == probed_orders[0]]
+        if not self._shows_variation(twins):  # the value may vary without any fault
+            return tuple(probed_orders[0])
+        return None
 
     def _shows_variation(self, twins: Sequence[Reference]) -> bool:
         """Return True if references of one order would show what varies. One must follow the trial, since a page may show the minute."""
@@ -211,6 +222,11 @@ def summarize_probes(probes: Sequence[Shown], differs: bool) -> Probed:
     queried = {table for probe in probes for table in probe.tables}
     displayed = {table for probe in probes if probe.is_read for table in probe.tables}
     return Probed(differs, queried, displayed)
+
+
+def _list_same_probes(probe: Shown, references: Sequence[Reference]) -> list[Shown]:
+    """Return what the same probe showed after each of these references."""
+    return [each for reference in references for each in reference.observation.probes or () if each.number == probe.number]
 
 
 def _collect_without_ids(changes: Sequence[Change]) -> Facts:
