@@ -48,6 +48,7 @@ REASONS_NOT_TO_RUN = {
     r"(?<![\w$-])(RUN|TARGET|WORKLOAD|PROJECT|HOSTS?|URL|PRIMARY_URL|FILE|OWNER)\b": "it has a placeholder for the reader to fill in",
     r"@db\.example/": "it needs the reader's server; connection-urls.md runs one on loopback",
     r"--context kind-dev|^kind |^minikube ": "kind and minikube need a registry; test_kubernetes_attach.py uses the lab instead",
+    r"\./dev lab |--context lab ": "the lab needs root and cgroup v1; test_kubernetes_attach.py attaches to it",
     r"^docker (build|run) |^export SPLITBRAIN_AGENT_IMAGE=": "the image's base comes from a registry",
     r"^sudo (sysctl|apt-get) ": "it changes the whole machine, and is meant for Ubuntu",
     r"podman\.sock": "it needs Podman and a systemd user session",
