@@ -46,14 +46,30 @@ class Family(NamedTuple):
         return self.shortest <= random_chars <= self.longest and name.startswith(self.prefix) and name.endswith(self.suffix)
 
 
+class Entry(NamedTuple):
+    """A name in a folder. The folder is given by its glob."""
+
+    folder: str
+    name: str
+
+
+class Affixes(NamedTuple):
+    """The prefix and the suffix that some names share, and what each name has between them."""
+
+    prefix: str
+    middles: list[str]
+    suffix: str
+
+
 class Names:
     """Generalizes the paths of one run. `families` are those that it has learned, or was given."""
 
     def __init__(self, run_id: str, families: Iterable[tuple[str, int, int, str]] = ()) -> None:
-        self._run_id, self.families = run_id, tuple(Family(*each) for each in families)
-        self._created: Counter[tuple[str, str]] = Counter()  # (glob of the folder, name)
-        self._gone: set[tuple[str, str]] = set()
-        self._spellings: Counter[tuple[str, str]] = Counter()  # (glob of the folder, glob of the name) -> how many names it has
+        self._run_id = run_id
+        self.families = tuple(Family(*each) for each in families)
+        self._created: Counter[Entry] = Counter()  # how often each was created
+        self._gone: set[Entry] = set()  # those that were renamed or removed
+        self._spellings: Counter[Entry] = Counter()  # an entry with a glob as its name -> how many names it stands for
         self._globs: dict[str, str] = {}
 
     def generalize(self, path: str) -> str:
@@ -68,55 +84,129 @@ class Names:
 
     def observe(self, calls: Sequence[Call]) -> bool:
         """Learn from more calls. Return whether they have a name that may be temporary, but needs a second example to tell."""
-        new = set()
+        created = self._note_entries(calls)
+        if created:
+            self._learn_families()
+        return any(self._needs_second_example(entry) for entry in created)
+
+    def _note_entries(self, calls: Sequence[Call]) -> set[Entry]:
+        """Remember which names the calls create and which they take away. Return those that they create."""
+        created = set()
         for call in calls:
-            made = call.to if call.call == "link" else call.path if call.call in ("create", "mkdir", "symlink") else ""
-            if made and ((name := self._split(made)) in self._created or len(self._created) < MAX_NAMES):
-                self._spellings[name[0], generalize_path(name[1], self._run_id)] += name not in self._created
-                self._created[name] += 1
-                new.add(name)
-            elif call.call in ("rename", "unlink") and (name := self._split(call.path)) in self._created:
-                self._gone.add(name)
-        by_folder = defaultdict[str, list[str]](list)
-        for (folder, own), count in self._created.items() if new else ():
-            by_folder[folder] += [own] if count == 1 and self._blank(own) == own else []
+            if path := _get_created_path(call):
+                entry = self._split(path)
+                if entry not in self._created:
+                    if len(self._created) >= MAX_NAMES:
+                        continue
+                    self._spellings[self._generalize_entry(entry)] += 1
+                self._created[entry] += 1
+                created.add(entry)
+            elif call.call in ("rename", "unlink") and (entry := self._split(call.path)) in self._created:
+                self._gone.add(entry)
+        return created
+
+    def _learn_families(self) -> None:
+        by_folder: dict[str, list[str]] = {entry.folder: [] for entry in self._created}
+        for entry in filter(self._is_candidate, self._created):
+            by_folder[entry.folder].append(entry.name)
         for folder, names in by_folder.items():
             if found := tuple(self._find_families(folder, names)):
-                self.families, self._globs = (*self.families, *found), {}
-        single = (name for name in new & self._gone if self._spellings[name[0], generalize_path(name[1], self._run_id)] == 1)
-        return any(self._created[name] == 1 and self._blank(name[1]) == name[1] and _may_be_random(name[1]) for name in single)
+                self.families += found
+                self._globs = {}  # they were made without these families
 
-    def _split(self, path: str) -> tuple[str, str]:
+    def _is_candidate(self, entry: Entry) -> bool:
+        """Return whether a name may belong to a new family. A random name is never created twice."""
+        return self._created[entry] == 1 and self._blank(entry.name) == entry.name
+
+    def _needs_second_example(self, entry: Entry) -> bool:
+        # Temporary files do not stay.
+        if entry not in self._gone:
+            return False
+        # Its spelling already makes it one glob with another name.
+        if self._spellings[self._generalize_entry(entry)] != 1:
+            return False
+        return self._is_candidate(entry) and _may_be_random(entry.name)
+
+    def _generalize_entry(self, entry: Entry) -> Entry:
+        return Entry(entry.folder, generalize_path(entry.name, self._run_id))
+
+    def _split(self, path: str) -> Entry:
         folder, name = os.path.split(path.rstrip("/"))
-        return self.generalize(folder), name.replace(self._run_id, WILDCARD)
+        return Entry(self.generalize(folder), name.replace(self._run_id, WILDCARD))
 
     def _find_families(self, folder: str, names: list[str]) -> Iterator[Family]:
         """Yield the families among names that were created once. Those that their spelling makes one glob need none."""
         globs = {generalize_path(name, self._run_id) for name in names}
         if len(globs) < 2:
             return
-        prefix = os.path.commonprefix(names)  # noqa: RUF071
-        suffix = os.path.commonprefix([name[len(prefix) :][::-1] for name in names])[::-1]  # noqa: RUF071
-        middles = [name[len(prefix) : len(name) - len(suffix)] for name in names]
-        # Where the names first differ in only a few ways, from the front or the back, there are several kinds of them.
-        for side in (slice(1), slice(-1, None)):
-            groups = defaultdict(list)
-            for name, middle in zip(names, middles, strict=True):
-                groups[middle[side]].append(name)
-            if len(groups) < MIN_BRANCHES and 2 * len(groups) <= len(names):
-                yield from (family for group in groups.values() for family in self._find_families(folder, group))
+        affixes = _split_affixes(names)
+        groups = _group_by_branch(names, affixes.middles)
+        if not groups:
+            are_gone = all(Entry(folder, name) in self._gone for name in names)
+            if _look_random(affixes.middles, are_gone, are_many=len(globs) >= MIN_KEPT_NAMES):
+                yield _make_family(affixes)
                 return
-        lengths, is_plain = sorted(map(len, middles)), all(re.fullmatch(r"[\w-]*", middle) for middle in middles)
-        are_gone = all((folder, name) in self._gone for name in names)
-        is_even = lengths[0] == lengths[-1] and is_plain
-        if lengths[0] >= MIN_RANDOM_CHARS - 2 and ((are_gone and is_even) or (len(globs) >= MIN_KEPT_NAMES and (are_gone or is_even))):
-            # A few examples may agree in a random character by chance.
-            loose = 0 if len(names) >= MIN_KEPT_NAMES else 1
-            start, end = len(re.findall(r"(?<![A-Za-z0-9])[A-Za-z0-9]$", prefix)) * loose, int(suffix[:1].isalnum()) * loose
-            start = max(start, min(len(prefix), MIN_RANDOM_CHARS - lengths[0] - end) * loose)
-            yield Family(prefix[: len(prefix) - start], lengths[0] + start + end, lengths[-1] + start + end, suffix[end:])
-        elif len(shapes := _group_by_shape(names)) > 1:
-            yield from (family for group in shapes for family in self._find_families(folder, group))
+            # They are not one family, but some of them may be.
+            groups = _group_by_shape(names)
+        if len(groups) > 1:
+            for group in groups:
+                yield from self._find_families(folder, group)
+
+
+def _get_created_path(call: Call) -> str:
+    """Return the path that a call creates, or ""."""
+    if call.call == "link":
+        return call.to
+    return call.path if call.call in ("create", "mkdir", "symlink") else ""
+
+
+def _split_affixes(names: list[str]) -> Affixes:
+    prefix = os.path.commonprefix(names)  # noqa: RUF071
+    suffix = os.path.commonprefix([name[len(prefix) :][::-1] for name in names])[::-1]  # noqa: RUF071
+    return Affixes(prefix, [name[len(prefix) : len(name) - len(suffix)] for name in names], suffix)
+
+
+def _group_by_branch(names: Sequence[str], middles: Sequence[str]) -> list[list[str]]:
+    """Return the kinds of names, if they first differ in only a few ways, from the front or the back. Otherwise return [].
+
+    Random characters differ in many ways. `a-Xk3f`, `a-p0Qz`, `b-77Lm` and `b-Rw2c` first differ in two, so they are of two kinds.
+    """
+    for side in (slice(1), slice(-1, None)):
+        groups = defaultdict(list)
+        for name, middle in zip(names, middles, strict=True):
+            groups[middle[side]].append(name)
+        if len(groups) < MIN_BRANCHES and 2 * len(groups) <= len(names):
+            return list(groups.values())
+    return []
+
+
+def _look_random(middles: Sequence[str], are_gone: bool, are_many: bool) -> bool:
+    """Return whether the parts in which names differ seem to be drawn at random. `are_gone`: all names were renamed or removed."""
+    lengths = {len(middle) for middle in middles}
+    # A random character at each end may have gone to the prefix or the suffix by chance.
+    if min(lengths) < MIN_RANDOM_CHARS - 2:
+        return False
+    are_uniform = len(lengths) == 1 and all(re.fullmatch(r"[\w-]*", middle) for middle in middles)
+    # Many names need one sign of being temporary, and a few names need both.
+    if are_many:
+        return are_gone or are_uniform
+    return are_gone and are_uniform
+
+
+def _make_family(affixes: Affixes) -> Family:
+    prefix, middles, suffix = affixes
+    shortest = min(map(len, middles))
+    longest = max(map(len, middles))
+    if len(middles) >= MIN_KEPT_NAMES:
+        return Family(prefix, shortest, longest, suffix)
+    # A few examples may agree in a random character by chance. So a letter or digit that begins the suffix counts as random, as does a
+    # single one that ends the prefix, and as much more of the prefix as MIN_RANDOM_CHARS needs.
+    from_suffix = 1 if suffix[:1].isalnum() else 0
+    from_prefix = 1 if re.search(r"(?<![A-Za-z0-9])[A-Za-z0-9]$", prefix) else 0
+    missing = MIN_RANDOM_CHARS - shortest - from_suffix
+    from_prefix = max(from_prefix, min(len(prefix), missing))
+    added = from_prefix + from_suffix
+    return Family(prefix[: len(prefix) - from_prefix], shortest + added, longest + added, suffix[from_suffix:])
 
 
 def _group_by_shape(names: Iterable[str]) -> list[list[str]]:
@@ -152,7 +242,8 @@ def belongs_to_glob(path: str, run_id: str, learned: str) -> bool:
 
 
 def _generalize_word(match: re.Match[str]) -> str:
-    dot, word = match[0][: match[0].startswith(".")], match[0].removeprefix(".")
+    dot = "." if match[0].startswith(".") else ""
+    word = match[0].removeprefix(".")
     if _VERSIONED_SUFFIX.fullmatch(match[0]):
         return match[0]
     if word.isalpha():

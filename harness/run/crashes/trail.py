@@ -59,8 +59,11 @@ class Trail:
     """The state after the calls so far. `beginnings` are the times at which operations and other activities began, and `kinds` theirs."""
 
     def __init__(self, names: Names, beginnings: Sequence[int], kinds: Sequence[str] = ()) -> None:
-        self._names, self._beginnings, self._kinds = names, beginnings, kinds
-        self._start, self._has_new_names = 0, False
+        self._names = names
+        self._beginnings = beginnings
+        self._kinds = kinds
+        self._start = 0
+        self._has_new_names = False
         self._writes: dict[str, list[Call]] = {}  # path -> its unsynced writes
         self._unsynced: frozenset[str] | None = None  # their globs, once they were asked for
         self._last: dict[int, Call] = {}  # by process
@@ -68,10 +71,14 @@ class Trail:
 
     def add(self, call: Call) -> Step:
         """Take the next call into account, and return the gap before it."""
-        if call.start != self._start:
-            self._start, self._has_new_names, self._writes, self._unsynced, self._last = call.start, False, {}, None, {}
-        last, operation = self._last.get(call.pid), bisect_right(self._beginnings, call.time)
-        sides, nth = (self._generalize(last), self._generalize(call)), 0
+        if call.start != self._start:  # the node was started again
+            self._start = call.start
+            self._last = {}
+            self._forget_unsynced()
+        last = self._last.get(call.pid)
+        operation = bisect_right(self._beginnings, call.time)
+        sides = (self._generalize(last), self._generalize(call))
+        nth = 0
         if last is not None and bisect_right(self._beginnings, last.time) == operation:
             self._counts[call.pid, operation, sides] += 1
             nth = self._counts[call.pid, operation, sides]
@@ -105,27 +112,46 @@ class Trail:
         return self._unsynced
 
     def _apply(self, call: Call) -> None:
+        """Update what is unsynced after a call."""
+        if call.call in NAME_CALLS:
+            self._has_new_names = True
         if call.call == "write":
-            if not call.mode:
-                self._unsynced = self._unsynced if self._names.generalize(call.path) in (self._unsynced or ()) else None
-                self._writes.setdefault(call.path, []).append(call)
-            return
-        is_sync = call.call in SYNC_CALLS
-        self._has_new_names |= call.call in NAME_CALLS
-        if call.call == "syncfs":
-            self._writes, self._unsynced, self._has_new_names = {}, None, False
-        elif is_sync and call.path.endswith("/"):
+            self._note_write(call)
+        elif call.call == "syncfs":
+            self._forget_unsynced()
+        elif call.call in SYNC_CALLS and call.path.endswith("/"):
             self._has_new_names = False
         elif call.call == "rename":
-            moved = [call.path] if not call.path.endswith("/") else [path for path in self._writes if path.startswith(call.path)]
-            self._writes.pop(call.to, None)
-            self._writes |= {call.to + path[len(call.path) :]: self._writes.pop(path) for path in moved if path in self._writes}
-            self._unsynced = None
+            self._note_rename(call)
         elif call.call == "link" and call.path in self._writes:
-            self._writes[call.to], self._unsynced = self._writes.pop(call.path), None  # the first name is usually removed next
-        elif (is_sync or call.call in EMPTYING_CALLS) and call.path in self._writes:
+            self._writes[call.to] = self._writes.pop(call.path)  # the first name is usually removed next
+            self._unsynced = None
+        elif call.call in (*SYNC_CALLS, *EMPTYING_CALLS) and call.path in self._writes:
             del self._writes[call.path]
             self._unsynced = None
+
+    def _note_write(self, write: Call) -> None:
+        # A write with O_SYNC or O_DIRECT does not wait in the page cache.
+        if write.mode:
+            return
+        self._writes.setdefault(write.path, []).append(write)
+        # Most writes go to a file that is unsynced already, and leave the globs as they are.
+        if self._unsynced is not None and self._names.generalize(write.path) not in self._unsynced:
+            self._unsynced = None
+
+    def _note_rename(self, rename: Call) -> None:
+        """Move the unsynced writes of a file, or of all files in a folder, to their new paths. Those of a replaced file are gone."""
+        moved = [rename.path]
+        if rename.path.endswith("/"):
+            moved = [path for path in self._writes if path.startswith(rename.path)]
+        self._writes.pop(rename.to, None)
+        self._writes |= {rename.to + path.removeprefix(rename.path): self._writes.pop(path) for path in moved if path in self._writes}
+        self._unsynced = None
+
+    def _forget_unsynced(self) -> None:
+        self._writes = {}
+        self._unsynced = None
+        self._has_new_names = False
 
 
 def follow_calls(calls: Iterable[Call], names: Names) -> Trail:
