@@ -1,7 +1,10 @@
 """The run of a sweep: learns the points of each activity without a fault, then tries each fault at each point on the same cluster.
 
+The activities are the load, the first start, each of the target's `maintenance()` actions, a shutdown and a start-up. A single node also
+does each action after a restart. In a cluster, they are learned on the leader and on a follower.
+
 The data is checked after every crash. After an anomaly it is wiped, and the sweep goes on with a new history. A recovery depends on what
-the crash left, so each crash that is survived may add points.
+the crash left, so each kill or power cut under load or maintenance that is survived may add points.
 """
 
 from __future__ import annotations
@@ -9,6 +12,8 @@ from __future__ import annotations
 import sys
 import time
 from collections import Counter, defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -16,6 +21,7 @@ from msgspec.structs import replace
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import escape_line, format_count
@@ -39,9 +45,26 @@ from splitbrain.harness.store.crashes import (
     SweepSettings,
 )
 from splitbrain.harness.store.files import replace_file
+from splitbrain.harness.store.results import Results
 
 OPS_BEFORE_MAINTENANCE = 50
 OCCURRENCES_FOR_A_STATE = 3  # in each attempt, since the number and size of the unsynced writes vary
+
+
+class Rehearsal(NamedTuple):
+    """An activity that was done without a fault, and the calls of its node."""
+
+    activity: Crash
+    calls: list[Call]
+    outcome: CrashOutcome
+
+
+class CrashState(NamedTuple):
+    """A distinct state of the disk that was checked. `loss` says what the crash took away, and is "" if it took nothing."""
+
+    point: str
+    cause: Crash | None
+    loss: str
 
 
 class Campaign:
@@ -50,14 +73,21 @@ class Campaign:
     _planner: Planner
 
     def __init__(self, runner: CrashRunner, settings: SweepSettings) -> None:
-        self._runner, self._settings, self._plan = runner, settings, runner.setup.plan
-        self._log, self._sweep, self._begun = SweepLog(), Sweep[Crash](runner.events.emit), time.monotonic()
-        self._sessions, self._renewal_s = 0, 0.0
-        self._is_used, self._is_spoiled, self._is_evidence = False, False, False  # the state of the session
+        self._runner = runner
+        self._settings = settings
+        self._plan = runner.setup.plan
+        self._log = SweepLog()
+        self._sweep = Sweep[Crash](runner.events.emit)
+        self._begun = time.monotonic()
+        self._sessions = 0
+        self._renewal_s = 0.0
+        self._is_used = False  # whether the session's data has been through an activity
+        self._is_spoiled = False  # whether its last check was not valid, so that the next crash needs new data
+        self._is_evidence = False  # whether its history must be kept
         self._previous: Crash | None = None  # the last crash of the session
         # (point, first crash) -> why the latest attempts in a row did not reach it
         self._misses: defaultdict[tuple[str, Crash | None], list[Reason]] = defaultdict(list)
-        self._states: set[tuple[str, Crash | None, str]] = set()  # (point, first crash, what the crash took away, or "")
+        self._states: set[CrashState] = set()
         self._done: Counter[str] = Counter()  # the operations of the load that succeeded
 
     async def run(self) -> None:
@@ -78,7 +108,8 @@ class Campaign:
         finally:
             await self._close_session()
             notes, blind = describe_untraced(self._runner.watch)
-            log.notes, log.blind = [*log.notes, *notes], [*log.blind, *(Reason("untraced-writes", text) for text in blind)]
+            log.notes = [*log.notes, *notes]
+            log.blind = [*log.blind, *(Reason("untraced-writes", text) for text in blind)]
             log.covered.load = describe_load(self._runner.target, self._done)
             self._store_log()
 
@@ -86,12 +117,14 @@ class Campaign:
         log = self._log
         stopped = "an anomaly ended the sweep" if log.failures and self._plan.stop_on_anomaly else "the time was up"
         log.coverage = self._sweep.measure_coverage(log.cut_short or stopped)
-        log.covered.states, log.covered.lossy = len(self._states), sum(bool(state) for *_, state in self._states)
+        log.covered.states = len(self._states)
+        log.covered.lossy = sum(bool(state.loss) for state in self._states)
         replace_file(self._runner.folder / LOG_FILE, mask(msgspec.json.encode(log).decode()))
 
     async def _choose_faults(self) -> None:
         """Leave out the faults that this cluster cannot inject. The kills can still find a bug, but cannot show that there is none."""
-        runner, settings = self._runner, self._settings
+        runner = self._runner
+        settings = self._settings
         mechanisms = await runner.check_faults(settings.needs, ("kill", *settings.named))
         if lacking := {FAULTS[name].kind: each for name, each in mechanisms.items() if not each.works}:
             first = next(iter(lacking.values()))
@@ -104,48 +137,68 @@ class Campaign:
 
     async def _learn(self) -> bool:
         """Do each activity without a fault, and add its cases. Return False if even the load has an anomaly."""
-        runner, planner = self._runner, self._planner
+        runner = self._runner
         await runner.sync_disks()
         roles = await self._find_roles()
         load = Crash(max_ops=FEW_OPS, max_s=self._plan.time_limit)
-        loaded, invoked_at = await self._try(load), list(runner.session.invoked_at)
+        loaded = await self._try(load)
+        invoked_at = list(runner.session.invoked_at)
         if not runner.session.acknowledged:
             error = runner.session.describe_last_error()
             raise SetupError(f"no write succeeded without any fault{error}", way_out=f"read the logs in {runner.folder / 'logs'}")
         if self._is_spoiled:
             return False
         self._log.silent = not any(loaded.calls.values())
+        can_tear = "torn" in self._settings.faults
         padder = runner.make_padder()
-        steerable = await padder.list_steerable() if "torn" in self._settings.faults else set()
+        steerable = await padder.list_steerable() if can_tear else set()
         await runner.sync_disks()
+        # Nothing is planned until all activities are done, since each may teach another kind of temporary name.
+        rehearsals = await self._rehearse(self._list_activities(roles))
+        for role, node in roles.items():
+            self._planner.add_idle(replace(load, role=role))
+            self._planner.add_points(replace(load, role=role), loaded.calls[node], loaded, invoked_at)
+            if can_tear:
+                tears = list(list_edge_tears(loaded.calls[node], runner.watch.names, invoked_at))
+                self._planner.add_edge_tears(role, tears, steerable, padder.is_too_narrow)
+        self._plan_activities(rehearsals)
+        self._log.notes += self._planner.notes
+        coverage = self._sweep.measure_coverage("")
+        _say(f"learned {format_count(coverage.points, 'point')}; {format_count(coverage.cases, 'crash', 'crashes')} to try at first")
+        return True
+
+    def _list_activities(self, roles: Iterable[Role]) -> list[Crash]:
+        """Return the activities other than the load, in the order in which they are learned."""
+        actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in self._runner.target.maintenance()]
+        if len(self._runner.serving) == 1:
+            # After a restart, an action may replace files that it only created before.
+            actions += [replace(action, restarted=True) for action in actions]
+        others = [replace(activity, role=role) for role in roles for activity in (*actions, Crash("shutdown"), Crash("start-up"))]
         # The first start leaves little data, so the others are learned with as much as each of their crashes can afford.
-        actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in runner.target.maintenance()]
-        # After a restart, an action may replace files that it only created before.
-        actions += [replace(each, restarted=True) for each in actions if len(runner.serving) == 1]
-        others = [replace(each, role=role) for role in roles for each in (*actions, Crash("shutdown"), Crash("start-up"))]
-        recorded = []
-        for activity in (Crash("first start"), *others):
+        return [Crash("first start"), *others]
+
+    async def _rehearse(self, activities: Iterable[Crash]) -> list[Rehearsal]:
+        """Do the activities without a fault, and return those that went well. Log those that could not be done."""
+        rehearsals = []
+        for activity in activities:
             if self._is_over():
                 break
             outcome = await self._try(activity)
-            if runner.watch.has_new_name and not outcome.missed and not self._is_spoiled:
+            # A name that may be temporary needs a second example.
+            if self._runner.watch.has_new_name and not outcome.missed and not self._is_spoiled:
                 outcome = await self._try(activity)
             if outcome.missed:
                 self._log.unchecked[activity.describe()] = outcome.missed.text()
             elif not self._is_spoiled:
-                recorded.append((activity, outcome.calls[runner.node], outcome))
-        for role, node in roles.items():
-            planner.add_idle(replace(load, role=role))
-            planner.add_points(replace(load, role=role), loaded.calls[node], loaded, invoked_at)
-            tears = list(list_edge_tears(loaded.calls[node], runner.watch.names, invoked_at)) if "torn" in self._settings.faults else []
-            planner.add_edge_tears(role, tears, steerable, padder.is_too_narrow)
-        for activity, calls, outcome in sorted(recorded, key=lambda each: COSTS[each[0].during]):
-            if planner.add_points(activity, calls, outcome) and activity.during != "shutdown":
-                planner.add_idle(activity)
-        self._log.notes += planner.notes
-        coverage = self._sweep.measure_coverage("")
-        _say(f"learned {format_count(coverage.points, 'point')}; {format_count(coverage.cases, 'crash', 'crashes')} to try at first")
-        return True
+                rehearsals.append(Rehearsal(activity, outcome.calls[self._runner.node], outcome))
+        return rehearsals
+
+    def _plan_activities(self, rehearsals: Iterable[Rehearsal]) -> None:
+        """Add the cases of the activities. The cheapest come first, so that they get the points which several activities show."""
+        for activity, calls, outcome in sorted(rehearsals, key=lambda rehearsal: COSTS[rehearsal.activity.during]):
+            has_new_points = self._planner.add_points(activity, calls, outcome)
+            if has_new_points and activity.during != "shutdown":  # no operation follows a shutdown
+                self._planner.add_idle(activity)
 
     async def _find_roles(self) -> dict[Role, str]:
         """Return a node for each role that is crashed. Without a leader, one node stands for all."""
@@ -165,28 +218,38 @@ class Campaign:
         return is_wanted and not self._is_over() and time.monotonic() - self._begun < self._settings.limit_s
 
     async def _try_case(self, case: Case[Crash], attempt: int) -> Reason | str:
-        misses, crash, planner = self._misses[case.point, case.plan.cause], case.plan, self._planner
+        """Try a case, and add the cases that it reveals. Return "" if its fault was injected and checked, or else why not."""
+        crash = case.plan
+        misses = self._misses[case.point, crash.cause]
+        # Give up on a point that is never reached, instead of waiting for it with each of its faults.
         if len(misses) >= PATIENCE or (misses and self._runner.stop.is_set()):
             return misses[0]
-        for _ in range(OCCURRENCES_FOR_A_STATE):
-            outcome = await self._try(crash, case.point in planner.needs_new_data or (attempt > 0 and bool(misses)))
-            if not is_missed_as(outcome.missed, NOT_PRODUCED) or not self._has_time(case):
-                break
-        if outcome.missed and is_missed_as(outcome.missed, NOT_INJECTED, NOT_PRODUCED):  # the point's other faults may work
-            return outcome.missed
+        # A point that was missed may occur only early in the life of a data folder.
+        is_retry = attempt > 0 and bool(misses)
+        outcome = await self._try_until_produced(case, is_retry)
         if outcome.missed:
+            if is_missed_as(outcome.missed, NOT_INJECTED, NOT_PRODUCED):  # the point was reached, so its other faults may work
+                return outcome.missed
             misses.append(outcome.missed)
             return misses[0]
-        if attempt > 0 and misses:
-            planner.needs_new_data.add(case.point)
+        if is_retry:
+            self._planner.needs_new_data.add(case.point)
         misses.clear()
         if outcome.results is not None and outcome.results.valid == "unknown":
             return INCONCLUSIVE.with_detail(outcome.results.reason)
         self._count(case, outcome)
-        planner.add_revealed(case, outcome)
-        if not self._is_spoiled and crash.during in ("load", "maintenance") and not crash.then and not crash.restarted:
+        self._planner.add_revealed(case, outcome)
+        if not self._is_spoiled and _is_recovery_learned(crash):
             await self._learn_recovery(crash, outcome)
         return ""
+
+    async def _try_until_produced(self, case: Case[Crash], on_new_data: bool) -> CrashOutcome:
+        """Carry out a case's crash, and do so again a few times if it leaves another state than the one that it names."""
+        for _ in range(OCCURRENCES_FOR_A_STATE):
+            outcome = await self._try(case.plan, on_new_data or case.point in self._planner.needs_new_data)
+            if not is_missed_as(outcome.missed, NOT_PRODUCED) or not self._has_time(case):
+                break
+        return outcome
 
     async def _learn_recovery(self, crash: Crash, outcome: CrashOutcome) -> None:
         if self._runner.watch.has_new_name and self._is_in_recovery(outcome):
@@ -200,46 +263,61 @@ class Campaign:
 
     def _count(self, case: Case[Crash], outcome: CrashOutcome) -> None:
         """Record a crash that was injected and checked. Power cuts that lost nothing left the same state as a kill."""
-        crash, faults = case.plan, self._log.points.setdefault(case.point, [])
-        faults += [] if crash.fault in faults else [crash.fault]
+        crash = case.plan
+        faults = self._log.points.setdefault(case.point, [])
+        if crash.fault not in faults:
+            faults.append(crash.fault)
         self._log.covered.faults[crash.fault] = self._log.covered.faults.get(crash.fault, 0) + 1
         if crash.then or crash.fault in ("torn", "reordered"):
             state = f"{crash.fault} {crash.part or crash.seed}"
         else:
             state = outcome.state.get("loss", "")
-        self._states.add((case.point, crash.cause, state))
+        self._states.add(CrashState(case.point, crash.cause, state))
 
     async def _try(self, crash: Crash, needs_new_data: bool = False) -> CrashOutcome:
         """Carry out a crash, on a new data folder if need be, and record an anomaly."""
-        runner = self._runner
-        is_slow = runner.checking_s > 2 * (self._renewal_s + self._plan.time_limit)  # reads and checks grow with the data
-        needs_new_data |= crash.cause is not None and crash.cause.describe_point() in self._planner.needs_new_data
-        if crash.during == "first start" or self._is_spoiled or is_slow or (needs_new_data and self._is_used):
+        if self._must_renew(crash, needs_new_data):
             await self._renew(start=crash.during != "first start")
         crash = self._choose_warm_up(crash)
         self._is_used = True
-        outcome = await runner.try_crash(crash)
+        outcome = await self._runner.try_crash(crash)
         results = outcome.results
         assert results is not None
         self._is_spoiled = results.valid is not True
         if results.valid is False:
             self._is_evidence = True
-            if is_missed_as(outcome.missed, NOT_PRODUCED):  # the fault was injected, and this is what it did instead
-                crash = replace(crash, fault="eio" if crash.then else "journal", part="") if crash.cause is None else crash
-            elif outcome.missed and crash.cause is None:
-                crash = replace(crash, fault="", then="")
-            history = f"{runner.session.path.parent.name}/{runner.session.path.name}"
-            has_data = bool(runner.session.acknowledged)
-            failure = Failure(crash.describe(), crash, results.broken[0], describe_effect(results), history, self._previous, has_data)
-            if all(other.description != failure.description for other in self._log.failures):
-                _say(f"{failure.description}: {failure.effect}")
-            self._log.failures.append(failure)
-            self._store_log()
+            self._record_failure(_find_actual_crash(crash, outcome.missed), results)
         elif results.valid == "unknown":
             self._is_evidence = True
             self._log.unchecked.setdefault(crash.describe(), results.reason)  # a case gets a second attempt
-        self._previous = crash if crash.fault and not outcome.missed else self._previous
+        if crash.fault and not outcome.missed:
+            self._previous = crash
         return outcome
+
+    def _must_renew(self, crash: Crash, needs_new_data: bool) -> bool:
+        """Return whether the nodes must be wiped before a crash."""
+        if crash.during == "first start" or self._is_spoiled:
+            return True
+        # Reads and checks grow with the data, until it is cheaper to begin again.
+        if self._runner.checking_s > 2 * (self._renewal_s + self._plan.time_limit):
+            return True
+        if not self._is_used:
+            return False
+        if needs_new_data:
+            return True
+        # The point of the first crash must be reached too.
+        return crash.cause is not None and crash.cause.describe_point() in self._planner.needs_new_data
+
+    def _record_failure(self, crash: Crash, results: Results) -> None:
+        """Add an anomaly to the stored log, and print it unless the same crash has failed before."""
+        session = self._runner.session
+        history = f"{session.path.parent.name}/{session.path.name}"
+        has_data = bool(session.acknowledged)
+        failure = Failure(crash.describe(), crash, results.broken[0], describe_effect(results), history, self._previous, has_data)
+        if all(other.description != failure.description for other in self._log.failures):
+            _say(f"{failure.description}: {failure.effect}")
+        self._log.failures.append(failure)
+        self._store_log()
 
     def _choose_warm_up(self, crash: Crash) -> Crash:
         """Return the crash with the number of operations that precede it, so that a run with only this crash has as much data."""
@@ -265,7 +343,10 @@ class Campaign:
         self._sessions += 1
         (folder := self._runner.folder / "histories").mkdir(exist_ok=True)
         self._runner.open_session(folder / f"{self._sessions}.jsonl")
-        self._is_used, self._is_spoiled, self._is_evidence, self._previous = False, False, False, None
+        self._is_used = False
+        self._is_spoiled = False
+        self._is_evidence = False
+        self._previous = None
 
     async def _close_session(self) -> None:
         session = self._runner.session
@@ -273,6 +354,21 @@ class Campaign:
         await self._runner.session.close()
         if not self._is_evidence:
             self._runner.session.path.unlink()
+
+
+def _is_recovery_learned(crash: Crash) -> bool:
+    """Return whether the recovery from a crash gets points: only that from a plain kill or power cut under load or maintenance does."""
+    return crash.during in ("load", "maintenance") and not crash.then and not crash.restarted
+
+
+def _find_actual_crash(crash: Crash, missed: Reason | None) -> Crash:
+    """Return the crash that an anomaly is blamed on. If the planned one was `missed`, that is what happened instead."""
+    if not missed or crash.cause is not None:
+        return crash
+    # The fault was injected, but left another state than the one that it names.
+    if is_missed_as(missed, NOT_PRODUCED):
+        return replace(crash, fault="eio" if crash.then else "journal", part="")
+    return replace(crash, fault="", then="")
 
 
 def _say(line: str) -> None:

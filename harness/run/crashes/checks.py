@@ -28,7 +28,8 @@ MAX_EFFECT_CHARS = 300
 
 def check_session(setup: Setup, session: Session, events: Sequence[dict[str, Any]], reads_began_ns: int) -> Results:
     """Return the verdict on the session so far, with the reads since this time as its final reads. `events` are those of the session."""
-    workload, history = session.workload, History(list(session.ops))
+    workload = session.workload
+    history = History(list(session.ops))
     phases = [Phase("final", reads_began_ns, max([reads_began_ns, *(op.time for op in session.ops[-1:])]) + 1)]
     expected = setup.plan.expected or workload.model
     context = CheckContext(expected, list(workload.context.nodes), phases, events=list(events), is_run=True)

@@ -9,7 +9,8 @@ from splitbrain.harness.run.crashes.session import Session
 from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import Crash
 
-OPS_PER_PORTION, MAX_OPS_TO_DELETE = 5, 60
+OPS_PER_PORTION = 5
+MAX_OPS_TO_DELETE = 60
 DELETES = ("delete", "remove")
 
 
@@ -24,9 +25,12 @@ async def load_one_write(session: Session) -> None:
 
 async def load_until_point(session: Session, watch: CallWatch, crash: Crash, node: str, stop: asyncio.Event) -> None:
     """Continue the load until a point's calls have come again, but no further: a second compaction may undo the harm of the first."""
-    last_op, end, since_ns = len(session.invoked_at) + crash.max_ops, time.monotonic() + crash.max_s, watch.mark()
+    last_op = len(session.invoked_at) + crash.max_ops
+    end = time.monotonic() + crash.max_s
+    since_ns = watch.mark()
     while (len(session.invoked_at) < last_op or time.monotonic() < end) and not stop.is_set():
-        earlier, portion_ns = session.acknowledged, time.monotonic_ns()
+        earlier = session.acknowledged
+        portion_ns = time.monotonic_ns()
         await session.load(OPS_PER_PORTION)
         if session.acknowledged == earlier or await watch.has_recurred(crash, node, since_ns):
             return

@@ -6,6 +6,9 @@ every crash would square the sweep, so there are two rules:
 
     repairs   if a recovery writes to a file that was torn, all its points are tried again, once for each such file
     windows   if it changes a file of the load and is not yet done with another, it is crashed right there, after each point of the load
+
+Windows find a store that deletes its undo log before the repaired data is on disk. Each window is required after 12 first crashes that
+tore a file and after 12 that did not (MAX_CAUSES).
 """
 
 from __future__ import annotations
@@ -38,7 +41,8 @@ class Recoveries:
     """Remembers after which crashes recoveries were tried. `tearing` is the fault that counts as tearing a file."""
 
     def __init__(self, names: Names, tearing: str) -> None:
-        self._names, self._tearing = names, tearing
+        self._names = names
+        self._tearing = tearing
         self._data_files: set[str] = set()
         self._repaired: set[str] = set()
         self._seen: set[tuple[Window, str, frozenset[str]]] = set()  # with the point of a first crash, and the files that it tore
@@ -73,21 +77,44 @@ class Recoveries:
         return frozenset(self._names.generalize(file["path"]) for file in files if 0 < file["kept_bytes"] < file["unsynced_bytes"])
 
     def _find_windows(self, calls: Sequence[Call]) -> Iterator[Window]:
-        trail, created = Trail(self._names, ()), set()
+        """Yield the faults for each call that changes a file of the load while the recovery is not done with another file."""
+        trail = Trail(self._names, ())
+        created: set[str] = set()
         last_seen = {(call.call, self._names.generalize(call.to or call.path)): at for at, call in enumerate(calls)}
         for at, call in enumerate(calls):
             had_writes = trail.is_unsynced(call.path)
             pattern = trail.add(call).sides[1]
             assert pattern is not None
-            created.update([call.path] if call.call == "create" else [])
+            if call.call == "create":
+                created.add(call.path)
+            # A file that the recovery has made, or that the load never changes, holds nothing that a second recovery needs.
             if call.path in created or pattern.path not in self._data_files:
                 continue
-            later = {name for (name, path), last in last_seen.items() if last > at and path != pattern.path}
+            later_calls = {name for (name, path), last in last_seen.items() if last > at and path != pattern.path}
             unsynced = tuple(sorted(trail.look_behind(call).unsynced - {pattern.path}))
-            is_discard = call.call in DISCARDING_CALLS
-            if (is_discard and later & {*WRITING_CALLS, *DISCARDING_CALLS}) or (call.call == "write" and later & set(WRITING_CALLS)):
-                yield Window("kill", pattern, Aim())
-            if is_discard and (unsynced or "msync" in later):
-                yield Window("journal", pattern, Aim(unsynced=unsynced))
-            elif call.call in SYNC_CALLS and had_writes and unsynced:
-                yield Window("lost", pattern, Aim(unsynced=unsynced))
+            yield from _list_windows_after(pattern, had_writes, later_calls, unsynced)
+
+
+def _list_windows_after(call: CallPattern, had_writes: bool, later_calls: set[str], unsynced: tuple[str, ...]) -> Iterator[Window]:
+    """Yield the faults that can spoil a recovery right after one of its calls.
+
+    had_writes   whether the call's own file had unsynced writes
+    later_calls  the kinds of call that the recovery goes on to make on other files
+    unsynced     the globs of the other files that have unsynced writes
+    """
+    will_write = not later_calls.isdisjoint(WRITING_CALLS)
+    will_discard = not later_calls.isdisjoint(DISCARDING_CALLS)
+    if call.call in DISCARDING_CALLS:
+        # The work that is still to come may need what was discarded.
+        if will_write or will_discard:
+            yield Window("kill", call, Aim())
+        # The discard may reach the disk before the repair does. A later msync shows that mapped data is unsynced.
+        if unsynced or "msync" in later_calls:
+            yield Window("journal", call, Aim(unsynced=unsynced))
+    elif call.call == "write":
+        # The write may mark a log as applied before it is.
+        if will_write:
+            yield Window("kill", call, Aim())
+    elif call.call in SYNC_CALLS and had_writes and unsynced:
+        # Such a mark is durable now, and the repair is not.
+        yield Window("lost", call, Aim(unsynced=unsynced))

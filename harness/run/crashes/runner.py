@@ -3,6 +3,13 @@
 A crash has five steps: bring the node to the activity, hold it at the point and inject the fault, start it again, read and check its data,
 and look for damage that shows only later. The disks are then synced, so that what the next crash destroys is its own doing. A sweep and the
 run that repeats one of its crashes both use this class, so that they do the same.
+
+Damage can show later in three ways, so a crash that has passed its first check is followed up:
+
+    writes     the node must take a few writes
+    restart    it is then killed and read again, since a partial record can hide the later ones
+    next task  if the crash interrupted a compaction or another rare task, the node does that task once more and is checked again;
+               a torn or reordered write under load is followed by each maintenance action
 """
 
 from __future__ import annotations
@@ -49,9 +56,12 @@ from splitbrain.harness.store.results import Results
 
 log = logging.getLogger(__name__)
 FEW_OPS = 5  # before and after each activity, so that there is something to lose
-STOP_LIMIT_S, ACTION_LIMIT_S = 10.0, 60.0
-WRITE_LIMIT_S, WRITE_POLL_S = 3.0, 0.2  # for the first write after a restart
-QUICK_POLL_S, QUICK_POLLS_FOR_S = 0.01, 3.0  # most stores are back long before the usual probe is repeated
+STOP_LIMIT_S = 10.0
+ACTION_LIMIT_S = 60.0
+WRITE_LIMIT_S = 3.0  # for the first write after a restart
+WRITE_POLL_S = 0.2
+QUICK_POLL_S = 0.01  # most stores are back long before the usual probe is repeated
+QUICK_POLLS_FOR_S = 3.0
 LINGER_S = 0.02  # for how long the other threads of a held node go on; one of them may acknowledge too early
 MAX_KNOWN_WRITES = 1000
 NOT_STARTED = "the node did not start"
@@ -69,14 +79,20 @@ class CrashRunner:
     session: Session
 
     def __init__(self, setup: Setup, running: Running, events: EventLog, folder: Path, run_id: str, stop: asyncio.Event) -> None:
-        self.setup, self.running, self.events, self.folder, self.run_id, self.stop = setup, running, events, folder, run_id, stop
+        self.setup = setup
+        self.running = running
+        self.events = events
+        self.folder = folder
+        self.run_id = run_id
+        self.stop = stop
         self.target, self.cluster, self.access = running
         self.plane: Any = self.cluster.plane
         self.points: PointBackend = self.plane.points
         self.serving = list_serving_nodes(self.target, self.cluster)
         self.node = self.serving[0]
         self.checking_s = 0.0  # spent on reading and checking this session
-        self.watch, self.scene = CallWatch(self.points, run_id), Scene()
+        self.watch = CallWatch(self.points, run_id)
+        self.scene = Scene()
         self.archive: Path | None = None
         self._first_event = 0
         self._active: list[tuple[int, Fault]] = []  # the faults to heal, by the index of their injection
@@ -90,7 +106,9 @@ class CrashRunner:
         self.session = Session(
             self.setup, self.running, workload, path, self.events.now, lambda op: self.watch.mark(classify_op(self.target, op))
         )
-        self._first_event, self.checking_s, self._maintained = len(self.events.seen), 0.0, set()
+        self._first_event = len(self.events.seen)
+        self.checking_s = 0.0
+        self._maintained = set()
 
     def make_padder(self) -> Padder:
         """Return a load with values of chosen sizes."""
@@ -98,7 +116,9 @@ class CrashRunner:
 
     async def check_faults(self, faults: Iterable[str], required: Collection[str]) -> dict[str, Mechanism]:
         """Record the kinds of these keys of FAULTS, and return the mechanism of each. Raise SetupError if a required one does not work."""
-        mechanisms, kinds, found = await self.plane.mechanisms(), {}, {}
+        mechanisms = await self.plane.mechanisms()
+        kinds = {}
+        found = {}
         for name in faults:
             found[name] = mechanism = mechanisms.get(get_effect(name)) or Mechanism("", works=False, why="this cluster does not support it")
             if mechanism.works:
@@ -146,24 +166,13 @@ class CrashRunner:
 
     async def try_crash(self, crash: Crash) -> CrashOutcome:
         """Carry out a crash and check the data. For a crash during the first start, the nodes must have been wiped."""
-        outcome, self._unexercised = CrashOutcome(), None
+        outcome = CrashOutcome()
+        self._unexercised = None
         missed = await self._provoke(crash, outcome)
         await self._keep_folder()
-        restarted_ns = self.watch.mark()
-        is_up = await self._restart(is_first=crash.during == "first start")
-        outcome.missed = missed or self._unexercised
-        if is_up and (crash.during == "first start" or not self.session.acknowledged):  # a queue may begin with several dequeues
-            await self.session.load(4 * FEW_OPS)
-        read_ns, first_read = time.monotonic_ns(), len(self.session.ops)
-        outcome.results = await self._read_and_check(is_up)
-        if outcome.results.valid is True and crash.fault:
-            # A store may recover in its first read, as it would in a write. But a queue that is drained does more than recover.
-            is_drained = any(op.is_client and op.f not in self.session.workload.read_only for op in self.session.ops[first_read:])
-            outcome.loaded_ns = self.watch.mark()
-            await self._check_writes(outcome)
-            calls = await self.watch.list_calls(self.node, restarted_ns)
-            outcome.recovery_calls = [call for call in calls if not (is_drained and read_ns <= call.time < outcome.loaded_ns)]
-        outcome.beginnings, outcome.kinds = list(self.watch.beginnings), list(self.watch.kinds)
+        await self._recover(crash, outcome, missed)
+        outcome.beginnings = list(self.watch.beginnings)
+        outcome.kinds = list(self.watch.kinds)
         # The first recovery may skip a partial record, which then hides what is written behind it from the second.
         if crash.fault and outcome.has_passed:
             await self.check_again(outcome)
@@ -171,6 +180,29 @@ class CrashRunner:
             await self._check_next_task(crash, outcome)
         await self.sync_disks()
         return outcome
+
+    async def _recover(self, crash: Crash, outcome: CrashOutcome, missed: Reason | None) -> None:
+        """Start the node again, check its data and that it takes writes, and record the calls of its recovery in the outcome."""
+        is_first = crash.during == "first start"
+        restarted_ns = self.watch.mark()
+        is_up = await self._restart(is_first=is_first)
+        outcome.missed = missed or self._unexercised  # only healing shows whether the fault did anything
+        # The check needs an acknowledged write, and a queue may begin with several dequeues.
+        if is_up and (is_first or not self.session.acknowledged):
+            await self.session.load(4 * FEW_OPS)
+        read_ns = time.monotonic_ns()
+        first_read = len(self.session.ops)
+        outcome.results = await self._read_and_check(is_up)
+        if outcome.results.valid is not True or not crash.fault:
+            return
+        is_drained = any(op.is_client and op.f not in self.session.workload.read_only for op in self.session.ops[first_read:])
+        outcome.loaded_ns = self.watch.mark()
+        await self._check_writes(outcome)
+        calls = await self.watch.list_calls(self.node, restarted_ns)
+        # A store may recover in its first read, as it would in a write. But a queue that is drained does more than recover.
+        if is_drained:
+            calls = [call for call in calls if not read_ns <= call.time < outcome.loaded_ns]
+        outcome.recovery_calls = calls
 
     async def _keep_folder(self) -> None:
         if self.archive is None or (await self.cluster.status(self.node)).running:
@@ -182,7 +214,8 @@ class CrashRunner:
 
     async def _check_writes(self, outcome: CrashOutcome) -> None:
         """Make the outcome unknown if no write succeeds any more, as with a stale lock file, or invalid if failed writes damaged data."""
-        session, earlier = self.session, self.session.acknowledged
+        session = self.session
+        earlier = self.session.acknowledged
         deadline = time.monotonic() + scale_limit(WRITE_LIMIT_S) + (2 * self.setup.failover_s if len(self.serving) > 1 else 0)
         while session.acknowledged == earlier and time.monotonic() < deadline and not self.stop.is_set():
             await session.load(FEW_OPS)
@@ -195,7 +228,8 @@ class CrashRunner:
         """Check the data of a node that no longer works. If it is intact, the outcome is unknown."""
         outcome.results = await self._read_and_check(is_up=True)
         if outcome.results.valid is True:
-            outcome.results, outcome.unwritable = replace(outcome.results, valid="unknown"), problem
+            outcome.results = replace(outcome.results, valid="unknown")
+            outcome.unwritable = problem
             outcome.results.set_reasons(Reason("node-not-working", problem))
 
     async def check_again(self, outcome: CrashOutcome) -> None:
@@ -265,6 +299,7 @@ class CrashRunner:
         if crash.during != "first start":
             await self.session.load(crash.warm_up - len(self.session.invoked_at))
         if crash.during not in ("first start", "load"):
+            # If the load deletes keys, it does so just before each maintenance action, shutdown and start-up.
             await load_until_delete(self.session, self.watch)
         if crash.during == "start-up":
             await self._stop_nodes([self.node], graceful=True)
@@ -362,7 +397,8 @@ class CrashRunner:
     async def _inject(self, crash: Crash, hit: Hit | None, outcome: CrashOutcome) -> Reason | None:
         """Inject a crash's fault, and note its scene. Return None, or why it is not in effect, or did not leave the state that it names."""
         await self.watch.update()
-        nodes, extra = self.serving if crash.everywhere else [self.node], {"part": crash.part, "focus": hit.path if hit else ""}
+        nodes = self.serving if crash.everywhere else [self.node]
+        extra = {"part": crash.part, "focus": hit.path if hit else ""}
         writes = {node: self.watch.list_unsynced(node, hit, crash.midway)[-MAX_KNOWN_WRITES:] for node in nodes}
         places = {node: [[path, call.offset, call.size] for path, call in own] for node, own in writes.items()}
         result = await self._record_injection(crash.fault, crash, hit, nodes, {**extra, "writes": places})
@@ -380,7 +416,8 @@ class CrashRunner:
         """Inject a fault on the nodes (default: the one of this crash), and add it to the history, without the `extra` parameters."""
         kind, given, _ = FAULTS[name]
         fault: Fault = find("faults", kind)()
-        params, nodes = {**fault.params, **given}, list(nodes or [self.node])
+        params = {**fault.params, **given}
+        nodes = list(nodes or [self.node])
         value: dict[str, Any] = {"line": 0, "target": nodes, "params": params}
         index = self.session.record(LINE, INVOKE, kind, value)
         view = View(self.running.names, self.running.roles, _list_nothing, Random(crash.seed), 1.0, running=self.running, hit=hit)
@@ -390,7 +427,8 @@ class CrashRunner:
             result = Outcome("skipped", str(refusal))
         self._active.append((index, fault))
         value = {**value, "nodes": nodes, "result": result.result, "evidence": result.evidence}
-        value |= {"point": {**msgspec.to_builtins(hit), "says": hit.says}} if hit is not None else {}
+        if hit is not None:
+            value["point"] = {**msgspec.to_builtins(hit), "says": hit.says}
         self.session.record(LINE, result.op_type, kind, {**value, "mechanism": result.evidence.get("mechanism", "")}, result.why)
         return result
 
@@ -414,7 +452,10 @@ class CrashRunner:
             raise
 
     async def _heal_all(self) -> None:
-        active, self._active, stopped, self._stopped = self._active, [], self._stopped, ""
+        active = self._active
+        self._active = []
+        stopped = self._stopped
+        self._stopped = ""
         for index, fault in active:
             self.session.record(LINE, INVOKE, "heal", {"of": index})
             result = await fault.heal(self.plane, self._make_token(index))

@@ -13,7 +13,8 @@ from splitbrain.harness.core.protocols.points import Call, describe_call
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.store.crashes import LastCall, Scene
 
-MAX_CALLS, MAX_LISTED_FILES = 16, 12
+MAX_CALLS = 16
+MAX_LISTED_FILES = 12
 MAX_ARCHIVED_MIB = 256
 
 
@@ -37,7 +38,8 @@ def list_write_outcomes(writes: Sequence[Call], state: Mapping[str, Any]) -> dic
 
 def archive_folder(data: Path, archive: Path, scene: Scene) -> None:
     """Pack a stopped node's data folder, as far as MAX_ARCHIVED_MIB allows, and describe it in the scene. No link is followed."""
-    budget, left_out = MAX_ARCHIVED_MIB << 20, 0
+    budget = MAX_ARCHIVED_MIB << 20
+    left_out = 0
     try:
         with tarfile.open(archive, "w:gz", compresslevel=1) as packed:
             for folder, folders, names in os.walk(data):

@@ -36,20 +36,27 @@ class Session:
     def __init__(
         self, setup: Setup, running: Running, workload: Workload, path: Path, clock: Callable[[], int], mark: Callable[[Op], int]
     ) -> None:
-        self.workload, self.path, self._mark = workload, path, mark
+        self.workload = workload
+        self.path = path
+        self._mark = mark
         self.ops: list[Op] = []
         self.invoked_at: list[int] = []
-        self.halted, self.acknowledged = False, 0
-        self._clock, self._failed_in_a_row, self.is_loading = clock, 0, False
+        self.halted = False
+        self.acknowledged = 0
+        self._clock = clock
+        self._failed_in_a_row = 0
+        self.is_loading = False
         self._load = gen.lift(workload.load())
-        self._rate, self._seed = setup.plan.rate, setup.plan.seed
+        self._rate = setup.plan.rate
+        self._seed = setup.plan.seed
         # A timeout tells nothing here, and the reads after a crash return all that was written.
         timeout_s = max(setup.plan.op_timeout, scale_limit(LARGE_READ_TIMEOUT_S))
 
         def make_opener(state: dict[str, Any]) -> Callable[[str], Any]:
             return lambda node: setup.client(running.access(node)._replace(session=state, timeout_s=timeout_s))
 
-        nodes, blocking = workload.context.nodes, is_blocking(setup.target.client_class())
+        nodes = workload.context.nodes
+        blocking = is_blocking(setup.target.client_class())
         threads = range(workload.context.concurrency)
         self._workers = [ClientWorker(workload, make_opener({}), nodes[i % len(nodes)], blocking) for i in threads]
         self._journal = Journal(path, {"splitbrain": 1, "run": path.parent.name, "workload": workload.name, "target": setup.target.name})
@@ -58,7 +65,8 @@ class Session:
 
     async def load(self, ops: int, seconds: float = 0.0) -> None:
         """Continue the load for at least this many operations and seconds, unless it is halted or the operations keep failing."""
-        last_op, end = len(self.invoked_at) + ops, time.monotonic() + seconds
+        last_op = len(self.invoked_at) + ops
+        end = time.monotonic() + seconds
 
         def is_over() -> bool:
             return self.halted or self._failed_in_a_row >= MAX_FAILED_OPS or (len(self.invoked_at) >= last_op and time.monotonic() >= end)
@@ -66,7 +74,8 @@ class Session:
         def keep(successor: Generator) -> None:
             self._load = successor
 
-        self._failed_in_a_row, self.is_loading = 0, True
+        self._failed_in_a_row = 0
+        self.is_loading = True
         try:
             portion = gen.stagger(1 / self._rate, _Portion(self._load, is_over, keep), self._seed)
             await self._interpreter.run(portion, seconds + ops / self._rate + scale_limit(SLACK_S), tune_gc=False)
@@ -117,7 +126,9 @@ class _Portion(Generator):
     __slots__ = ("inner", "is_over", "keep")
 
     def __init__(self, inner: Generator, is_over: Callable[[], bool], keep: Callable[[Generator], None]) -> None:
-        self.inner, self.is_over, self.keep = inner, is_over, keep
+        self.inner = inner
+        self.is_over = is_over
+        self.keep = keep
 
     def op(self, ctx: Context) -> Answer:
         if self.is_over():

@@ -15,11 +15,13 @@ from splitbrain.harness.store.files import replace_file
 
 async def run_single_crash(runner: CrashRunner) -> None:
     """Carry out the plan's crash, and end with the heal and the final reads that the checkers of a run expect."""
-    crash, events = read_crash(runner.setup.plan.crash), runner.events
+    crash = read_crash(runner.setup.plan.crash)
+    events = runner.events
     events.emit(CONDITIONS, msgspec.to_builtins(DeclaredConditions([])))
     await runner.check_faults(crash.faults, crash.faults)
     runner.open_session(runner.folder / "history.jsonl")
-    session, runner.archive = runner.session, runner.folder / CRASHED_ARCHIVE
+    session = runner.session
+    runner.archive = runner.folder / CRASHED_ARCHIVE
     try:
         await (runner.wipe() if crash.during == "first start" else runner.sync_disks())
         events.phase("healthy")

@@ -26,12 +26,15 @@ class CallWatch:
     """
 
     def __init__(self, points: PointBackend, run_id: str) -> None:
-        self._points, self.run_id, self._keys = points, run_id, 0
+        self._points = points
+        self.run_id = run_id
+        self._keys = 0
         self.calls: defaultdict[str, list[Call]] = defaultdict(list)
         self.beginnings: list[int] = []
         self.kinds: list[str] = []
         self.untraced: set[tuple[str, str]] = set()
-        self.names, self.has_new_name = Names(run_id), False
+        self.names = Names(run_id)
+        self.has_new_name = False
 
     async def update(self) -> None:
         """Fetch the calls that were made meanwhile."""
@@ -66,7 +69,9 @@ class CallWatch:
         """Learn from the calls so far, and drop them, because the disks have been synced."""
         await self.update()
         self.has_new_name = self.names.observe([call for own in self.calls.values() for call in own])
-        self.calls, self.beginnings, self.kinds = defaultdict(list), [], []
+        self.calls = defaultdict(list)
+        self.beginnings = []
+        self.kinds = []
 
     def list_done(self, node: str, hit: Hit | None) -> list[Call]:
         """Return a node's calls without the one before which it is held."""
@@ -92,7 +97,9 @@ class CallWatch:
 
     async def wait_for_hit(self, key: str, crash: Crash, node: str, activity: asyncio.Task[Any]) -> Hit | str:
         """Return the call at which the node is held or, if the activity ends first, what was seen instead."""
-        trail, judged, others = Trail(Names(self.run_id, crash.aim.temporary if crash.aim else ()), self.beginnings, self.kinds), 0, 0
+        trail = Trail(Names(self.run_id, crash.aim.temporary if crash.aim else ()), self.beginnings, self.kinds)
+        judged = 0
+        others = 0
         while True:
             waiting = asyncio.create_task(self._points.wait(key))
             try:
@@ -101,10 +108,13 @@ class CallWatch:
                 is_held = not waiting.cancel()
             if is_held:
                 await self.update()
-                calls, judged, others = self.calls[node][judged:], len(self.calls[node]), others + 1
+                calls = self.calls[node][judged:]
+                judged = len(self.calls[node])
+                others += 1
                 if self._is_point(crash, hit := waiting.result(), trail, calls):
                     return hit
-            key, old_key = await self.arm(crash, node) if is_held else "", key
+            old_key = key
+            key = await self.arm(crash, node) if is_held else ""
             instead = await self._points.release(old_key)
             if not key:
                 return "its calls came only in other circumstances" if others else instead or "it came only after the activity had ended"
@@ -114,7 +124,8 @@ class CallWatch:
         assert crash.point is not None
         if crash.aim is None:
             return belongs_to_glob(hit.path, self.run_id, crash.point.pattern.path)
-        held, is_point = self.find_held(hit), False
+        held = self.find_held(hit)
+        is_point = False
         for call in calls:
             step = trail.add(call)
             if call is held:
