@@ -20,33 +20,51 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         return str(defect["hint"])
     if example is None or example.type in results.meanings:
         return ""
+    # A doubt about the finding comes before any remedy.
     if example.rests_on:
         return "confirm the assumption above; if it is wrong for your system, check again with the option that it names"
     if example.failed:
         return "find out whether that failed write can have taken effect: if so, the client is wrong; if not, the system is"
-    if results.known is not None and _has_same_change(results.known, results.fixes):
-        return "try the fix: it was VALID in Splitbrain's reference test"
-    if results.known is not None and (results.known.control or not results.fixes):
-        settings = ", ".join(f"{name}={value}" if value else f"the default {name}" for name, value in results.known.change.items())
-        settings += f" and {' '.join(results.known.besides)}" if results.known.besides else ""
-        return f"test again with {settings}: that was VALID in Splitbrain's reference test"
-    if results.fixes:
-        return _advise_on_fixes(results.fixes, str(results.tested.get("workload", "")))
+    if remedy := _advise_on_known_remedy(results):
+        return remedy
     if example.type == "lost-write" and _lost_data_while_all_down(results):
         return _advise_on_durability(results)
-    if results.tested.get("urls"):
-        action = "review the consistency or isolation settings of the server and of any proxy against the example, and run again"
-    elif results.example is not None and results.example.happened.faults and not results.example.before:
-        action = "read the nodes' logs (logs/ in the run folder) around that time, fix the configuration or the code, and run again"
-    elif results.coverage and example.rules_out:
-        action = "review the system's consistency or isolation settings and its code against the example, fix them, and run again"
-    elif results.coverage:
-        action = "trace the example in the nodes' logs (logs/ in the run folder), fix the configuration or the code, and run again"
-    else:
-        action = "look up the example's operations (#N is an index in the history); if they were recorded correctly, fix the system"
+    action = _advise_where_to_look(results, example)
     if results.holds and results.not_:
         action += f"; if it only promises a weaker model, check against that, such as --consistency {shlex.quote(results.holds[0])}"
     return action
+
+
+def _advise_on_known_remedy(results: Results) -> str:
+    """Return how to try the settings that a known finding or the fixes name, or "" if there are none."""
+    known = results.known
+    if known is not None and _has_same_change(known, results.fixes):
+        return "try the fix: it was VALID in Splitbrain's reference test"
+    if known is not None and (known.control or not results.fixes):
+        settings = ", ".join(f"{name}={value}" if value else f"the default {name}" for name, value in known.change.items())
+        if known.besides:
+            settings += f" and {' '.join(known.besides)}"
+        return f"test again with {settings}: that was VALID in Splitbrain's reference test"
+    if results.fixes:
+        return _advise_on_fixes(results.fixes, str(results.tested.get("workload", "")))
+    return ""
+
+
+def _advise_where_to_look(results: Results, example: Anomaly) -> str:
+    """Return how to find the cause of a violation that has no known remedy."""
+    # A run by URL has no logs of the nodes.
+    if results.tested.get("urls"):
+        return "review the consistency or isolation settings of the server and of any proxy against the example, and run again"
+    # The violations began with a fault, so the verdict names a time.
+    earliest = results.example
+    if earliest is not None and earliest.happened.faults and not earliest.before:
+        return "read the nodes' logs (logs/ in the run folder) around that time, fix the configuration or the code, and run again"
+    # A history file may have been recorded wrongly.
+    if not results.coverage:
+        return "look up the example's operations (#N is an index in the history); if they were recorded correctly, fix the system"
+    if example.rules_out:
+        return "review the system's consistency or isolation settings and its code against the example, fix them, and run again"
+    return "trace the example in the nodes' logs (logs/ in the run folder), fix the configuration or the code, and run again"
 
 
 def _has_same_change(known: Known, fixes: Sequence[Fix]) -> bool:
@@ -107,20 +125,28 @@ def advise_on_unknown(results: Results) -> str:
     if results.cut_short:
         return "remove what ended the run early, and run it again to its end"
     if "coverage" in undecided:
-        faults = _get_faults(results)
-        if any(facts.get("unverified") and not facts["exercised"] for facts in faults):
-            return "resolve the reason above and run again, or choose another fault (--nemesis)"
-        if any(not facts["possible"] or (facts.get("asked") and not facts["in_place"]) for facts in faults):
-            return "`splitbrain doctor` shows which faults work here; run again where this one does, or choose another (--nemesis)"
-        for kind, facts in (results.coverage.get("faults") or {}).items():
-            if facts["in_place"] and not facts["exercised"]:
-                needs = describe_idle_fault(kind).needs
-                return f"{kind} needs {needs}: add that and a longer --time-limit to the command below, or choose another fault (--nemesis)"
+        if advice := _advise_on_untested_faults(results):
+            return advice
+        # A longer run does not help if too few operations succeed.
         if "stats" not in undecided:
             return "run again so that what is missing above can happen, for example with a longer --time-limit"
     if results.coverage and "stats" in undecided:
         return "resolve the reason above (the clients' errors are in --details, the nodes' logs in logs/), and run again"
     return "resolve the reason above, and check again"
+
+
+def _advise_on_untested_faults(results: Results) -> str:
+    """Return what to do about a fault that was not verified, could not be injected, or had no effect. Return "" if there is none."""
+    faults = _get_faults(results)
+    if any(facts.get("unverified") and not facts["exercised"] for facts in faults):
+        return "resolve the reason above and run again, or choose another fault (--nemesis)"
+    if any(not facts["possible"] or (facts.get("asked") and not facts["in_place"]) for facts in faults):
+        return "`splitbrain doctor` shows which faults work here; run again where this one does, or choose another (--nemesis)"
+    for kind, facts in (results.coverage.get("faults") or {}).items():
+        if facts["in_place"] and not facts["exercised"]:
+            needs = describe_idle_fault(kind).needs
+            return f"{kind} needs {needs}: add that and a longer --time-limit to the command below, or choose another fault (--nemesis)"
+    return ""
 
 
 def list_undecided_checkers(results: Results) -> list[str]:

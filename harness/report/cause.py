@@ -11,7 +11,7 @@ and `held` (node -> its number of entries).
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Any
 
@@ -21,10 +21,11 @@ from splitbrain.harness.check.circumstances import MAX_MERGED_SHRINKS
 from splitbrain.harness.check.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Episode, Example, Happened, Known, Loss, Occasion, Primaries
+from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Occasion, Primaries
 from splitbrain.harness.store.results import Results
 
-LOG_LABEL, MAX_QUOTES = "node logs", 2  # label for quoted log lines, in which node names are not replaced; maximum number of quotes
+LOG_LABEL = "node logs"  # of quoted log lines, in which node names are not replaced
+MAX_QUOTES = 2
 CAUSE_LABEL = "likely cause"
 DOMINANT_SHARE = 0.6  # a moment (or node) is singled out if it accounts for this share of the losses (or stale reads)
 MAX_KEY_CHARS = 40  # characters of a key
@@ -41,42 +42,52 @@ def describe_cause(results: Results, shown: Anomaly | None = None, most_events: 
     """Yield (label, lines) pairs: when data was lost, the likely cause, and what the nodes logged. `shown` is the verdict's example."""
     known = [_describe_known(results.known, shown)] if results.known is not None else []
     causes = []
-    # Lost data comes first. If one moment accounts for most of it, describe only that moment.
-    for at_end in results.at_end:
-        if at_end.lost and at_end.lost[0].between_s[1]:  # false for a history without timestamps
-            loss = at_end.lost[0]
-            if loss.occasions and results.coverage:
-                occasions = sorted((each for lost in at_end.lost for each in lost.occasions), key=lambda each: -each.count)
-                yield "timeline", [_describe_loss(at_end, loss)]
-                yield CAUSE_LABEL, [*_describe_occasions(occasions, at_end.on_no_node, most_events), *known]
-                yield LOG_LABEL, _quote_logs(occasions[0].happened, results)
-                return
-            if loss.count >= DOMINANT_SHARE * at_end.on_no_node:
-                yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss)]
-                yield CAUSE_LABEL, [*known, *_describe_loss_events(loss, most_events)] if results.coverage else []
-                yield LOG_LABEL, _quote_logs(loss.happened, results)
-                return
-            yield "timeline", [f"writes were lost on at least {len(at_end.lost)} separate occasions"]
-            causes = (
-                [_describe_common_faults([each.happened for each in at_end.lost]), *_describe_preceding(loss)] if results.coverage else []
-            )
-            break
+    # Lost data comes first.
+    if (at_end := _find_timed_losses(results)) is not None:
+        loss = at_end.lost[0]
+        # No read shows when the writes vanished, so the cause is looked for around their acknowledgements.
+        if loss.occasions and results.coverage:
+            occasions = sorted((each for lost in at_end.lost for each in lost.occasions), key=lambda each: -each.count)
+            yield "timeline", [_describe_loss(at_end, loss)]
+            yield CAUSE_LABEL, [*_describe_occasions(occasions, at_end.on_no_node, most_events), *known]
+            yield LOG_LABEL, _quote_logs(occasions[0].happened, results)
+            return
+        # If one moment accounts for most of the loss, describe only that moment.
+        if loss.count >= DOMINANT_SHARE * at_end.on_no_node:
+            yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss)]
+            yield CAUSE_LABEL, [*known, *_describe_loss_events(loss, most_events)] if results.coverage else []
+            yield LOG_LABEL, _quote_logs(loss.happened, results)
+            return
+        yield "timeline", [f"writes were lost on at least {len(at_end.lost)} separate occasions"]
+        if results.coverage:
+            causes = [_describe_common_faults([each.happened for each in at_end.lost]), *_describe_preceding(loss)]
     # Otherwise describe the earliest violation.
-    example = results.example
-    if example is None:
+    if results.example is None:
         yield CAUSE_LABEL, [*known, *_describe_untimed_cause(results, shown)]
         return
+    yield CAUSE_LABEL, [*known, *causes, *_describe_earliest(results, results.example, shown, most_events)]
+    yield LOG_LABEL, _quote_logs(results.example.happened, results)
+
+
+def _find_timed_losses(results: Results) -> AtEnd | None:
+    """Return the first final state that lacks writes, unless the history has no timestamps."""
+    return next((at_end for at_end in results.at_end if at_end.lost and at_end.lost[0].between_s[1]), None)
+
+
+def _describe_earliest(results: Results, example: Example, shown: Anomaly | None, most_events: int) -> Iterator[str]:
+    """Yield what happened around the earliest violation, and what the others have in common with it."""
     if needs_no_fault(example):
-        causes.append("not an injected fault: this happened during normal operation")
-    else:
-        events = _describe_events(example.happened, moves=not example.happened.faults, most=most_events)
-        causes += [f"{_describe_onset(example, shown)}: {events}"] if example.happened or not example.before else []
-        if not example.happened.episodes:
-            causes += [_describe_stale_reads(results) or _describe_other_cases(example, results)]
-        elif example.before:  # otherwise nothing follows from a common kind of fault: most episodes have a partition or a crash
-            causes += [_describe_other_cases(example, results)]
-    yield CAUSE_LABEL, [*known, *causes]
-    yield LOG_LABEL, _quote_logs(example.happened, results)
+        yield "not an injected fault: this happened during normal operation"
+        return
+    happened = example.happened
+    # If it came before the first fault and nothing happened then, the next sentence says all.
+    if happened or not example.before:
+        events = _describe_events(happened, moves=not happened.faults, most=most_events)
+        yield f"{_describe_onset(example, shown)}: {events}"
+    if not happened.episodes:
+        yield _describe_stale_reads(results) or _describe_other_cases(example, results)
+    elif example.before:  # otherwise nothing follows from a common kind of fault: most episodes have a partition or a crash
+        yield _describe_other_cases(example, results)
 
 
 def describe_brief_cause(results: Results, shown: Anomaly | None, is_fault_named: bool) -> Iterator[tuple[str, list[str]]]:
@@ -109,7 +120,8 @@ def _describe_untimed_cause(results: Results, shown: Anomaly | None) -> list[str
 
 def _describe_loss_events(loss: Loss, most_events: int) -> list[str]:
     """Describe the faults during which the lost writes were acknowledged, and what happened when they disappeared."""
-    mentioned, subject = loss.during[:1] or loss.since[:1], "the write" if loss.count == 1 else "the writes"
+    mentioned = loss.during[:1] or loss.since[:1]
+    subject = "the write" if loss.count == 1 else "the writes"
     events = _describe_events(loss.happened, told=mentioned, held=not loss.shrank, most=most_events)
     is_one_of_many = len(loss.shrank) > MAX_MERGED_SHRINKS  # a fault may have been active at the others
     when = f"the largest of {len(loss.shrank)} drops in entries" if is_one_of_many else f"the time {subject} disappeared"
@@ -131,7 +143,8 @@ def _describe_occasions(occasions: Sequence[Occasion], total: int, most_events: 
     remarks = []
     if counts := Counter(episode.name for each in others for episode in each.happened.episodes[-1:]):
         listed = [name if count == 1 else f"{name} ({count} times)" for name, count in counts.most_common(MAX_LISTED)]
-        listed += [format_count(len(counts) - MAX_LISTED, "more episode")] if len(counts) > MAX_LISTED else []
+        if len(counts) > MAX_LISTED:
+            listed.append(format_count(len(counts) - MAX_LISTED, "more episode"))
         remarks.append(f"the others coincided with {_join_with_and(listed)}")
     elif others:
         remarks.append(f"the others were acknowledged on {format_count(len(others), 'more occasion')}")
@@ -209,7 +222,8 @@ def _describe_drops(loss: Loss) -> str:
     parts = []
     for moment in loss.shrank[:MAX_LISTED]:
         worst = min(moment.nodes, key=lambda node: moment.nodes[node][1] - moment.nodes[node][0])
-        (before, after), (begin, end) = moment.nodes[worst], moment.between_s
+        before, after = moment.nodes[worst]
+        begin, end = moment.between_s
         others = [node for node in moment.nodes if node != worst]
         others_text = f", and {_join_with_and(others)} lost entries too" if others else ""
         parts.append((begin, f"{worst} dropped from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{others_text}"))
@@ -240,37 +254,69 @@ def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: boo
     if happened.episodes:
         return _describe_episodes(happened)
     faults = [fault for fault in happened.faults if fault not in told]
-    changes = [
-        change for i, change in enumerate(happened.primaries) if moves and not _is_covered_by_next(change, happened.primaries[i + 1 :])
-    ]
-    # The downtime of a single node would only repeat the fault that caused it.
-    downtimes = [down for down in happened.all_down if len(down.nodes) > 1 or not faults]
-    single = next((down for down in happened.all_down if down not in downtimes), None)
-    if happened.lost_last is False:  # an outage that later writes survived is not the cause
-        downtimes, single = [], None
+    changes = _list_primary_changes(happened) if moves else []
+    downtimes = _list_downtimes(happened, has_faults=bool(faults))
     parts = [down.text() for down in downtimes[:MAX_LISTED]]
     # Aim for `most` parts in all, but always name one fault.
     named_faults = faults[: max(1, most - len(parts) - len(changes))]
     parts += named_faults
-    parts += [
-        f"{_describe_primary_change(change)} (observed at {change['at_s']:g} s){_describe_entry_counts(change) if held else ''}"
-        for change in changes[:MAX_LISTED]
-    ]
-    omitted = (
-        (len(faults) + happened.others - len(named_faults), "more fault", ""),
-        (len(downtimes) - MAX_LISTED, "more outage", ""),
-        (len(changes) - MAX_LISTED, "more change of primary", "more changes of primary"),
-    )
-    more = ", ".join(format_count(count, noun, plural) for count, noun, plural in omitted if count > 0)
-    after = f"no fault was active; the most recent one was the {happened.earlier}" if happened.earlier else ""
-    if not parts:
-        return "" if told else after or "no fault was active"
-    parts += [f"and {more}"] if more else []
+    parts += [_describe_observed_change(change, held) for change in changes[:MAX_LISTED]]
+    if parts:
+        other_faults = len(faults) + happened.others - len(named_faults)
+        if more := _count_omitted(other_faults, len(downtimes) - MAX_LISTED, len(changes) - MAX_LISTED):
+            parts.append(f"and {more}")
+        if remark := _explain_omitted_downtime(happened, downtimes):
+            parts.append(remark)
+    # After naming a fault, the caller must not go on to say that none was active.
+    if told:
+        return "; ".join(parts)
+    if happened.earlier:
+        parts.append(f"no fault was active; the most recent one was the {happened.earlier}")
+    return "; ".join(parts) or "no fault was active"
+
+
+def _list_primary_changes(happened: Happened) -> list[dict[str, Any]]:
+    """Return the changes of primary that need a description of their own."""
+    changes = happened.primaries
+    return [change for i, change in enumerate(changes) if not _is_covered_by_next(change, changes[i + 1 :])]
+
+
+def _list_downtimes(happened: Happened, has_faults: bool) -> list[Downtime]:
+    """Return the times at which all nodes were down, as far as they explain something."""
+    # An outage that later writes survived is not the cause.
     if happened.lost_last is False:
-        parts.append("later writes survived the outage of all nodes")
-    if single is not None:
-        parts.append(f"{single.nodes[0]} is the only node{' that clients talk to' if single.of == SERVING else ''}")
-    return "; ".join(parts) + (f"; {after}" if after and not told else "")
+        return []
+    # The downtime of a single node would only repeat the fault that caused it.
+    if has_faults:
+        return [down for down in happened.all_down if len(down.nodes) > 1]
+    return happened.all_down
+
+
+def _explain_omitted_downtime(happened: Happened, downtimes: Sequence[Downtime]) -> str:
+    """Return what is said in the place of a downtime that is not among these, or ""."""
+    if happened.lost_last is False:
+        return "later writes survived the outage of all nodes"
+    single = next((down for down in happened.all_down if down not in downtimes), None)
+    if single is None:
+        return ""
+    return f"{single.nodes[0]} is the only node{' that clients talk to' if single.of == SERVING else ''}"
+
+
+def _count_omitted(faults: int, outages: int, changes: int) -> str:
+    """Count the events that are not listed, as in `2 more faults, 1 more outage`."""
+    counts = []
+    if faults > 0:
+        counts.append(format_count(faults, "more fault"))
+    if outages > 0:
+        counts.append(format_count(outages, "more outage"))
+    if changes > 0:
+        counts.append(format_count(changes, "more change of primary", "more changes of primary"))
+    return ", ".join(counts)
+
+
+def _describe_observed_change(change: dict[str, Any], with_entries: bool) -> str:
+    text = f"{_describe_primary_change(change)} (observed at {change['at_s']:g} s)"
+    return text + _describe_entry_counts(change) if with_entries else text
 
 
 def _describe_entry_counts(change: dict[str, Any]) -> str:
@@ -337,21 +383,33 @@ def _describe_other_cases(example: Example, results: Results) -> str:
 def _describe_stale_reads(results: Results) -> str:
     """Describe which node served most stale reads, and how many occurred during each kind of fault."""
     facts = (results.checkers.get("staleness") or {}).get("facts") or {}
-    count, during = facts.get("behind", 0), {name: each["behind"] for name, each in (facts.get("faults") or {}).items() if each["behind"]}
-    if not count or not any(at_end.late_reads for at_end in results.at_end) or not during:
+    count = facts.get("behind", 0)
+    by_fault = {name: reads["behind"] for name, reads in (facts.get("faults") or {}).items() if reads["behind"]}
+    late_reads = sum(at_end.late_reads for at_end in results.at_end)
+    if not count or not late_reads or not by_fault:
         return ""
-    nodes = {name: each["behind"] for name, each in facts.get("nodes", {}).items()}
-    worst = max(nodes, key=lambda node: nodes[node], default="")
-    counts = [
-        f"{number:,} {'while no fault was active' if name == NO_FAULT else f'during {_name_fault(name)}'}"
-        for name, number in during.items()
-    ]
-    # The headline counts a stale final read as missing data, and a read during two faults is counted for both.
-    final_count = count - sum(at_end.late_reads for at_end in results.at_end)
-    subject = f"{count:,} stale reads, including {format_count(final_count, 'final read')}" if final_count > 0 else "stale reads"
-    parts = [f"{subject}: {', '.join(counts)}{' (faults overlapped)' if sum(during.values()) > count else ''}"]
+    parts = [_count_stale_reads(count, late_reads, by_fault)]
     if facts.get("before"):
         parts.append(f"{facts['before']:,} of the {count:,} happened before the first fault, {WITHOUT_FAULTS}")
-    if len(nodes) > 1 and nodes[worst] >= DOMINANT_SHARE * count:
-        parts.append(f"{worst} served {nodes[worst]:,} of the {count:,}")
+    by_node = {name: reads["behind"] for name, reads in facts.get("nodes", {}).items()}
+    worst = max(by_node, key=lambda node: by_node[node], default="")
+    if len(by_node) > 1 and by_node[worst] >= DOMINANT_SHARE * count:
+        parts.append(f"{worst} served {by_node[worst]:,} of the {count:,}")
     return "; ".join(parts)
+
+
+def _count_stale_reads(count: int, late_reads: int, by_fault: Mapping[str, int]) -> str:
+    """Count the stale reads during each kind of fault, and say why their sum differs from the headline's `late_reads`."""
+    subject = "stale reads"
+    # The headline counts a stale final read as missing data.
+    if count > late_reads:
+        subject = f"{count:,} stale reads, including {format_count(count - late_reads, 'final read')}"
+    counts = []
+    for name, number in by_fault.items():
+        when = "while no fault was active" if name == NO_FAULT else f"during {_name_fault(name)}"
+        counts.append(f"{number:,} {when}")
+    text = f"{subject}: {', '.join(counts)}"
+    # A read during two faults is counted for both.
+    if sum(by_fault.values()) > count:
+        text += " (faults overlapped)"
+    return text

@@ -24,9 +24,13 @@ from splitbrain.harness.store.results import Results
 
 MAX_OPERATIONS = 10  # rows of operations
 MAX_TRANSACTIONS = 12  # a longer cycle is described by its dependencies alone
-MAX_BRIEF_OPERATIONS, MAX_BRIEF_TRANSACTIONS = 4, 3  # with more, the short verdict tells the example without their rows
+# With more than these, the short verdict tells the example without their rows.
+MAX_BRIEF_OPERATIONS = 4
+MAX_BRIEF_TRANSACTIONS = 3
 MAX_MICRO_OPS = 6  # a longer transaction is reduced to the keys that the anomaly is about
-MAX_LIST_ELEMENTS, LIST_HEAD, LIST_TAIL = 8, 2, 4  # as in the checkers' messages, so that a list looks the same in both
+# As in the checkers' messages, so that a list looks the same in both.
+MAX_LIST_ELEMENTS = 8
+LIST_HEAD, LIST_TAIL = 2, 4
 MAX_MESSAGE_CHARS = 2000
 DEPENDENCY_NAMES = {"ww": "write-write", "wr": "write-read", "rw": "read-write", "realtime": "real time", "process": "session order"}
 OUTCOME_NAMES = {"ok": "committed", "fail": "aborted", "info": "outcome unknown"}
@@ -137,25 +141,32 @@ def _shorten_message(message: str) -> str:
 def _describe_transactions(anomaly: Anomaly) -> list[str]:
     """Return a line for each transaction and each dependency, and the conclusion. Return [] if only the message can explain it."""
     witness = anomaly.witness
-    txns, edges = witness["txns"], witness.get("edges") or []
-    if _is_explained_cycle(anomaly):
-        reasons = [
-            f"{edge['from']} must precede {edge['to']} ({DEPENDENCY_NAMES.get(edge['kind'], edge['kind'])}): {edge['why']}"
-            for edge in edges
-        ]
-        reasons.append(f"{WHY}these dependencies form a cycle: {edges[0]['from']} would have to come before itself")
-    else:
-        conclusion, quoted = _QUOTED_TRANSACTION.subn("", anomaly.message)
-        if not quoted:
-            return []
-        reasons = [WHY + _shorten_message(conclusion)]
+    txns = witness["txns"]
+    edges = witness.get("edges") or []
+    reasons = _explain_transactions(anomaly)
+    if not reasons or len(txns) > MAX_TRANSACTIONS:
+        return reasons
+    # Show the steps on the keys that the witness or the reasons name.
     keys = [key for key in (anomaly.key, *(edge.get("key") for edge in edges)) if key is not None]
     words = set(re.findall(r"[\w.-]*\w", " ".join(reasons)))
     keys += [mop[1] for txn in txns for mop in txn["value"] if str(mop[1]) in words]
     # In long lists, keep the elements that these transactions wrote or that the witness names.
     relevant = [(mop[1], mop[2]) for txn in txns for mop in txn["value"] if mop[0] != "r"]
     relevant += [(anomaly.key, witness.get("element")), *((edge.get("key"), edge.get("value")) for edge in edges)]
-    return [*(_format_transaction(txn, keys, relevant) for txn in txns if len(txns) <= MAX_TRANSACTIONS), *reasons]
+    return [*(_format_transaction(txn, keys, relevant) for txn in txns), *reasons]
+
+
+def _explain_transactions(anomaly: Anomaly) -> list[str]:
+    """Return why the transactions are an anomaly, or [] if the message cannot be separated from the transactions that it quotes."""
+    if _is_explained_cycle(anomaly):
+        edges = anomaly.witness["edges"]
+        reasons = [
+            f"{edge['from']} must precede {edge['to']} ({DEPENDENCY_NAMES.get(edge['kind'], edge['kind'])}): {edge['why']}"
+            for edge in edges
+        ]
+        return [*reasons, f"{WHY}these dependencies form a cycle: {edges[0]['from']} would have to come before itself"]
+    conclusion, quoted = _QUOTED_TRANSACTION.subn("", anomaly.message)
+    return [WHY + _shorten_message(conclusion)] if quoted else []
 
 
 def _format_transaction(txn: Mapping[str, Any], keys: Sequence[Any], relevant: Sequence[tuple[Any, Any]]) -> str:
@@ -192,7 +203,9 @@ def _read_operations(history: Path, indices: Collection[int]) -> list[CitedOpera
     """Read the cited operations from a run's history, each with its completion. Return [] if there is no such file, or it is damaged."""
     if not indices or not is_regular_file(history) or not is_regular_file(history.with_name("plan.toml")):
         return []
-    wanted, last, decode = set(indices), max(indices), msgspec.json.Decoder(Op).decode
+    wanted = set(indices)
+    last = max(indices)
+    decode = msgspec.json.Decoder(Op).decode
     pending: dict[int | str, Op] = {}
     operations = []
     try:
@@ -202,9 +215,7 @@ def _read_operations(history: Path, indices: Collection[int]) -> list[CitedOpera
                 if index > last and not pending:
                     break
                 # A cited invocation is completed by the next entry of its process, which may not be cited.
-                if index not in wanted and not (
-                    pending and any(b"%s," % msgspec.json.encode(process) in line[:100] for process in pending)
-                ):
+                if index not in wanted and not _may_be_of_process(line, pending):
                     continue
                 op = decode(line)
                 if op.index != index:
@@ -217,6 +228,11 @@ def _read_operations(history: Path, indices: Collection[int]) -> list[CitedOpera
         return []
     operations += [CitedOperation(invoke, None) for invoke in pending.values()]
     return sorted(operations, key=lambda operation: operation.entries[0].index)
+
+
+def _may_be_of_process(line: bytes, processes: Collection[int | str]) -> bool:
+    """Return whether a line of a history may belong to one of these processes, without decoding it."""
+    return bool(processes) and any(b"%s," % msgspec.json.encode(process) in line[:100] for process in processes)
 
 
 def _select_operations(operations: list[CitedOperation], message: str) -> list[CitedOperation]:
@@ -251,7 +267,8 @@ def _format_operations(operations: Sequence[CitedOperation], anomaly: Anomaly) -
 def _format_outcome(operation: CitedOperation, anomaly: Anomaly) -> str:
     """Format what was requested and what came back: `write 14: acknowledged`, `read: returned 13`."""
     invoke, done = operation
-    f, argument = operation.entries[0].f, split_key(invoke.value)[1] if invoke is not None else None
+    f = operation.entries[0].f
+    argument = split_key(invoke.value)[1] if invoke is not None else None
     request = f if argument is None else f"{f} {format_value(argument)}"
     if f == "use" and anomaly.kind in COUNTER_KINDS:
         request += " (increment the protected counter)"

@@ -24,6 +24,7 @@ TIMELINE_COLUMNS = 56  # columns of the picture
 DECODE_BATCH = 4096  # operations decoded at a time
 MAX_OPERATIONS = 40  # operations that are drawn and listed
 TIMELINE_HEADING = "Timeline (time runs to the right; … marks an unknown end):"
+SESSIONS_HEADING = "By session (ordered within each session; the order between sessions is unknown):"
 
 
 class Bar(NamedTuple):
@@ -37,22 +38,47 @@ class Bar(NamedTuple):
 
 def explain_anomaly(anomaly: Anomaly, history: History, key_prefix: str = "") -> str:
     """Return everything that is known about an anomaly, as text. `key_prefix` is removed from keys."""
-    name = f"{anomaly.type} ({anomaly.kind})" if anomaly.kind else anomaly.type
-    lines = [name + (f", key {_format_key(anomaly.key)}" if anomaly.key is not None else ""), ""]
-    lines += textwrap.wrap(escape_line(anomaly.message), WIDTH, initial_indent="  ", subsequent_indent="  ")
+    lines = [
+        *_format_heading(anomaly),
+        *_format_operations(anomaly, history, key_prefix),
+        *_format_proof(anomaly),
+        *_format_reach(anomaly),
+        *_format_circumstances(anomaly),
+    ]
+    # A quoted log line stays as the node wrote it.
+    return "\n".join(escape_line(line if LOGGED_MARKER in line else strip_prefix(line, key_prefix)) for line in lines)
+
+
+def _format_heading(anomaly: Anomaly) -> list[str]:
+    title = anomaly.type
+    if anomaly.kind:
+        title += f" ({anomaly.kind})"
+    if anomaly.key is not None:
+        title += f", key {_format_key(anomaly.key)}"
+    return [title, "", *textwrap.wrap(escape_line(anomaly.message), WIDTH, initial_indent="  ", subsequent_indent="  ")]
+
+
+def _format_operations(anomaly: Anomaly, history: History, key_prefix: str) -> list[str]:
+    """Return the cited operations as a timeline, and as a list."""
     ops = _load_ops(history, _list_cited_indices(anomaly))
+    if not ops:
+        return []
     if key_prefix:  # before values are shortened and aligned
         ops = [msgspec.structs.replace(op, value=_strip_keys(op.value, key_prefix)) for op in ops]
+    lines = []
     bars = build_bars(ops)
-    if len(bars) > 1:
-        order = (
-            "By session (ordered within each session; the order between sessions is unknown):" if history.by_sessions else TIMELINE_HEADING
-        )
-        lines += ["", f"  {order}", "", *(f"  {line}" for line in draw_timeline(bars))]
-    if ops:
-        lines += ["", "  Operations, by index in the history:", "", *(f"  {line}" for line in format_op_list(ops))]
-        if len(anomaly.ops) > len(ops):
-            lines.append(f"  … and {len(anomaly.ops) - len(ops)} more")
+    if len(bars) > 1:  # a single bar shows no order
+        heading = SESSIONS_HEADING if history.by_sessions else TIMELINE_HEADING
+        lines += ["", f"  {heading}", "", *(f"  {line}" for line in draw_timeline(bars))]
+    lines += ["", "  Operations, by index in the history:", "", *(f"  {line}" for line in format_op_list(ops))]
+    if len(anomaly.ops) > len(ops):
+        lines.append(f"  … and {len(anomaly.ops) - len(ops)} more")
+    return lines
+
+
+def _format_proof(anomaly: Anomaly) -> list[str]:
+    """Return why the operations are an anomaly, in each form that its checker has given."""
+    lines = []
     if explanation := anomaly.witness.get("story"):
         lines += ["", "  In terms of the model:", ""]
         lines += textwrap.wrap(str(explanation), WIDTH, initial_indent="    ", subsequent_indent="    ")
@@ -60,16 +86,28 @@ def explain_anomaly(anomaly: Anomaly, history: History, key_prefix: str = "") ->
     lines += _format_states(anomaly.witness)
     if anomaly.sql is not None:
         lines += ["", *(f"  {line}" for line in format_sql(anomaly.sql))]
+    return lines
+
+
+def _format_reach(anomaly: Anomaly) -> list[str]:
+    """Return which models the anomaly rules out, and under which assumptions."""
+    lines = []
     if anomaly.rules_out:
         lines += ["", *_wrap_list("  Models ruled out: ", anomaly.rules_out)]
     for assumption in anomaly.rests_on:
         lines += ["", *textwrap.wrap(f"Assumption: {assumption}", WIDTH, initial_indent="  ", subsequent_indent="  ")]
+    return lines
+
+
+def _format_circumstances(anomaly: Anomaly) -> list[str]:
+    """Return the faults that were active, and what the nodes logged."""
+    lines = []
     if anomaly.faults:
         parts = [down.text() for down in anomaly.all_down] + anomaly.faults
         lines += ["", "  Active faults, most likely cause first:", *(f"    {fault}" for fault in parts)]
     if anomaly.wrote:
         lines += ["", "  Node logs at that time:", *(f"    {line}" for line in format_log_quotes(anomaly))]
-    return "\n".join(escape_line(line if LOGGED_MARKER in line else strip_prefix(line, key_prefix)) for line in lines)
+    return lines
 
 
 def _strip_keys(value: Any, prefix: str) -> Any:
@@ -174,7 +212,8 @@ def _format_process(op: Op) -> str:
 
 
 def _format_operation(bar: Bar) -> str:
-    invocation, completion = bar.invoke, bar.done
+    invocation = bar.invoke
+    completion = bar.done
     value = completion.value if completion is not None and completion.value is not None else invocation.value
     outcome = (
         "" if completion is not None and completion.type == OK else " ?" if completion is None or completion.type != "fail" else " failed"

@@ -9,7 +9,7 @@ import re
 import shutil
 import sys
 import textwrap
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from splitbrain.harness.check.differing_replicas import describe_differing_replicas
@@ -58,10 +58,13 @@ from splitbrain.harness.report.violations import format_key_count as format_key_
 from splitbrain.harness.store.results import Results
 
 MAX_OPTION_CHARS = 80  # characters of an option's value
-WIDTH, MAX_VERDICT_LINE_CHARS = 118, 150
-MIN_WIDTH, TERMINAL_COLUMNS = 60, 120
+WIDTH = 118
+MAX_VERDICT_LINE_CHARS = 150
+MIN_WIDTH = 60
+TERMINAL_COLUMNS = 120
 LABEL_COLUMNS = 16  # columns before the text
-OTHERS_LABEL, OUTAGE_LABEL = "also found", "outage"
+OTHERS_LABEL = "also found"
+OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
 ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind")
 COMMAND_LABELS = ("replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
@@ -207,13 +210,16 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
         return [f"  {row}" for row in text.split("\n")]
     prefix = f"{label:<9}" if label.isupper() else format_labelled(label)
     margin = " " * len(prefix)
-    if label in UNWRAPPED_LABELS or (label.isupper() and len(text) < (MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix))):
+    is_verdict = label.isupper()
+    # At the usual width, the verdict may run over so that it stays on one line.
+    max_verdict_chars = MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix)
+    if label in UNWRAPPED_LABELS or (is_verdict and len(text) < max_verdict_chars):
         return [(margin if number else prefix) + line for number, line in enumerate(text.split("\n"))]
     text, commands = re.subn(r"`splitbrain [^`\n]*`", lambda match: match[0].replace(" ", "\0"), text)
     text = re.sub(r"(?<=\d) (?=m?s\b|%)| (?=×)", "\0", text)  # keeps a number with its unit; escaped text has no NUL of its own
     paragraphs = text.split("\n")
-    hanging = margin + ("  " if len(paragraphs) > 1 and not label.isupper() else "")  # shows where each of several lines begins
-    wrapper = textwrap.TextWrapper(width, margin, hanging, break_on_hyphens=False, break_long_words=not (label.isupper() or commands))
+    hanging = margin + ("  " if len(paragraphs) > 1 and not is_verdict else "")  # shows where each of several lines begins
+    wrapper = textwrap.TextWrapper(width, margin, hanging, break_on_hyphens=False, break_long_words=not (is_verdict or commands))
     lines = [line for paragraph in paragraphs for line in wrapper.wrap(paragraph)] or [margin]
     return [escape_line(line.replace("\0", " ")) for line in (prefix + lines[0][len(prefix) :], *lines[1:])]
 
@@ -271,19 +277,33 @@ def describe_system(results: Results) -> str:
     if not tested:
         return ""
     system = " ".join([tested["target"], *sorted(set(results.versions.values()))[:2]])
-    option_texts = {name: str(value) for name, value in tested["options"].items()}
-    short = (
-        f"{name}={text if len(text) <= MAX_OPTION_CHARS else f'{text[: MAX_OPTION_CHARS - 1]}…'}" for name, text in option_texts.items()
-    )
-    overrides = [each for each in tested.get("overrides", ()) if each.partition("=")[0] not in option_texts]
-    overridden = [f"{' and '.join(overrides)} set by the run"] if overrides else []
-    options = ", ".join([*short, *overridden]) or ("its existing configuration" if "overrides" in tested else "default options")
-    if own := ", ".join(tested.get("own", ())):
-        options += f" and its own {own}" if option_texts or overrides else f" ({own})"
-    serving = f", {tested['serving']} of them with clients" if "serving" in tested else ""
-    nodes = format_count(tested["nodes"], "node") + (f", via {tested['via']}" if tested.get("via") else serving)
-    variants = f"; SQL variants: {', '.join(tested['variants'])}" if "variants" in tested else ""
-    return f"{system} with {options}; workload {tested['workload']}, {nodes}{hint_at_options(results)}{variants}"
+    nodes = format_count(tested["nodes"], "node")
+    if tested.get("via"):
+        nodes += f", via {tested['via']}"
+    elif "serving" in tested:
+        nodes += f", {tested['serving']} of them with clients"
+    text = f"{system} with {_describe_options(tested)}; workload {tested['workload']}, {nodes}{hint_at_options(results)}"
+    if "variants" in tested:
+        text += f"; SQL variants: {', '.join(tested['variants'])}"
+    return text
+
+
+def _describe_options(tested: Mapping[str, Any]) -> str:
+    """Describe the options that the user gave, those that the run set, and the system's own settings."""
+    changed = [_format_option(name, str(value)) for name, value in tested["options"].items()]
+    if overrides := [setting for setting in tested.get("overrides", ()) if setting.partition("=")[0] not in tested["options"]]:
+        changed.append(f"{' and '.join(overrides)} set by the run")
+    own = ", ".join(tested.get("own", ()))
+    if changed:
+        return ", ".join(changed) + (f" and its own {own}" if own else "")
+    unchanged = "its existing configuration" if "overrides" in tested else "default options"
+    return f"{unchanged} ({own})" if own else unchanged
+
+
+def _format_option(name: str, value: str) -> str:
+    if len(value) > MAX_OPTION_CHARS:
+        value = f"{value[: MAX_OPTION_CHARS - 1]}…"
+    return f"{name}={value}"
 
 
 def _describe_leftovers(results: Results) -> str:
@@ -319,10 +339,12 @@ def _describe_valid(results: Results) -> Iterator[Part]:
 def _describe_clean_check(results: Results) -> str:
     """Return a sentence such as `no violation of linearizability was found in 1,104 operations`."""
     stats = results.checkers.get("stats", {}).get("facts") or {}
-    ops, succeeded = stats.get("ops", 0), sum(counts["ok"] for counts in (stats.get("by_f") or {}).values())
+    ops = stats.get("ops", 0)
+    succeeded = sum(counts["ok"] for counts in (stats.get("by_f") or {}).values())
     rules = f"the rule{'s' if len(results.rules) > 1 else ''} {format_name_list(results.rules)}" if results.rules else "the guarantees"
     amount = f" in {format_count(ops, 'operation')}" if ops else ""
-    amount += f" ({succeeded:,} succeeded)" if "by_f" in stats and succeeded < ops else ""
+    if "by_f" in stats and succeeded < ops:
+        amount += f" ({succeeded:,} succeeded)"
     return f"no violation of {describe_checked(results) or name_guarantee(results.expected) or rules} was found{amount}"
 
 
@@ -341,39 +363,63 @@ def _describe_unknown(results: Results) -> Iterator[Part]:
 
 def _describe_coverage(results: Results) -> Iterator[Part]:
     """Yield the parts about the faults that a run was exposed to, and what they missed."""
-    faults: dict[str, Any] = results.coverage.get("faults") or {}
-    own = {kind: facts for kind, facts in faults.items() if not facts.get("only_other_services")}
-    injected = [f"{kind} ×{facts['exercised']}" for kind, facts in own.items() if facts["possible"] and facts["exercised"]]
-    if others := [f"{kind} ×{count}" for kind, facts in faults.items() if (count := facts.get("on_other_services"))]:
-        injected = [f"{', '.join(injected) or 'none'} on the target, and {', '.join(others)} on other services"]
-    phrases = ", ".join(injected) + (f" within {seconds:g} s" if (seconds := results.tested.get("seconds")) else "")
-    primary_changes = (results.coverage.get("power") or {}).get("primary_changes")
-    phrases += f"; the primary changed {format_times(primary_changes)}" if primary_changes else ""
-    if results.coverage:
-        yield (
-            "faults",
-            f"{phrases}; no other kind of fault was tested"
-            if injected
-            else "none is known to have affected the system"
-            if faults
-            else "none",
-        )
-    yield "episodes", describe_episodes(results.coverage.get("episodes") or {})
-    missed = [
-        (
-            kind,
-            facts["why"]
-            or (f"injected, but {describe_idle_fault(kind).observed}" if facts["in_place"] else "never verified to be in effect"),
-        )
-        for kind, facts in faults.items()
-        if not facts["possible"] or not facts["exercised"]
-    ]
-    missed += [(each["name"], each["why"]) for each in results.coverage.get("out_of_reach") or ()]
-    missed += list((results.coverage.get("apart") or {}).items())
-    yield "not tested", format_exclusions(missed)
-    if services := results.coverage.get("application"):
+    coverage = results.coverage
+    if coverage:  # a history file has none
+        yield "faults", _describe_injected_faults(results)
+    yield "episodes", describe_episodes(coverage.get("episodes") or {})
+    yield "not tested", format_exclusions(_list_untested_faults(coverage))
+    if services := coverage.get("application"):
         scope = f"only the database: the application ({', '.join(services)}) got no requests and was not tested"
         yield "scope", f"{scope}; `splitbrain look` shows how to test it"
-    yield "not exercised", "; ".join(results.coverage.get("not_exercised") or ())
+    yield "not exercised", "; ".join(coverage.get("not_exercised") or ())
+    # Warnings and the reasons for an incomplete verdict have their own parts.
     notes = [note for note in results.notes if note not in results.warnings and note not in results.incomplete]
-    yield "note", "; ".join([*notes, *(results.coverage.get("idle_lines") or ())])
+    yield "note", "; ".join([*notes, *(coverage.get("idle_lines") or ())])
+
+
+def _describe_injected_faults(results: Results) -> str:
+    """Describe the faults that affected a run, as in `kill ×3 within 20 s; the primary changed twice; no other kind ...`."""
+    faults = results.coverage.get("faults")
+    if not faults:
+        return "none"
+    text = _count_injected_faults(faults)
+    if not text:
+        return "none is known to have affected the system"
+    if seconds := results.tested.get("seconds"):
+        text += f" within {seconds:g} s"
+    if primary_changes := (results.coverage.get("power") or {}).get("primary_changes"):
+        text += f"; the primary changed {format_times(primary_changes)}"
+    return f"{text}; no other kind of fault was tested"
+
+
+def _count_injected_faults(faults: Mapping[str, Any]) -> str:
+    """Count the faults of each kind that had an effect. Those on other services say nothing about the target, so they stand apart."""
+    on_target = []
+    elsewhere = []
+    for kind, facts in faults.items():
+        if not facts.get("only_other_services") and facts["possible"] and facts["exercised"]:
+            on_target.append(f"{kind} ×{facts['exercised']}")
+        if count := facts.get("on_other_services"):
+            elsewhere.append(f"{kind} ×{count}")
+    if not elsewhere:
+        return ", ".join(on_target)
+    return f"{', '.join(on_target) or 'none'} on the target, and {', '.join(elsewhere)} on other services"
+
+
+def _list_untested_faults(coverage: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return (name, why) for each fault that could not be injected, had no effect, or was left out."""
+    untested = []
+    for kind, facts in (coverage.get("faults") or {}).items():
+        if not facts["possible"] or not facts["exercised"]:
+            untested.append((kind, _explain_untested_fault(kind, facts)))
+    untested += [(fault["name"], fault["why"]) for fault in coverage.get("out_of_reach") or ()]
+    untested += (coverage.get("apart") or {}).items()
+    return untested
+
+
+def _explain_untested_fault(kind: str, facts: Mapping[str, Any]) -> str:
+    if facts["why"]:
+        return str(facts["why"])
+    if facts["in_place"]:
+        return f"injected, but {describe_idle_fault(kind).observed}"
+    return "never verified to be in effect"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import inf
 from typing import NamedTuple
 
@@ -51,20 +51,25 @@ class Violations(NamedTuple):
 
 def rank_violations(results: Results) -> Violations:
     """Return the violations with the worst one first: lost data if there is any, else the most severe type."""
-    sentences, types = _name_lost_data(results), list_violated_types(results)
+    sentences = _name_lost_data(results)
+    types = list_violated_types(results)
     reasons = [reason for type_ in types for reason in results.list_reasons() if reason.code == type_]
-    described = {reason.code for reason in reasons} | set(_list_types_of_lost_data(results) if sentences else ())
-    others = [type_ for type_ in types if type_ not in described]
-    if not sentences and others and others[0] == types[0]:
-        sentences = [_write_type_headline(results, others.pop(0))]
-    leading_reason = reasons[0] if reasons and not sentences else None
+    described = {reason.code for reason in reasons}
+    leading_reason = None
+    if sentences:
+        described.update(_list_types_of_lost_data(results))
+    elif types and types[0] not in described:
+        sentences = [_write_type_headline(results, types[0])]
+        described.add(types[0])
+    elif reasons:  # the checker of the worst type has written its own headline
+        leading_reason = reasons[0]
     sentences += [reason.headline for reason in reasons]
+    others = sorted((type_ for type_ in types if type_ not in described), key=lambda type_: -results.counts.get(type_, 0))
     if defect := results.tested.get("defect", {}).get("says"):  # the target saw the cause itself, so the anomalies are only its effects
-        sentences, leading_reason = [defect, *sentences], None
-    others.sort(key=lambda type_: -results.counts.get(type_, 0))
-    return Violations(
-        sentences or [results.reason or "a checker rejected the history"], others, leading_reason, bool(defect or leading_reason)
-    )
+        return Violations([defect, *sentences], others, None, names_cause=True)
+    if not sentences:
+        sentences = [results.reason or "a checker rejected the history"]
+    return Violations(sentences, others, leading_reason, names_cause=bool(leading_reason))
 
 
 def describe_types(results: Results, types: list[str]) -> list[str]:
@@ -147,7 +152,8 @@ def illustrates_headline(results: Results, anomaly: Anomaly) -> bool:
 
 def _name_lost_data(results: Results) -> list[str]:
     """Return the sentences about lost and late data, with the fault that cost it or the name of the anomaly."""
-    sentences, types = describe_lost_data(results), _list_types_of_lost_data(results)
+    sentences = describe_lost_data(results)
+    types = _list_types_of_lost_data(results)
     if (row := find_losing_fault(results)) is not None:
         total = next(counts.acknowledged for counts in results.at_end if counts.on_no_node)
         lost = f"{row.lost:,} of {format_count(total, 'acknowledged write')} {'was' if row.lost == 1 else 'were'} lost"
@@ -190,21 +196,41 @@ def choose_headline_anomaly(results: Results) -> Anomaly | None:
 
 def _choose_example(results: Results, worst_type: str) -> Anomaly:
     """Return a violation of this type: one that the likely cause is about if possible, else the one with the fewest operations."""
-    violations = [each for each in results.anomalies if not each.allowed] or results.anomalies
-    candidates = [each for each in violations if each.type == worst_type] or violations
-    candidates = [each for each in candidates if not each.rests_on] or candidates
-    if lost := [each for each in candidates if each.kind == ON_NO_NODE]:
-        spans = [counts.lost[0].ops[:2] for counts in results.at_end if counts.lost and counts.lost[0].ops]  # of the largest loss
-        return next((each for each in lost for first, last in spans if first <= (each.witness.get("known") or -1) <= last), lost[0])
+    candidates = _prefer(results.anomalies, lambda anomaly: not anomaly.allowed)
+    candidates = _prefer(candidates, lambda anomaly: anomaly.type == worst_type)
+    # An example that needs no assumption settles the verdict.
+    candidates = _prefer(candidates, lambda anomaly: not anomaly.rests_on)
+    if lost := [anomaly for anomaly in candidates if anomaly.kind == ON_NO_NODE]:
+        return _prefer(lost, lambda anomaly: _is_of_largest_loss(results, anomaly))[0]
     if worst_type in INSIDE_TYPES:  # the earliest comes first, and the others may be its effects
         return candidates[0]
     kind = _find_commonest_kind(results, worst_type)
-    candidates = [each for each in candidates if each.kind == kind] or candidates
-    if (earliest := results.example) is not None and not needs_no_fault(earliest):
-        same = [each for each in candidates if (each.type, each.kind, each.key) == (earliest.type, earliest.kind, earliest.key)]
-        if same:
-            return min(same, key=lambda each: max(each.ops, default=0))
-    return candidates[0] if worst_type in results.meanings else min(candidates, key=lambda each: (len(each.ops), count_statements(each)))
+    candidates = _prefer(candidates, lambda anomaly: anomaly.kind == kind)
+    if explained := [anomaly for anomaly in candidates if _is_subject_of_cause(results, anomaly)]:
+        return min(explained, key=lambda anomaly: max(anomaly.ops, default=0))
+    if worst_type in results.meanings:  # a user's checker has chosen the order
+        return candidates[0]
+    return min(candidates, key=lambda anomaly: (len(anomaly.ops), count_statements(anomaly)))
+
+
+def _prefer(anomalies: Sequence[Anomaly], is_preferred: Callable[[Anomaly], bool]) -> Sequence[Anomaly]:
+    """Return the preferred anomalies, or all of them if there is none."""
+    return [anomaly for anomaly in anomalies if is_preferred(anomaly)] or anomalies
+
+
+def _is_of_largest_loss(results: Results, lost_write: Anomaly) -> bool:
+    """Return whether a lost write is among those that vanished together in the largest loss, which the timeline describes."""
+    known_at = lost_write.witness.get("known") or -1
+    largest = (counts.lost[0] for counts in results.at_end if counts.lost)
+    return any(loss.ops[0] <= known_at <= loss.ops[1] for loss in largest if loss.ops)
+
+
+def _is_subject_of_cause(results: Results, anomaly: Anomaly) -> bool:
+    """Return whether the likely cause describes the faults around an anomaly like this one. It does so for the earliest violation."""
+    earliest = results.example
+    if earliest is None or needs_no_fault(earliest):
+        return False
+    return (anomaly.type, anomaly.kind, anomaly.key) == (earliest.type, earliest.kind, earliest.key)
 
 
 def describe_lost_data(results: Results) -> list[str]:
@@ -223,30 +249,74 @@ def describe_lost_data(results: Results) -> list[str]:
 
 def _describe_type(results: Results, type_: str, among: bool = False) -> str:
     """Describe and count a type, as in `3 lost updates: two transactions changed ... (lost-update)`. `among` adds the total checked."""
-    kind = _find_commonest_kind(results, type_)
     of_type = [anomaly for anomaly in results.anomalies if anomaly.type == type_]
     if type_ in INSIDE_TYPES and of_type and "headline" in of_type[0].witness:
-        first_of = f", the first of {results.counts[type_]:,}" if results.counts.get(type_, 0) > 1 else ""
-        return f"{of_type[0].witness['headline']} ({type_}{first_of})"
-    # Prefer an anomaly that is not explained by a failed write, since that has its own description.
-    matching = [anomaly for anomaly in of_type if kind in (None, anomaly.kind)]
-    representative = min(matching, key=lambda anomaly: bool(anomaly.failed), default=Anomaly(type_, "", kind=kind))
-    meaning, name, count = describe_anomaly(representative, results.meanings), name_type(results, type_), results.counts.get(type_, 0)
+        return _quote_own_headline(results, of_type[0])
+    representative = _choose_representative(results, type_)
     if type_ == "not-recovered" and of_type and not among:  # no example will say which node it is, and why
         return f"{representative.message} ({_format_name(results, type_)})"
+    meaning = describe_anomaly(representative, results.meanings)
     if not meaning and type_ in results.meanings:
         meaning = _shorten_message(representative)
-    total = _format_transaction_count(results, type_) if among else ""
+    name = name_type(results, type_)
+    description = f"{meaning} ({name})" if meaning else name
+    amount = _format_amount(results, type_, among)
+    if not amount:
+        return description
+    if any(anomaly.allowed for anomaly in of_type):
+        amount += " (including allowed ones)"
+    if meaning and _is_meaning_only_a_sample(results, type_):
+        amount += ", for example"
+    return f"{amount}: {description}"
+
+
+def _quote_own_headline(results: Results, first: Anomaly) -> str:
+    """Describe a type by the headline that its first anomaly has brought along."""
+    count = results.counts.get(first.type, 0)
+    first_of = f", the first of {count:,}" if count > 1 else ""
+    return f"{first.witness['headline']} ({first.type}{first_of})"
+
+
+def _list_of_commonest_kind(results: Results, type_: str) -> list[Anomaly]:
+    """Return the stored anomalies of a type's commonest kind, or all of the type if it has no kinds."""
+    kind = _find_commonest_kind(results, type_)
+    return [anomaly for anomaly in results.anomalies if anomaly.type == type_ and kind in (None, anomaly.kind)]
+
+
+def _choose_representative(results: Results, type_: str) -> Anomaly:
+    """Return the anomaly whose meaning stands for a type, or an empty one if none was stored."""
+    # Prefer an anomaly that is not explained by a failed write, since that has its own description.
+    candidates = _prefer(_list_of_commonest_kind(results, type_), lambda anomaly: not anomaly.failed)
+    return candidates[0] if candidates else Anomaly(type_, "")
+
+
+def _format_amount(results: Results, type_: str, among: bool) -> str:
+    """Return how often a type was found, as in `3 lost updates among 2,827 transactions`, or "" if the count is better left out."""
     if keys := format_key_count(results, type_):
-        amount = f"violations on {keys}"
-    elif count > 1 or (count and type_ not in SEARCH_TYPES and (total or not among)):
-        amount = format_anomaly_count("" if type_ in results.meanings else type_, count) + total
-    else:  # a search stops at its first violation, so a count of 1 would say too much
-        return f"{meaning} ({name})" if meaning else name
-    amount += " (including allowed ones)" if any(anomaly.allowed for anomaly in of_type) else ""
-    # The meaning is that of one kind or one message, so it may not apply to all that were counted.
-    is_sample = count > 1 and (results.meanings.get(type_) == "" or (type_ == "nonlinearizable" and bool(kind) and len(matching) < count))
-    return f"{amount}{', for example' if is_sample else ''}: {meaning} ({name})" if meaning else f"{amount}: {name}"
+        return f"violations on {keys}"
+    count = results.counts.get(type_, 0)
+    total = _format_transaction_count(results, type_) if among else ""
+    if count == 0:
+        return ""
+    # A search stops at its first violation, so a count of 1 would say too much.
+    if count == 1 and type_ in SEARCH_TYPES:
+        return ""
+    # In the headline, a count of 1 is worth its room only beside the total.
+    if count == 1 and among and not total:
+        return ""
+    return format_anomaly_count("" if type_ in results.meanings else type_, count) + total
+
+
+def _is_meaning_only_a_sample(results: Results, type_: str) -> bool:
+    """Return whether a type's meaning is that of one message or one kind, so that it may not apply to all that were counted."""
+    count = results.counts.get(type_, 0)
+    if count < 2:
+        return False
+    if results.meanings.get(type_) == "":  # a user's type without a description
+        return True
+    if type_ == "nonlinearizable" and _find_commonest_kind(results, type_):
+        return len(_list_of_commonest_kind(results, type_)) < count
+    return False
 
 
 def _shorten_message(anomaly: Anomaly) -> str:
@@ -275,7 +345,9 @@ def name_type(results: Results, type_: str) -> str:
 
 def _format_name(results: Results, type_: str) -> str:
     """Return an anomaly's name and count, as in `G2-item ×12` or `stale-read; nonlinearizable on 34 of 64 keys`."""
-    name, count, keys = name_type(results, type_), results.counts.get(type_, 0), format_key_count(results, type_)
+    name = name_type(results, type_)
+    count = results.counts.get(type_, 0)
+    keys = format_key_count(results, type_)
     mixed = ", including allowed ones" if any(each.allowed for each in results.anomalies if each.type == type_) else ""
     amount = f" on {keys}" if keys else f" ×{count:,}{mixed}" if count > 1 else ""
     # The count is of the type. Kinds are known only for the stored examples, so it must not be attached to one.
@@ -290,7 +362,8 @@ def _find_commonest_kind(results: Results, type_: str) -> str | None:
 def format_key_count(results: Results, type_: str) -> str:
     """Return how many keys have this type, as in `34 of 64 keys`, if keys are checked separately."""
     for checker in results.checkers.values():
-        keys, count = (checker.get("facts") or {}).get("keys"), (checker.get("counts") or {}).get(type_, 0)
+        keys = (checker.get("facts") or {}).get("keys")
+        count = (checker.get("counts") or {}).get(type_, 0)
         # Each key has at most one such finding. Mention keys only if there are several.
         if type_ == "nonlinearizable" and isinstance(keys, int) and keys >= count > 0 < keys - 1:
             return (
