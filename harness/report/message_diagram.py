@@ -8,7 +8,7 @@ history.jsonl in the run folder.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -22,7 +22,10 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.messages import MESSAGES_FILE, JournalEntry
 
-MAX_MESSAGES, COLUMN_WIDTH, MAX_BODY_CHARS, MAX_ANOMALIES_TRIED = 40, 9, 60, 3
+MAX_MESSAGES = 40
+COLUMN_WIDTH = 9
+MAX_BODY_CHARS = 60
+MAX_ANOMALIES_TRIED = 3
 MAX_LATENCY_NS = 60 * 10**9
 EARLY_NS, LATE_NS = 2_000_000, 5_000_000  # an operation is recorded a little before its request is sent, and after its answer came
 HIDDEN_FIELDS = frozenset({"type", "msg_id", "in_reply_to"})
@@ -42,6 +45,46 @@ class Call(NamedTuple):
     began: int
     ended: int
     value: Any
+
+
+class Window(NamedTuple):
+    """A period on the network's clock, in ns."""
+
+    first: int
+    last: int
+
+    def includes(self, entry: JournalEntry) -> bool:
+        """Return whether a message was sent in this period."""
+        return self.first <= entry.sent <= self.last
+
+
+class RequestFilter(NamedTuple):
+    """Recognizes the requests of an operation. `keys` finds its keys in a message's body, if it has any."""
+
+    call: Call
+    window: Window
+    keys: re.Pattern[bytes] | None
+
+    def matches(self, entry: JournalEntry, body: bytes) -> bool:
+        """Return whether the operation may have sent this request."""
+        if entry.dest != self.call.node or not self.window.includes(entry):
+            return False
+        if entry.body.get("type") not in REQUEST_TYPES.get(self.call.f, (self.call.f,)):
+            return False
+        return self.keys is None or bool(self.keys.search(body))
+
+
+class PeerFilter(NamedTuple):
+    """Recognizes the messages between nodes that mention the operations' keys or values."""
+
+    windows: list[Window]
+    values: re.Pattern[bytes] | None
+
+    def matches(self, entry: JournalEntry, body: bytes) -> bool:
+        """Return whether this message may concern the operations."""
+        if self.values is None:
+            return False
+        return any(window.includes(entry) for window in self.windows) and bool(self.values.search(body))
 
 
 def draw_anomaly_messages(folder: Path, anomaly: Anomaly) -> list[str]:
@@ -70,7 +113,8 @@ def draw_first_diagram(folder: Path, anomalies: Sequence[Anomaly]) -> list[str]:
 
 def _read_calls(history: Path, indices: Sequence[int]) -> list[Call]:
     """Read only the anomaly's operations from the history."""
-    wanted, decode = set(indices), msgspec.json.Decoder(Op).decode
+    wanted = set(indices)
+    decode = msgspec.json.Decoder(Op).decode
     pending: dict[int | str, Op] = {}
     calls = []
     with history.open("rb") as file:
@@ -114,44 +158,54 @@ def _list_keys(call: Call) -> Iterable[Any]:
 
 
 def _select_messages(path: Path, network_start_ns: int, calls: Sequence[Call]) -> list[JournalEntry]:
-    """Return the messages to show, ordered by send time."""
-    added_elements = [call.value for call in calls if call.f == "add"][:1]
-    # Convert the operations' times to the network's clock.
-    spans = [(call.began - network_start_ns - EARLY_NS, call.ended - network_start_ns + LATE_NS) for call in calls]
-    overall_span = (min(first for first, _ in spans), max(last for _, last in spans))
-    call_filters = [(call, span, _compile_value_pattern(_list_keys(call))) for call, span in zip(calls, spans, strict=True)]
-    value_pattern = _compile_value_pattern(added_elements or [key for call in calls for key in _list_keys(call)])
-    windows = [overall_span] if added_elements else spans  # an added element can be gossiped at any time
+    """Return the operations' requests, the replies to those, and related messages between nodes, ordered by send time."""
+    requests = [_make_request_filter(call, network_start_ns) for call in calls]
+    overall = Window(min(request.window.first for request in requests), max(request.window.last for request in requests))
+    peers = _make_peer_filter(requests, overall)
+    client_messages = []
+    peer_messages = []
+    request_ids: set[tuple[str, Any]] = set()  # (client, msg_id)
+    for entry, body in _read_journal(path, overall):
+        if is_client(entry.src):
+            if any(request.matches(entry, body) for request in requests):
+                client_messages.append(entry)
+                request_ids.add((entry.src, entry.body.get("msg_id")))
+        elif is_client(entry.dest):
+            if (entry.dest, entry.body.get("in_reply_to")) in request_ids:
+                client_messages.append(entry)
+        elif peers.matches(entry, body):
+            peer_messages.append(entry)
+    # Clients' messages have priority. Messages between nodes fill the remaining lines.
+    room = max(0, MAX_MESSAGES - len(client_messages))
+    return sorted([*client_messages, *peer_messages[:room]], key=lambda entry: entry.sent)
+
+
+def _make_request_filter(call: Call, network_start_ns: int) -> RequestFilter:
+    window = Window(call.began - network_start_ns - EARLY_NS, call.ended - network_start_ns + LATE_NS)
+    return RequestFilter(call, window, _compile_value_pattern(_list_keys(call)))
+
+
+def _make_peer_filter(requests: Sequence[RequestFilter], overall: Window) -> PeerFilter:
+    # An added element can be gossiped at any time.
+    if added := [request.call.value for request in requests if request.call.f == "add"]:
+        return PeerFilter([overall], _compile_value_pattern(added[:1]))
+    keys = [key for request in requests for key in _list_keys(request.call)]
+    return PeerFilter([request.window for request in requests], _compile_value_pattern(keys))
+
+
+def _read_journal(path: Path, window: Window) -> Iterator[tuple[JournalEntry, bytes]]:
+    """Yield each message that was sent in a period, with the JSON text of its body. Damaged lines are skipped."""
     decode = msgspec.json.Decoder(JournalEntry).decode
-    peer_messages, client_messages, request_ids = [], [], dict[tuple[str, Any], None]()
     with path.open("rb") as file:
         for line in file:
             try:
                 entry = decode(line)
             except (msgspec.MsgspecError, UnicodeDecodeError):
                 continue
-            if entry.sent > overall_span[1] + MAX_LATENCY_NS:  # the file is ordered by arrival time
-                break
-            if not overall_span[0] <= entry.sent <= overall_span[1]:
-                continue
-            body = line.partition(b'"body":')[2]
-            # Keep the operations' requests, the replies to those, and messages between nodes that mention the same keys or values.
-            if is_client(entry.src):
-                if any(_is_request_of(entry, call, span) and (keys is None or keys.search(body)) for call, span, keys in call_filters):
-                    client_messages.append(entry)
-                    request_ids[entry.src, entry.body.get("msg_id")] = None
-            elif is_client(entry.dest):
-                if (entry.dest, entry.body.get("in_reply_to")) in request_ids:
-                    client_messages.append(entry)
-            elif value_pattern is not None and any(first <= entry.sent <= last for first, last in windows) and value_pattern.search(body):
-                peer_messages.append(entry)
-    # Clients' messages have priority. Messages between nodes fill the remaining lines.
-    return sorted([*client_messages, *peer_messages[: max(0, MAX_MESSAGES - len(client_messages))]], key=lambda entry: entry.sent)
-
-
-def _is_request_of(entry: JournalEntry, call: Call, span: tuple[int, int]) -> bool:
-    """Return whether the operation may have sent this request."""
-    return entry.dest == call.node and span[0] <= entry.sent <= span[1] and entry.body.get("type") in REQUEST_TYPES.get(call.f, (call.f,))
+            if entry.sent > window.last + MAX_LATENCY_NS:  # the file is ordered by arrival time
+                return
+            if window.includes(entry):
+                yield entry, line.partition(b'"body":')[2]
 
 
 def draw_messages(entries: Sequence[JournalEntry], network_start_ns: int = 0) -> list[str]:
@@ -162,25 +216,42 @@ def draw_messages(entries: Sequence[JournalEntry], network_start_ns: int = 0) ->
     column = {name: COLUMN_WIDTH // 2 + i * COLUMN_WIDTH for i, name in enumerate(order)}
     lines = [f"{'':>10}  " + "".join(name.center(COLUMN_WIDTH) for name in order).rstrip()]
     for entry in entries[:MAX_MESSAGES]:
-        lane = [" "] * (COLUMN_WIDTH * len(order))
-        for i in column.values():
-            lane[i] = "│"
-        start, end = column[entry.src], column[entry.dest]
-        step = 1 if end > start else -1
-        # The arrow of a lost message stops short of its destination.
-        stop = end - 3 * step if entry.lost else end
-        for i in range(start + step, stop, step):
-            lane[i] = "┼" if lane[i] == "│" else "─"
-        lane[start] = "├" if step > 0 else "┤"
-        if start != end:
-            lane[stop - step] = "x" if entry.lost else ">" if step > 0 else "<"
-        note = f"LOST: {entry.lost}" if entry.lost else f"{(entry.came - entry.sent) / 1e6:.0f} ms" if entry.came - entry.sent > 5e5 else ""
-        lines.append(
-            f"{(entry.sent + network_start_ns) / 1e9:>8.3f} s  {''.join(lane)}  {_format_body(entry.body)}{'  ' if note else ''}{note}"
-        )
+        line = f"{(entry.sent + network_start_ns) / 1e9:>8.3f} s  {_draw_arrow(entry, column)}  {_format_body(entry.body)}"
+        if note := _describe_delivery(entry):
+            line += f"  {note}"
+        lines.append(line)
     if len(entries) > MAX_MESSAGES:
         lines.append(f"{'':>10}  and {format_count(len(entries) - MAX_MESSAGES, 'more message')}: {MESSAGES_FILE}")
     return lines
+
+
+def _draw_arrow(entry: JournalEntry, column: Mapping[str, int]) -> str:
+    """Draw a message across the lifelines. `column` has the position of each."""
+    lane = [" "] * (COLUMN_WIDTH * len(column))
+    for i in column.values():
+        lane[i] = "│"
+    start, end = column[entry.src], column[entry.dest]
+    step = 1 if end > start else -1
+    stop = end
+    tip = ">" if step > 0 else "<"
+    # The arrow of a lost message stops short of its destination.
+    if entry.lost:
+        stop -= 3 * step
+        tip = "x"
+    for i in range(start + step, stop, step):
+        lane[i] = "┼" if lane[i] == "│" else "─"
+    lane[start] = "├" if step > 0 else "┤"
+    if start != end:
+        lane[stop - step] = tip
+    return "".join(lane)
+
+
+def _describe_delivery(entry: JournalEntry) -> str:
+    """Return why a message was lost, or its latency unless that rounds to 0 ms."""
+    if entry.lost:
+        return f"LOST: {entry.lost}"
+    latency_ns = entry.came - entry.sent
+    return f"{latency_ns / 1e6:.0f} ms" if latency_ns > 5e5 else ""
 
 
 def _format_body(body: Any) -> str:

@@ -50,7 +50,8 @@ class Calls:
         self.stop = float(self.at.max()) if lines and self.at.max() > self.start else self.start + 1
         self.end = np.where(self.done < 0, self.stop, self.at[self.done])
         self.outcome = np.where(self.done < 0, KINDS["info"], outline.kind[self.done])
-        self.node, self.process = outline.node[self.call], outline.process[self.call]
+        self.node = outline.node[self.call]
+        self.process = outline.process[self.call]
         self.nodes = {name: outline.names.index(name) for name in outline.counted(self.node)}
 
     @property

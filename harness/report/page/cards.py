@@ -54,7 +54,8 @@ def arrange_summary(results: Results, commands: Parts, failures: Sequence[str], 
         parts[:] = [part for part in parts if part[0] not in labels]
         return taken
 
-    subject, warnings = "".join(text for _, text in take(SUBJECT)), [*take(WARNINGS), *(("warning", failure) for failure in failures)]
+    subject = "".join(text for _, text in take(SUBJECT))
+    warnings = [*take(WARNINGS), *(("warning", failure) for failure in failures)]
     example = take(EXAMPLE) if has_lead else ()
     next_steps = Card("What to do next", take(ADVICE), commands, wide=results.valid is not False)
     if results.valid is False:

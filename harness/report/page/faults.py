@@ -36,20 +36,44 @@ def build_fault_table(history: History) -> list[FaultRow]:
 
 
 def _build_row(fault: FaultInterval, history: History) -> FaultRow:
-    value = fault.value if isinstance(fault.value, dict) else {}
-    target = value.get("target")
-    params_text = ", ".join(f"{name} {_format_param(param)}" for name, param in (value.get("params") or {}).items() if param or param == 0)
-    selected = ", ".join(map(str, target)) if isinstance(target, list) else target or ""
-    requested = f"{fault.kind} {selected}".strip() + (f" ({params_text})" if params_text else "")
+    value = fault.value if isinstance(fault.value, dict) else {}  # another tool's history may have anything there
+    asked = _describe_request(fault.kind, value)
     if not fault.in_place:
-        return FaultRow(requested, "not injected", fault.why or "could not be verified", "", wrong=True)
-    links, nodes = fault.evidence.get("pairs") or (), fault.evidence.get("nodes") or ()
-    location = f" on {format_count(len(links), 'link') if links else format_count(len(nodes), 'node')}" if links or nodes else ""
-    mechanism = fault.evidence.get("mechanism") or value.get("mechanism")
-    proof = f"{mechanism}, verified{location}" if mechanism else f"verified{location}"
-    dropped = _count_dropped(history.ops[fault.last].value) if fault.last is not None else 0
-    affected = "nothing" if not fault.exercised else format_count(dropped, "dropped packet") if dropped else "traffic or processes"
-    return FaultRow(requested, format_fault_phrase(fault), proof, affected, wrong=not fault.exercised)
+        return FaultRow(asked, "not injected", fault.why or "could not be verified", "", wrong=True)
+    proof = _describe_proof(fault.evidence, value)
+    return FaultRow(asked, format_fault_phrase(fault), proof, _describe_effect(fault, history), wrong=not fault.exercised)
+
+
+def _describe_request(kind: str, value: Mapping[str, Any]) -> str:
+    """Describe what the schedule asked for, as in `delay n1, n2 (ms 100)`."""
+    target = value.get("target") or ""
+    if isinstance(target, list):
+        target = ", ".join(map(str, target))
+    text = f"{kind} {target}".strip()
+    # An empty parameter is not set, but 0 is a value.
+    if params := [f"{name} {_format_param(param)}" for name, param in (value.get("params") or {}).items() if param or param == 0]:
+        text += f" ({', '.join(params)})"
+    return text
+
+
+def _describe_proof(evidence: Mapping[str, Any], value: Mapping[str, Any]) -> str:
+    """Describe how a fault was injected and where it was verified, as in `nftables, verified on 4 links`."""
+    proof = "verified"
+    if links := evidence.get("pairs"):
+        proof += f" on {format_count(len(links), 'link')}"
+    elif nodes := evidence.get("nodes"):
+        proof += f" on {format_count(len(nodes), 'node')}"
+    mechanism = evidence.get("mechanism") or value.get("mechanism")
+    return f"{mechanism}, {proof}" if mechanism else proof
+
+
+def _describe_effect(fault: FaultInterval, history: History) -> str:
+    if not fault.exercised:
+        return "nothing"
+    # Only the heal records how many packets were dropped.
+    if fault.last is not None and (dropped := _count_dropped(history.ops[fault.last].value)):
+        return format_count(dropped, "dropped packet")
+    return "traffic or processes"
 
 
 def _format_param(value: Any) -> str:

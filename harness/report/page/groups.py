@@ -6,6 +6,7 @@ Checkers count every anomaly but keep a witness for only some, so a group's coun
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.verdict import Anomaly
@@ -49,14 +50,46 @@ def group_anomalies(results: Results, lead: Anomaly | None) -> list[Group]:
 def _build_group(type_: str, results: Results, lead: Anomaly | None, limit: int) -> Group:
     witnesses = sorted((each for each in results.anomalies if each.type == type_), key=lambda each: (each is not lead, each.allowed))
     total = max(results.counts.get(type_, 0), len(witnesses))
+    name = type_
     kinds = Counter(each.kind for each in witnesses if each.kind)
-    only_kind = next((kind for kind, count in kinds.items() if count == total and type_ == "nonlinearizable"), None)
+    # A kind such as `stale-read` says more than `nonlinearizable`, but names the group only if all that were counted have it.
+    if type_ == "nonlinearizable" and list(kinds.values()) == [total]:
+        name, _ = kinds.popitem()
+    is_per_key = type_ in SEARCH_TYPES and any(each.key is not None for each in witnesses)
+    return Group(
+        type=type_,
+        name=name,
+        means=_describe_group(type_, witnesses, total, results),
+        total=total,
+        kinds=dict(kinds),
+        allowed=_is_allowed(type_, results),
+        examples=_choose_examples(witnesses, limit),
+        unit="keys" if is_per_key else "findings",
+    )
+
+
+def _describe_group(type_: str, witnesses: Sequence[Anomaly], total: int, results: Results) -> str:
+    """Return the description that all anomalies of a group share, or else that of their type."""
+    general = results.meanings.get(type_, describe_anomaly_type(type_))
+    # Those without a witness may be of another kind.
+    if total > len(witnesses) and any(each.kind for each in witnesses):
+        return general
     descriptions = {describe_anomaly(each, results.meanings) for each in witnesses}
-    shared = descriptions.pop() if len(descriptions) == 1 and (total == len(witnesses) or not kinds) else ""
-    means = shared or results.meanings.get(type_, describe_anomaly_type(type_))
-    # Three examples of different kinds say more than three of one kind.
+    if len(descriptions) != 1:
+        return general
+    return descriptions.pop() or general
+
+
+def _is_allowed(type_: str, results: Results) -> bool:
+    if results.valid is True:
+        return True
+    if results.broken:
+        return type_ not in results.broken
+    # An invalid verdict that names no type may be due to any.
+    return results.valid is not False
+
+
+def _choose_examples(witnesses: Sequence[Anomaly], limit: int) -> list[Anomaly]:
+    """Return the first of each kind before the others: three examples of different kinds say more than three of one kind."""
     first_of_kind = {each.kind: each for each in reversed(witnesses)}
-    examples = sorted(witnesses, key=lambda each: first_of_kind[each.kind] is not each)[:limit]
-    allowed = results.valid is True or (type_ not in results.broken and bool(results.broken or results.valid is not False))
-    unit = "keys" if type_ in SEARCH_TYPES and any(each.key is not None for each in witnesses) else "findings"
-    return Group(type_, only_kind or type_, means, total, {} if only_kind else dict(kinds), allowed, examples, unit)
+    return sorted(witnesses, key=lambda each: first_of_kind[each.kind] is not each)[:limit]

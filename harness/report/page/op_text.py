@@ -7,7 +7,8 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.pictures.op_text import OUTCOME_NAMES, list_steps
 from splitbrain.harness.report.values import format_value
 
-MAX_STEPS, MAX_ERROR_CHARS = 12, 160
+MAX_STEPS = 12
+MAX_ERROR_CHARS = 160
 
 
 def describe_call(invocation: Op, completion: Op | None, timed: bool) -> list[str]:
@@ -18,6 +19,7 @@ def describe_call(invocation: Op, completion: Op | None, timed: bool) -> list[st
     if completion is not None and completion.error is not None:
         outcome += f": {format_value(completion.error, MAX_ERROR_CHARS)}"
     origin = f"#{invocation.index}, process {invocation.process}" + (f" on {invocation.node}" if invocation.node else "")
-    origin += f", at {invocation.time / 1e9:.3f} s" if timed else ""
+    if timed:
+        origin += f", at {invocation.time / 1e9:.3f} s"
     steps = list_steps(invocation, completion, MAX_STEPS, format_value, format_value)
     return [escape_line(line) for line in (*steps, outcome, origin)]

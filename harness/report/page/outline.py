@@ -14,7 +14,8 @@ from splitbrain.harness.store.results import Results
 
 def render_outline(outline: Outline, results: Results) -> str:
     """Render the page as HTML."""
-    folder, tables = Path(results.path), dict[str, Table]()
+    folder = Path(results.path)
+    tables = dict[str, Table]()
     with isolate_failure("the table of points", results.path) as failed:
         tables = outline.build_tables()
     return load_template("outline.html.jinja", folder).render(
@@ -34,6 +35,7 @@ def render_outline(outline: Outline, results: Results) -> str:
 
 def _prepare(label: str, number: int, entry: Entry, is_only: bool = False) -> dict[str, Any]:
     parts = dict(escape_parts([*entry.parts, *entry.details]))
-    cause = parts.pop("cause", escape_line(entry.cause) * is_only)  # it is shown above the picture; an only finding's title is not
+    # The cause is shown above the picture. An only finding's title, which would name it, is not.
+    cause = parts.pop("cause", escape_line(entry.cause) if is_only else "")
     values = {"anchor": f"{label}-{number}", "number": number, "title": escape_line(entry.title), "cause": cause}
     return values | {"picture": entry.draw(), "parts": list(parts.items())}

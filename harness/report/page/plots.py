@@ -50,22 +50,51 @@ from splitbrain.harness.store.results import Results
 OUTCOME_COLOURS = {"ok": "#4d9ad0", "fail": "#e69f00", "info": "#cc79a7"}
 PHASE_COLOURS = ("#c3d3e3", "#dfe7ef")
 LINE_COLOURS = ("#2b8ccb", *COLOURS[1:6], "#8f7ae5", "#8a9a3a")  # all visible on white and on black
-GREY, FINDING_COLOUR = "#808080", "#e5484d"
-OUTAGE_COLOUR, REJOIN_COLOUR = "#f29a9d", "#a9cdea"
+GREY = "#808080"
+FINDING_COLOUR = "#e5484d"
+OUTAGE_COLOUR = "#f29a9d"
+REJOIN_COLOUR = "#a9cdea"
 QUANTILES = (50, 95, 99)
-LINE_POINTS, MIN_OPS_PER_POINT = 160, 20  # points of a line over the whole run; fewer if each would stand for too few operations
+LINE_POINTS = 160  # points of a line over the whole run; fewer if each would stand for too few operations
+MIN_OPS_PER_POINT = 20
 # above MAX_UNMERGED_BARS, bars closer than 1/PIXELS of the axis are merged until the zoom exceeds DETAIL_ZOOM
-MAX_UNMERGED_BARS, PIXELS, DETAIL_ZOOM = 5_000, 1_000, 8
+MAX_UNMERGED_BARS = 5_000
+PIXELS = 1_000
+DETAIL_ZOOM = 8
 MAX_DETAIL_BARS = 150_000  # per outcome; of more, zooming shows only the described ones, or the page would be too large to share
 MAX_DESCRIBED = 20_000  # operations that have a tooltip
 MAX_NODES = 8  # nodes that get their own lines
-MAX_LEGEND_CHARS, MAX_LANE_CHARS = 40, 22
-MAX_LANE_LABELS, LANE_HEIGHT = 32, 15
+MAX_LEGEND_CHARS = 40
+MAX_LANE_CHARS = 22
+MAX_LANE_LABELS = 32
+LANE_HEIGHT = 15
+MIN_NAMED_PHASE_SHARE = 0.06  # of the axis
 MAX_FAULT_BANDS = 200  # faults that are shown as bands behind the lines
 FONT = "Segoe UI, Roboto, Helvetica Neue, Liberation Sans, sans-serif"
 BAR_TEXT_STYLE = {"text_font_size": "11px", "text_font": {"value": FONT}, "text_color": "#1c2430"}  # on bars
 FORMAT_TICK_JS = 'return (tick - origin).toLocaleString("en", {maximumFractionDigits: 6}) + unit'
 Event = Mapping[str, Any]
+
+
+class LaneBar(NamedTuple):
+    """The bar of a phase or a fault. `says` is its tooltip."""
+
+    lane: int
+    left: float
+    right: float
+    colour: str
+    says: str
+
+
+class BarLabel(NamedTuple):
+    """The labels of a fault's bar, one on each line. page.js sets `text` to the longest one that fits between `left` and `right`."""
+
+    y: int
+    left: float
+    right: float
+    labels: str
+    x: float
+    text: str = ""
 
 
 def build_plots(
@@ -75,7 +104,10 @@ def build_plots(
 
     `events` name nodes as the history does, whereas those of `run` may have the user's names.
     """
-    results, events, calls, faults = run.results, events or run.events, Calls(history), fault_intervals(history)
+    results = run.results
+    events = events or run.events
+    calls = Calls(history)
+    faults = fault_intervals(history)
     limits = (calls.start - calls.span / 200, calls.stop + calls.span / 200)
     time_axis = Range1d(*limits, bounds=limits, name="time", tags=["seconds" if calls.timed else "positions"])
     plotters: list[tuple[str, Callable[[], Iterable[Any]]]] = [
@@ -94,8 +126,9 @@ def build_plots(
             figures += list(make())
         if failures is not None:
             failures += failed
+    unit = " s" if calls.timed else ""
     for plot in figures:
-        plot.xaxis.formatter = CustomJSTickFormatter(args={"unit": " s" * calls.timed, "origin": calls.origin}, code=FORMAT_TICK_JS)
+        plot.xaxis.formatter = CustomJSTickFormatter(args={"unit": unit, "origin": calls.origin}, code=FORMAT_TICK_JS)
         if plot.name != "faults":
             for fault in faults[:MAX_FAULT_BANDS]:
                 if fault.in_place:
@@ -114,9 +147,12 @@ def _locate_fault(fault: FaultInterval, calls: Calls) -> tuple[float, float]:
 
 
 def _make_plot(title: str, time_axis: Range1d, height: int, **more: Any) -> Any:
-    pan, wheel = PanTool(dimensions="width"), WheelZoomTool(dimensions="width", modifiers="ctrl")  # the wheel alone scrolls the page
+    pan = PanTool(dimensions="width")
+    wheel = WheelZoomTool(dimensions="width", modifiers="ctrl")  # the wheel alone scrolls the page
     plot = figure(title=title, frame_height=height, x_range=time_axis, tools=[pan, wheel], sizing_mode="stretch_width", **more)
-    plot.toolbar_location, plot.toolbar.active_drag, plot.toolbar.active_scroll = None, pan, wheel
+    plot.toolbar_location = None
+    plot.toolbar.active_drag = pan
+    plot.toolbar.active_scroll = wheel
     plot.background_fill_alpha = plot.border_fill_alpha = 0
     plot.outline_line_color = None
     plot.min_border_right = 14
@@ -126,7 +162,8 @@ def _make_plot(title: str, time_axis: Range1d, height: int, **more: Any) -> Any:
         axis.update(axis_label_text_color=GREY, axis_label_text_font=FONT, axis_label_text_font_style="normal", major_tick_in=0)
         axis.update(axis_line_color=GREY, axis_line_alpha=0.5, major_tick_line_color=GREY, major_tick_line_alpha=0.5)
     plot.yaxis.axis_line_color = plot.yaxis.major_tick_line_color = None
-    plot.grid.grid_line_color, plot.grid.grid_line_alpha = GREY, 0.15
+    plot.grid.grid_line_color = GREY
+    plot.grid.grid_line_alpha = 0.15
     return plot
 
 
@@ -158,53 +195,98 @@ def _plot_faults(
     phases = [event for event in run.events if event["event"] == "phase"] if calls.timed else []
     located = [anomaly for anomaly in anomalies if anomaly.ops or get_period(anomaly)]
     kinds = list(dict.fromkeys(fault.kind for fault in faults))
-    lanes = [*(["phase"] if phases else []), *kinds, *(["findings"] if located else [])]
+    lanes = ["phase"] if phases else []
+    lane_of_kind = {kind: lane for lane, kind in enumerate(kinds, len(lanes))}
+    lanes += kinds
+    if located:
+        lanes.append("findings")
     if not lanes:
         return
-    title = "Phases, faults and findings" if phases else "Faults and findings" if kinds else "Findings"
-    if located and (total := sum(run.results.counts.values())) > len(located):
-        title += f" ({len(located):,} of {total:,} marked)"
-    plot = _make_lane_plot(title, time_axis, lanes, 24, name="faults")
-    ends = [*(event["time"] / 1e9 for event in phases[1:]), calls.stop]  # a run that was killed has no last phase
-    rows = [
-        (0, max(event["time"] / 1e9, time_axis.start), min(end, time_axis.end), PHASE_COLOURS[i % 2], str(event["phase"]))
-        for i, (event, end) in enumerate(zip(phases, ends, strict=False))
-        if end > calls.start and event["time"] / 1e9 < calls.stop
-    ]
-    wide = [row for row in rows if row[2] - row[1] > 0.06 * calls.span]
-    for fault in faults:
-        colour, note = (COLOURS[1], "") if fault.exercised else (COLOURS[4], "; no effect on the system's traffic")
-        colour, note = (
-            (colour, note) if fault.in_place and not fault.unverified else (GREY, f"; not verified: {fault.unverified or fault.why}")
-        )
-        text = escape_line(label_nodes(format_fault_phrase(fault), run.results.names) + note)
-        rows.append((bool(phases) + kinds.index(fault.kind), *_locate_fault(fault, calls), colour, text))
-    source = ColumnDataSource({name: [row[i] for row in rows] for i, name in enumerate(("lane", "left", "right", "colour", "says"))})
+    plot = _make_lane_plot(_title_faults(phases, faults, located, run.results), time_axis, lanes, 24, name="faults")
+    phase_bars = _list_phase_bars(phases, calls, time_axis)
+    fault_bars = [_make_fault_bar(fault, lane_of_kind[fault.kind], calls, run.results) for fault in faults]
+    source = ColumnDataSource(_to_columns([*phase_bars, *fault_bars], LaneBar._fields))
     bars = plot.hbar(y="lane", left="left", right="right", height=0.72, color="colour", fill_alpha=0.85, source=source)
-    names = {"x": [row[1] for row in wide], "y": [0] * len(wide), "text": [row[4] for row in wide]}
-    plot.text(**names, x_offset=5, text_baseline="middle", name="names", **BAR_TEXT_STYLE)
-    _label_fault_bars(plot, faults, rows[len(rows) - len(faults) :], run.results)
-    prefix = find_run_prefix(run.results)
-    marks = {
-        "x": [_locate_anomaly(anomaly, calls) for anomaly in located],
-        "colour": [FINDING_COLOUR if anomaly.type in run.results.broken and not anomaly.allowed else GREY for anomaly in located],
-        "says": [escape_line(strip_prefix(_name_anomaly(anomaly), prefix)) for anomaly in located],
-    }
-    markers = plot.scatter(x="x", y=len(lanes) - 1, size=12, marker="diamond", color="colour", source=ColumnDataSource(marks))
+    _label_phase_bars(plot, phase_bars, calls)
+    _label_fault_bars(plot, faults, fault_bars, run.results)
+    markers = _mark_anomalies(plot, located, len(lanes) - 1, calls, run.results)
     plot.add_tools(HoverTool(renderers=[bars, markers], tooltips="@says", point_policy="follow_mouse", limit=4))
     yield plot
 
 
-def _label_fault_bars(plot: Any, faults: Sequence[FaultInterval], bars: Sequence[Sequence[Any]], results: Results) -> None:
-    """Add to each bar (lane, left, right) the labels that say whom its fault hit. page.js shows the longest one that fits."""
+def _title_faults(phases: Sequence[Event], faults: Sequence[FaultInterval], located: Sequence[Anomaly], results: Results) -> str:
+    if phases:
+        title = "Phases, faults and findings"
+    elif faults:
+        title = "Faults and findings"
+    else:
+        title = "Findings"
+    # Checkers count every anomaly, but keep only some.
+    total = sum(results.counts.values())
+    if located and total > len(located):
+        title += f" ({len(located):,} of {total:,} marked)"
+    return title
+
+
+def _list_phase_bars(phases: Sequence[Event], calls: Calls, time_axis: Range1d) -> list[LaneBar]:
+    """Return a bar in the first lane for each phase that overlaps the operations."""
+    starts = [event["time"] / 1e9 for event in phases]
+    ends = [*starts[1:], calls.stop]  # a run that was killed has no last phase
+    bars = []
+    for number, (event, start, end) in enumerate(zip(phases, starts, ends, strict=False)):
+        if end > calls.start and start < calls.stop:
+            bars.append(LaneBar(0, max(start, time_axis.start), min(end, time_axis.end), PHASE_COLOURS[number % 2], str(event["phase"])))
+    return bars
+
+
+def _make_fault_bar(fault: FaultInterval, lane: int, calls: Calls, results: Results) -> LaneBar:
+    """Return a fault's bar, whose colour says whether it was verified and had an effect."""
+    says = label_nodes(format_fault_phrase(fault), results.names)
+    if not fault.in_place or fault.unverified:
+        colour = GREY
+        says += f"; not verified: {fault.unverified or fault.why}"
+    elif not fault.exercised:
+        colour = COLOURS[4]
+        says += "; no effect on the system's traffic"
+    else:
+        colour = COLOURS[1]
+    return LaneBar(lane, *_locate_fault(fault, calls), colour, escape_line(says))
+
+
+def _to_columns(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> dict[str, list[Any]]:
+    return {name: [row[i] for row in rows] for i, name in enumerate(names)}
+
+
+def _label_phase_bars(plot: Any, bars: Sequence[LaneBar], calls: Calls) -> None:
+    """Write its name on each phase that is wide enough for it."""
+    wide = [bar for bar in bars if bar.right - bar.left > MIN_NAMED_PHASE_SHARE * calls.span]
+    names = {"x": [bar.left for bar in wide], "y": [bar.lane for bar in wide], "text": [bar.says for bar in wide]}
+    plot.text(**names, x_offset=5, text_baseline="middle", name="names", **BAR_TEXT_STYLE)
+
+
+def _mark_anomalies(plot: Any, anomalies: Sequence[Anomaly], lane: int, calls: Calls, results: Results) -> Any:
+    """Add a marker for each anomaly, in red if it makes the verdict invalid. Return their renderer."""
+    prefix = find_run_prefix(results)
+    marks = {
+        "x": [_locate_anomaly(anomaly, calls) for anomaly in anomalies],
+        "colour": [FINDING_COLOUR if anomaly.type in results.broken and not anomaly.allowed else GREY for anomaly in anomalies],
+        "says": [escape_line(strip_prefix(_name_anomaly(anomaly), prefix)) for anomaly in anomalies],
+    }
+    return plot.scatter(x="x", y=lane, size=12, marker="diamond", color="colour", source=ColumnDataSource(marks))
+
+
+def _label_fault_bars(plot: Any, faults: Sequence[FaultInterval], bars: Sequence[LaneBar], results: Results) -> None:
+    """Add to each bar the labels that say whom its fault hit. page.js shows the longest one that fits."""
     following: dict[int, float] = {}  # lane -> the start of its next bar, where a label must end
-    rows, node_count = [], results.tested.get("nodes", 0)
-    for fault, (lane, left, right, *_) in sorted(zip(faults, bars, strict=True), key=lambda each: -each[1][1]):
+    node_count = results.tested.get("nodes", 0)
+    rows = []
+    for fault, bar in sorted(zip(faults, bars, strict=True), key=lambda each: -each[1].left):
         labels = [escape_line(label_nodes(label, results.names)) for label in list_fault_labels(fault, node_count)]
-        rows.append((lane, left, min(right, following.get(lane, right)), "\n".join(labels), left, ""))
-        following[lane] = left
-    columns = {name: [row[i] for row in rows] for i, name in enumerate(("y", "left", "right", "labels", "x", "text"))}
-    plot.text(x_offset=4, text_baseline="middle", source=ColumnDataSource(columns, name="fault-labels"), **BAR_TEXT_STYLE)
+        right = min(bar.right, following.get(bar.lane, bar.right))
+        rows.append(BarLabel(bar.lane, bar.left, right, "\n".join(labels), x=bar.left))
+        following[bar.lane] = bar.left
+    source = ColumnDataSource(_to_columns(rows, BarLabel._fields), name="fault-labels")
+    plot.text(x_offset=4, text_baseline="middle", source=source, **BAR_TEXT_STYLE)
 
 
 def _plot_reactions(run: RunData, time_axis: Range1d) -> Iterator[Any]:
@@ -242,7 +324,8 @@ def _plot_operations(history: History, calls: Calls, results: Results, anomalies
     described = choose_described(calls, cited, MAX_DESCRIBED)
     sampled = f" (tooltips for {len(described):,} of {len(row):,})" if len(described) < len(row) else ""
     labels = [lane.format_label(results.names) for lane in lanes]
-    plot = _make_lane_plot(f"Operations by process{sampled}", time_axis, labels, LANE_HEIGHT + 7 * (len(lanes) < 8), name="operations")
+    lane_height = LANE_HEIGHT + 7 if len(lanes) < 8 else LANE_HEIGHT
+    plot = _make_lane_plot(f"Operations by process{sampled}", time_axis, labels, lane_height, name="operations")
     everything = Bars(row, calls.begin, calls.end)
     for outcome, colour in OUTCOME_COLOURS.items():
         mask = calls.outcome == KINDS[outcome]
@@ -270,11 +353,13 @@ def _plot_operations(history: History, calls: Calls, results: Results, anomalies
 
 def _describe_calls(history: History, calls: Calls, numbers: Any, results: Results) -> list[str]:
     """Return the tooltip of each of these operations, with its lines separated by tabs."""
-    invoked, done = calls.call[numbers], calls.done[numbers]
+    invoked = calls.call[numbers]
+    done = calls.done[numbers]
     needed = np.zeros(len(history), np.bool_)
     needed[invoked] = needed[done[done >= 0]] = True
     ops = dict(zip(np.flatnonzero(needed).tolist(), history.where(needed), strict=True))
-    prefix, texts = find_run_prefix(results), []
+    prefix = find_run_prefix(results)
+    texts = []
     for first, last in zip(invoked.tolist(), done.tolist(), strict=True):
         *lines, origin = describe_call(ops[first], ops.get(last), calls.timed)
         texts.append(strip_prefix("\t".join([*lines, label_nodes(origin, results.names)]), prefix))
@@ -348,7 +433,8 @@ def _plot_latency(calls: Calls, time_axis: Range1d) -> Iterator[Any]:
         return
     plot = _make_plot("Latency of ok operations, ms", time_axis, 130, y_axis_type="log")
     plot.yaxis.formatter = NumeralTickFormatter(format="0,0.[000]")
-    begin, latency_ms = calls.begin[succeeded], np.maximum((calls.end - calls.begin)[succeeded] * 1000, 0.001)
+    begin = calls.begin[succeeded]
+    latency_ms = np.maximum((calls.end - calls.begin)[succeeded] * 1000, 0.001)
     # Put the operations into equal time slots by their start, and split the latencies into one array per slot.
     edges, middle = _split_axis(calls)
     slot = np.digitize(begin, edges[1:-1])
@@ -370,7 +456,8 @@ def _plot_by_node(calls: Calls, results: Results, time_axis: Range1d) -> Iterato
         return
     shown = f", first {MAX_NODES} nodes" if len(calls.nodes) > MAX_NODES else ""
     plot = _make_plot(f"Operations per second{shown} (dashed: not ok)", time_axis, 130)
-    plot.yaxis.formatter, plot.y_range.start = NumeralTickFormatter(format="0,0.[00]"), 0
+    plot.yaxis.formatter = NumeralTickFormatter(format="0,0.[00]")
+    plot.y_range.start = 0
     edges, middle = _split_axis(calls)
     succeeded = calls.outcome == KINDS["ok"]
     for i, node in enumerate(list(calls.nodes)[:MAX_NODES]):
@@ -427,7 +514,8 @@ def _plot_primaries(terms: Sequence[Term], results: Results, time_axis: Range1d,
 def _plot_panel(panel: Panel, results: Results, time_axis: Range1d) -> Iterator[Any]:
     """Plot the lines of a panel."""
     plot = _make_plot(f"{panel.title}, {panel.unit}" if panel.unit else panel.title, time_axis, 110)
-    plot.yaxis.formatter, plot.yaxis.ticker.desired_num_ticks = NumeralTickFormatter(format="0,0.[000]"), 4
+    plot.yaxis.formatter = NumeralTickFormatter(format="0,0.[000]")
+    plot.yaxis.ticker.desired_num_ticks = 4
     for i, (name, points) in enumerate(panel.plot.items()):
         _draw_line(plot, [x for x, _ in points], [y for _, y in points], i, results.names.get(name, name))
     _style_legend(plot)

@@ -92,7 +92,8 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
 
     from splitbrain.harness.report.page.plots import build_plots
 
-    path, failures = Path(case.path), list[str]()
+    path = Path(case.path)
+    failures = list[str]()
     lead = choose_headline_anomaly(results) if results.valid is False else None
     groups = [(group, _prepare_examples(group, lead, case, results, failures)) for group in group_anomalies(results, lead)]
     faults: list[FaultRow] = []
@@ -144,7 +145,8 @@ def _prepare_examples(group: Group, lead: Anomaly | None, case: Case, results: R
 
 def _prepare_finding(anomaly: Anomaly, case: Case, results: Results) -> dict[str, Any]:
     """Convert a finding for the template, using the user's node names and short keys everywhere except in quoted logs."""
-    finding, prefix = build_finding(anomaly, case.history, results, case.context.events), find_run_prefix(results)
+    finding = build_finding(anomaly, case.history, results, case.context.events)
+    prefix = find_run_prefix(results)
     is_located = (anomaly.ops or finding.end) and not case.history.by_sessions
     positions = f"{min(anomaly.ops, default=0)} {max(anomaly.ops, default=0)}"
     texts = {name: strip_prefix(getattr(finding, name), prefix) for name in ("title", "means", "message", "told")}

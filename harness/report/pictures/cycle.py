@@ -32,20 +32,34 @@ from splitbrain.harness.report.pictures.svg import add, add_badge, measure, star
 MAX_CASES = 12  # cycles of one witness
 MAX_BOXES = 8  # transactions that are on no cycle
 MAX_ROWS = 6  # a transaction up to this long is shown whole
-LEFT, RIGHT, HEAD, ROW, GAP, MIN_WIDTH = 32, 18, 40, 21, 62, 260  # pixels
+# In pixels:
+LEFT = 32
+RIGHT = 18
+HEAD = 40
+ROW = 21
+GAP = 62
+MIN_WIDTH = 260
 CAPTION = (
     "Each box is a transaction, and each arrow shows that one must come before the next because of the highlighted operations; "
     "the arrows form a cycle, so no order satisfies them all."
 )
 
 
+class BoxRow(NamedTuple):
+    """A line of a transaction. `step` is the index of its micro-operation, or None for an omission; `css` highlights it."""
+
+    step: int | None
+    text: str
+    css: str
+
+
 class Box(NamedTuple):
-    """A transaction's text. `rows` has (index of the micro-operation, or None for an omission; text; the CSS class of its highlight)."""
+    """A transaction's text."""
 
     name: str
     client: str
     span: str
-    rows: list[tuple[int | None, str, str]]
+    rows: list[BoxRow]
 
     @property
     def height(self) -> int:
@@ -53,39 +67,50 @@ class Box(NamedTuple):
 
     @property
     def width(self) -> int:
-        return 20 + max(measure(f"{self.name}  {self.client}"), measure(self.span), *(measure(text) for _, text, _ in self.rows))
+        return 20 + max(measure(f"{self.name}  {self.client}"), measure(self.span), *(measure(row.text) for row in self.rows))
 
     def locate(self, index: int | None) -> float:
         """Return how far below the top of the box a micro-operation is; for None, the heading."""
-        rows = [row[0] for row in self.rows]
+        rows = [row.step for row in self.rows]
         return HEAD / 2 if index is None else HEAD + ROW * (rows.index(index) + 0.5) + 1
 
 
 def draw_cycles(anomaly: Anomaly, scene: Scene) -> Element | None:
     """Draw an anomaly's cycle, or its cycles if it has one for each of several cases. Return None if it has none."""
-    witness, txns = anomaly.witness, read_transactions(anomaly)
-    cycles: list[Sequence[Edge]] = [drawing.edges for drawing in list_drawings(anomaly)]
-    if not txns and witness.get("edges") and all(isinstance(edge.get("from"), int) for edge in witness["edges"]):
-        txns, edges = name_log_cycle(anomaly, scene.history)
-        cycles = [edges]
-    if not cycles and (implied := derive_cycle(anomaly, txns)):
-        cycles = [implied]
+    txns, cycles = _find_cycles(anomaly, scene)
     if not cycles:
         return None
     figure = start_figure("sb-cycle", CAPTION)
-    conditions = _list_conditions(witness)
+    conditions = _list_conditions(anomaly.witness)
     if len(cycles) > 1:
         add(figure, "p", text=f"The history leaves some choices open, but every way to choose leads to one of {len(cycles)} cycles.")
     for number, cycle in enumerate(cycles[:MAX_CASES], 1):
-        parent, condition = figure, scene.show(conditions[number - 1]) if conditions else ""
+        parent = figure
+        condition = scene.show(conditions[number - 1]) if conditions else ""
         if len(cycles) > 1 or condition:
             parent = add(figure, "details")
-            parent.attrib |= {"open": ""} if number == 1 else {}
+            if number == 1:
+                parent.set("open", "")
             add(parent, "summary", text=f"Cycle {number} of {len(cycles)}" + (f": if {condition}" if condition else ""))
         _draw_cycle(parent, [read_dependency(edge, txns, scene.history) for edge in cycle], cycle, txns, scene)
     if len(cycles) > MAX_CASES:
         add(figure, "p", text=f"The other {len(cycles) - MAX_CASES} are in the output of splitbrain explain --dot FILE.")
     return figure
+
+
+def _find_cycles(anomaly: Anomaly, scene: Scene) -> tuple[Mapping[str, Txn], list[Sequence[Edge]]]:
+    """Return an anomaly's transactions by name, and the edges of each of its cycles."""
+    txns = read_transactions(anomaly)
+    edges = anomaly.witness.get("edges")
+    cycles: list[Sequence[Edge]] = [drawing.edges for drawing in list_drawings(anomaly)]
+    # The cycle of a log quotes no transactions, and refers to operations by their positions.
+    if not txns and edges and all(isinstance(edge.get("from"), int) for edge in edges):
+        txns, named = name_log_cycle(anomaly, scene.history)
+        return txns, [named]
+    # Some anomalies imply a cycle that their witness does not spell out.
+    if not cycles and (implied := derive_cycle(anomaly, txns)):
+        return txns, [implied]
+    return txns, cycles
 
 
 def _list_conditions(witness: Mapping[str, Any]) -> list[str]:
@@ -108,28 +133,43 @@ def _format_choice(choice: Mapping[str, Any], holds: bool) -> str:
 
 def _draw_cycle(parent: Element, edges: Sequence[Dependency], quoted: Sequence[Edge], txns: Mapping[str, Txn], scene: Scene) -> None:
     """Draw one cycle, and beside it the reason for each edge and the other transactions that these reasons name."""
-    marks: dict[str, dict[int, str]] = {}
-    for edge in edges:
-        for name, row in [*zip((edge.source, edge.target), edge.rows, strict=True), *edge.evidence]:
-            if row is not None:
-                marks.setdefault(name, {}).setdefault(row, _get_css(edge))
+    marks = _mark_rows(edges)
     focus = [element for edge in edges for element in edge.focus]
     boxes = [_build_box(txns.get(edge.source) or Txn(edge.source), marks.get(edge.source, {}), focus, scene) for edge in edges]
     columns = add(parent, "div", "sb-columns")
     _draw_column(add(columns, "div", "sb-scroll", tabindex="0"), boxes, edges, scene)
     side = add(columns, "div", "sb-side")
-    reasons = add(side, "ol", "sb-reasons")
+    _list_reasons(side, edges, scene)
+    if others := _find_bystanders(edges, quoted, txns):
+        add(side, "p", "sb-note", "Not on the cycle, but part of these reasons:")
+        _draw_loose_boxes(side, [_build_box(txn, marks.get(txn.name, {}), focus, scene) for txn in others])
+
+
+def _mark_rows(edges: Sequence[Dependency]) -> dict[str, dict[int, str]]:
+    """Return the CSS class of each highlighted row, by transaction. A row gets that of the first edge that rests on it."""
+    marks: dict[str, dict[int, str]] = {}
+    for edge in edges:
+        for name, row in [*zip((edge.source, edge.target), edge.rows, strict=True), *edge.evidence]:
+            if row is not None:
+                marks.setdefault(name, {}).setdefault(row, _get_css(edge))
+    return marks
+
+
+def _list_reasons(parent: Element, edges: Sequence[Dependency], scene: Scene) -> None:
+    reasons = add(parent, "ol", "sb-reasons")
     for number, edge in enumerate(edges, 1):
         item = add(reasons, "li", _get_css(edge))
         add(item, "span", "sb-number", str(number))
         heading = add(item, "strong", text=f"{edge.source} before {edge.target}{' (assumed)' if edge.assumed else ''}: ")
         heading.tail = f"{scene.show(edge.why)}."
-    add(side, "p", "sb-conclusion", f"So {edges[0].source} comes before itself, which is impossible.")
+    add(parent, "p", "sb-conclusion", f"So {edges[0].source} comes before itself, which is impossible.")
+
+
+def _find_bystanders(edges: Sequence[Dependency], quoted: Sequence[Edge], txns: Mapping[str, Txn]) -> list[Txn]:
+    """Return the transactions that the reasons name, but that are not on the cycle."""
     named = [name for edge in quoted for name in (edge.get("through"), edge.get("reader"), edge.get("saw"), *edge.get("path", ()))]
     on_cycle = {edge.source for edge in edges}
-    if others := [txns[name] for name in dict.fromkeys(named) if name and name in txns and name not in on_cycle][:MAX_BOXES]:
-        add(side, "p", "sb-note", "Not on the cycle, but part of these reasons:")
-        _draw_loose_boxes(side, [_build_box(txn, marks.get(txn.name, {}), focus, scene) for txn in others])
+    return [txns[name] for name in dict.fromkeys(named) if name and name in txns and name not in on_cycle][:MAX_BOXES]
 
 
 def draw_transactions(anomaly: Anomaly, scene: Scene) -> Element | None:
@@ -156,14 +196,14 @@ def _get_css(edge: Dependency) -> str:
 def _build_box(txn: Txn, marks: Mapping[int, str], focus: Sequence[Any], scene: Scene) -> Box:
     if not txn.ops:
         return Box(txn.name, "", "before all transactions", [])
-    rows: list[tuple[int | None, str, str]] = []
+    rows: list[BoxRow] = []
     previous = -1
     for index in [*_choose_rows(len(txn.steps), marks), len(txn.steps)]:
         if (skipped := index - previous - 1) > 0:
-            rows.append((None, f"… {skipped:,} more", ""))
+            rows.append(BoxRow(None, f"… {skipped:,} more", ""))
         if index < len(txn.steps):
             text = format_micro_op(txn.steps[index], txn.outcome, partial(format_value, focus=focus))
-            rows.append((index, scene.show(text), marks.get(index, "")))
+            rows.append(BoxRow(index, scene.show(text), marks.get(index, "")))
         previous = index
     outcome = "" if txn.outcome == OK else ", failed" if txn.outcome == FAIL else ", indeterminate"
     span = scene.format_span(txn.ops[0], txn.ops[1] if len(txn.ops) > 1 else None)
@@ -197,7 +237,9 @@ def _draw_column(parent: Element, boxes: Sequence[Box], edges: Sequence[Dependen
     for i, (edge, (kind, label)) in enumerate(zip(edges, labels, strict=True)):
         following = (i + 1) % len(boxes)
         start, end = tops[i] + boxes[i].locate(edge.rows[0]), tops[following] + boxes[following].locate(edge.rows[1])
-        middle, right, left = tops[i + 1] - GAP / 2, LEFT + width + RIGHT - 4, LEFT - 18 if following else 3
+        middle = tops[i + 1] - GAP / 2
+        right = LEFT + width + RIGHT - 4
+        left = LEFT - 18 if following else 3
         turn = 6 if following else -6  # down to the next box, or up to the first
         group = add(svg, "g", f"sb-edge {_get_css(edge)}{' sb-assumed' if edge.assumed else ''}")
         add(group, "title", text=f"{edge.source} before {edge.target}: {scene.show(edge.why)}")

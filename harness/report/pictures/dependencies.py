@@ -94,7 +94,8 @@ def derive_cycle(anomaly: Anomaly, txns: Mapping[str, Txn]) -> list[Edge]:
         return edges if all(edges) else []
     if len(witness.get("lists", ())) != 2:
         return []
-    (key, element), missed = witness["lists"][0], witness["element"]
+    key, element = witness["lists"][0]
+    missed = witness["element"]
     seen = f"{second.name} read {first.name}'s append of {format_value(element)} to {format_key(key)}"
     unseen = f"{second.name} did not see {first.name}'s append of {format_value(missed)} to {format_key(witness['key'])}"
     return [
@@ -105,9 +106,11 @@ def derive_cycle(anomaly: Anomaly, txns: Mapping[str, Txn]) -> list[Edge]:
 
 def _derive_miss(reader: Txn, writer: Txn, witness: Mapping[str, Any]) -> Edge:
     """Return the rw edge between two transactions that both read one version of a key and then changed it, or {} if they did not."""
-    key, is_list = witness["key"], bool(witness.get("lists"))
+    key = witness["key"]
+    is_list = bool(witness.get("lists"))
     version = witness["lists"][0] if is_list else witness.get("value")
-    reads, writes = _find_rows(reader, key, reads=True), _find_rows(writer, key, reads=False)
+    reads = _find_rows(reader, key, reads=True)
+    writes = _find_rows(writer, key, reads=False)
     if not (reads and writes) or encode((_get_value(reader, reads[0]) or []) if is_list else _get_value(reader, reads[0])) != encode(
         version
     ):
@@ -184,32 +187,61 @@ def _read_register_edge(plain: Dependency, edge: Edge, source: Txn, target: Txn,
 
 
 def _read_list_edge(plain: Dependency, edge: Edge, source: Txn, target: Txn, history: History) -> Dependency:
-    key, element = edge["key"], edge.get("value")
-    text, name = encode(element), f"key {format_key(key)}"
     if plain.kind == "wr":
-        reads = [i for i in _find_rows(target, key, reads=True) if text in map(encode, target.steps[i][2] or ())]
-        rows = (_find_write(source, key, element), reads[0] if reads else None)
-        return plain._replace(rows=rows, label=f"{name}: {target.name} read {source.name}'s {format_value(element)}", focus=[element])
-    later = _find_write(target, key, element)
-    element = _get_value(target, later) if element is None else element
+        return _read_seen_append(plain, edge, source, target)
     if plain.kind == "rw":
-        reads = [i for i in _find_rows(source, key, reads=True) if text not in map(encode, source.steps[i][2] or ())]
+        return _read_missed_append(plain, edge, source, target)
+    return _read_order_of_appends(plain, edge, source, target, history)
+
+
+def _read_seen_append(plain: Dependency, edge: Edge, source: Txn, target: Txn) -> Dependency:
+    """Locate and label a wr edge: the target read an element that the source appended."""
+    key = edge["key"]
+    element = edge.get("value")
+    text = encode(element)
+    reads = [i for i in _find_rows(target, key, reads=True) if text in map(encode, target.steps[i][2] or ())]
+    rows = (_find_write(source, key, element), reads[0] if reads else None)
+    label = f"key {format_key(key)}: {target.name} read {source.name}'s {format_value(element)}"
+    return plain._replace(rows=rows, label=label, focus=[element])
+
+
+def _find_later_append(edge: Edge, target: Txn) -> tuple[int | None, Any]:
+    """Return the row of the target's append in an rw or ww edge, and its element, which the edge may not name."""
+    element = edge.get("value")
+    row = _find_write(target, edge["key"], element)
+    return row, _get_value(target, row) if element is None else element
+
+
+def _read_missed_append(plain: Dependency, edge: Edge, source: Txn, target: Txn) -> Dependency:
+    """Locate and label an rw edge: the source read a list without an element that the target appended."""
+    key = edge["key"]
+    name = f"key {format_key(key)}"
+    text = encode(edge.get("value"))
+    later, element = _find_later_append(edge, target)
+    reads = {row: source.steps[row][2] or () for row in _find_rows(source, key, reads=True)}
+    if lacking := [row for row, elements in reads.items() if text not in map(encode, elements)]:
         # Prefer the reads before the source's own appends, and of those the longest, which comes closest to the missed element.
         own_append = min(_find_rows(source, key, reads=False), default=len(source.steps))
-        rows = (max(reads, key=lambda i: (i < own_append, len(source.steps[i][2] or ())), default=None), later)
-        if not reads:  # the read has the element, but ends with a duplicate of an earlier one, and the checker goes by the last element
-            label = f"{source.name}'s read ends with an element that precedes {target.name}'s {format_value(element)}"
-            reads = _find_rows(source, key, reads=True)
-            rows = (max(reads, key=lambda i: len(source.steps[i][2] or ()), default=None), later)
-            return plain._replace(rows=rows, label=f"{name}: {label}", why=f"{label} in {format_key(key)}", focus=[element])
-        return plain._replace(rows=rows, label=f"{name}: {source.name} did not see {target.name}'s {format_value(element)}")
+        closest = max(lacking, key=lambda row: (row < own_append, len(reads[row])))
+        return plain._replace(rows=(closest, later), label=f"{name}: {source.name} did not see {target.name}'s {format_value(element)}")
+    # The read has the element, but ends with a duplicate of an earlier one, and the checker goes by the last element.
+    longest = max(reads, key=lambda row: len(reads[row]), default=None)
+    label = f"{source.name}'s read ends with an element that precedes {target.name}'s {format_value(element)}"
+    return plain._replace(rows=(longest, later), label=f"{name}: {label}", why=f"{label} in {format_key(key)}", focus=[element])
+
+
+def _read_order_of_appends(plain: Dependency, edge: Edge, source: Txn, target: Txn, history: History) -> Dependency:
+    """Locate and label a ww edge: a read shows the target's element behind one of the source's."""
+    key = edge["key"]
+    text = encode(edge.get("value"))
+    later, element = _find_later_append(edge, target)
     # The witness does not name the source's element. It is the last of the source's before the target's, in the read that shows the order.
     order = _get_longest_read(history, edge.get("order"), key)
     texts = list(map(encode, order))
     preceding = set(texts[: texts.index(text)] if text in texts else texts)
     appends = _find_rows(source, key, reads=False)
     earlier = next((i for i in reversed(appends) if encode(source.steps[i][2]) in preceding), appends[-1] if appends else None)
-    label = f"{name}: {target.name}'s {format_value(element)} came after {format_value(_get_value(source, earlier))}"
+    label = f"key {format_key(key)}: {target.name}'s {format_value(element)} came after {format_value(_get_value(source, earlier))}"
     shown_by = f" (read #{edge['order']} returned {format_value(order, [element])})" if text in texts else ""
     return plain._replace(rows=(earlier, later), label=label, why=plain.why + shown_by)
 
@@ -225,7 +257,8 @@ def _get_longest_read(history: History, position: int | None, key: Any) -> list[
 
 def _read_forced(plain: Dependency, edge: Edge, source: Txn, target: Txn, txns: Mapping[str, Txn]) -> Dependency:
     """Read an edge that a reader forces: it knew the source, which wrote the key, and still read the target's version."""
-    key, reader = edge["key"], txns[edge.get("through") or edge["reader"]]
+    key = edge["key"]
+    reader = txns[edge.get("through") or edge["reader"]]
     if plain.kind == "demand":
         reads = [_find_read(reader, edge["seen"], edge["shown"]), _find_read(reader, key, edge["value"])]
     else:
@@ -252,7 +285,8 @@ def _find_link(writer: Txn, reader: Txn) -> list[tuple[str, int]]:
 
 
 def _read_log_edge(plain: Dependency, edge: Edge, source: Txn, target: Txn) -> Dependency:
-    key, value = edge["key"], format_value(edge["value"])
+    key = edge["key"]
+    value = format_value(edge["value"])
     if plain.kind == "wr":
         rows = (_find_message(source, "send", key, edge["value"]), _find_message(target, "poll", key, edge["value"]))
         label = f"{target.name} polled {source.name}'s {value}"

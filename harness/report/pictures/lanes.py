@@ -16,9 +16,17 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.report.pictures.scene import Scene
 from splitbrain.harness.report.pictures.svg import CHAR_WIDTH, add, measure, shorten
 
-AXIS, LANE, BAND, STEP, MARGIN, TIP_LINE = 24, 46, 28, 24, 10, 16  # pixels
-TIP_CHARS, MAX_NAME_CHARS = 32, 16
-MAX_SMALL_WIDTH, MIN_LARGE_WIDTH = 600, 900  # pixels; a wide screen enlarges a small picture, and shrinks a large one a little
+TIP_CHARS = 32
+MAX_NAME_CHARS = 16
+# In pixels:
+AXIS = 24
+LANE = 46
+BAND = 28
+STEP = 24
+MARGIN = 10
+TIP_LINE = 16
+MAX_SMALL_WIDTH = 600  # a wide screen enlarges a small picture
+MIN_LARGE_WIDTH = 900  # and shrinks a large one a little
 
 Moment = tuple[int, int]  # a position in the history, and 0 for the op itself or n for the n-th marked point after it
 END: Moment = (1 << 62, 0)
@@ -44,7 +52,8 @@ def place_moments(needs: Iterable[tuple[Moment, Moment, int]]) -> dict[Moment, i
     for earlier, later, distance in needs:
         before.setdefault(earlier, [])
         before.setdefault(later, []).append((earlier, distance))
-    places, x = dict[Moment, int](), MARGIN - STEP
+    places = dict[Moment, int]()
+    x = MARGIN - STEP
     for moment in sorted(before):
         x = places[moment] = max([x + STEP, *(places[earlier] + distance for earlier, distance in before[moment] if earlier in places)])
     return places
@@ -59,7 +68,8 @@ class Lanes:
     def __init__(
         self, parent: Element, spans: Sequence[Span], scene: Scene, needs: Iterable[tuple[Moment, Moment, int]] = (), band: str = ""
     ) -> None:
-        self.spans, self.scene = spans, scene
+        self.spans = spans
+        self.scene = scene
         self.x = place_moments([*((*span.moments, measure(span.label) + 12) for span in spans), *needs])
         self.width = self.x[END] + 2
         # A process may talk to several nodes in turn, and then has a lane for each.
@@ -106,7 +116,8 @@ class Lanes:
                 free = x + measure(label) + 10
 
     def _draw_bar(self, span: Span) -> None:
-        (begin, end), y = (self.x[moment] for moment in span.moments), self.get_y(span)
+        begin, end = (self.x[moment] for moment in span.moments)
+        y = self.get_y(span)
         group = add(self.svg, "g", f"sb-op {span.css}{' sb-open' if span.ret is None else ''}")
         add(group, "rect", x=begin, y=y - 7, width=end - begin, height=14, rx=4)
         add(group, "rect", "sb-backing", x=begin + 1, y=y - 26, width=measure(span.label) + 2, height=15)  # hides lines behind the label
@@ -120,7 +131,8 @@ class Lanes:
         height = max(self.bottom + 2, *(TIP_LINE * len(lines) + 14 for lines in notes))
         self.width = max(self.width, *(measure(line) + 20 for lines in notes for line in lines))
         for span, lines in zip(self.spans, notes, strict=True):
-            (begin, end), y = (self.x[moment] for moment in span.moments), self.get_y(span)
+            begin, end = (self.x[moment] for moment in span.moments)
+            y = self.get_y(span)
             group = add(self.svg, "g", "sb-hover", tabindex="0", role="img", aria_label=" ".join(lines))
             add(group, "rect", "sb-target", x=begin - 3, y=y - 28, width=end - begin + 5, height=40, rx=5)
             # Put the note under the bar, else over it, else beside it.

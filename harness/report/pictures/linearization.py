@@ -9,7 +9,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from typing import Any
+from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
 from splitbrain.harness.core.op import OK
@@ -23,7 +23,9 @@ from splitbrain.harness.report.pictures.svg import add, add_badge, measure, shor
 
 MAX_STEPS = 12  # only the end of a longer order is drawn
 MAX_UNPLACED = 16  # operations outside the order
-MAX_STATE_CHARS, STATE_LINE_CHARS, STATE_LINE = 48, 16, 15  # the last is in pixels
+MAX_STATE_CHARS = 48
+STATE_LINE_CHARS = 16
+STATE_LINE = 15  # pixels
 CROSS = "✕"
 CAPTION = (
     "Each operation must take effect at one instant within its bar; the numbered line is the longest valid order of these operations, "
@@ -31,6 +33,21 @@ CAPTION = (
 )
 
 Order = Mapping[str, Any]  # as `find_longest_order` returns it
+
+
+class Excerpt(NamedTuple):
+    """The part of an order that is drawn. Operations are given by the positions of their invocations.
+
+    skipped   how many steps are left out at its start
+    steps     the operations of the remaining steps
+    states    the object's state before the first of them, and after each
+    unplaced  the operations that the order does not include
+    """
+
+    skipped: int
+    steps: list[int]
+    states: list[str]
+    unplaced: list[int]
 
 
 def get_order(anomaly: Anomaly) -> tuple[Order | None, dict[int, int | None]]:
@@ -50,37 +67,57 @@ def draw_linearization(anomaly: Anomaly, scene: Scene) -> Element | None:
     order, returns = get_order(anomaly)
     if order is None:
         return None
-    skipped = max(0, len(order["steps"]) - MAX_STEPS)
-    steps, start = order["steps"][skipped:], order["steps"][skipped - 1]["state"] if skipped else order["start"]
-    blocked = [entry["call"] for entry in order["blocked"]]
-    placed = {*order["acted"], *(step["call"] for step in order["steps"])}
-    unplaced = sorted(returns.keys() - placed, key=lambda call: (returns[call] is None, call not in blocked, call))[:MAX_UNPLACED]
-    calls = [*order["acted"][:MAX_UNPLACED], *(step["call"] for step in steps), *unplaced]
-    spans = _build_spans(anomaly, order, returns, calls, scene)
-    blocked = [call for call in blocked if call in spans]
-
-    # An operation takes effect as early as it can: after its invocation, and after its predecessor in the order.
-    points: list[Moment] = []
-    for call in (step["call"] for step in steps):
-        points.append((max(call, points[-1][0] if points else 0), len(points) + 1))
-    crosses = {call: (max(call, points[-1][0] if points else 0), len(points) + 1) for call in blocked}
-    start = start if skipped or _is_start_relevant(anomaly.witness, order) else ""
-    states = [_wrap_state(scene.show(state.removeprefix("is "))) for state in (start, *(step["state"] for step in steps))]
-    bounds = [(-1, 0), *points, END]
-    needs = [(begin, end, max(map(measure, state), default=0) + 14) for (begin, end), state in zip(pairwise(bounds), states, strict=True)]
-
+    excerpt = _choose_excerpt(anomaly.witness, order, returns)
+    spans = _build_spans(anomaly, order, returns, [*order["acted"][:MAX_UNPLACED], *excerpt.steps, *excerpt.unplaced], scene)
     figure = start_figure("sb-linearization", CAPTION)
-    lanes = Lanes(
-        figure, list(spans.values()), scene, [*needs, *((cross, END, 0) for cross in crosses.values())], scene.show(order["noun"])
-    )
-    _draw_states(lanes, bounds, states)
-    path = [(lanes.x[point], lanes.get_y(spans[step["call"]])) for point, step in zip(points, steps, strict=True)]
-    _draw_order(lanes, path, [(lanes.x[cross], lanes.get_y(spans[call])) for call, cross in crosses.items()], skipped)
-    lanes.finish(scene.list_faults(anomaly))
-    _list_reasons(figure, [spans[step["call"]] for step in steps], [spans[call] for call in unplaced], skipped, scene)
-    hidden = f" Only {len(spans)} of the other {len(returns)} are drawn, near the end of the order." if len(spans) < len(returns) else ""
-    add(figure, "p", "sb-note", _describe_omissions(anomaly.witness.get("begin", -1), returns) + hidden)
+    _draw_lanes(figure, order, excerpt, spans, scene).finish(scene.list_faults(anomaly))
+    _list_reasons(figure, [spans[call] for call in excerpt.steps], [spans[call] for call in excerpt.unplaced], excerpt.skipped, scene)
+    note = _describe_omissions(anomaly.witness.get("begin", -1), returns)
+    if len(spans) < len(returns):
+        note += f" Only {len(spans)} of the other {len(returns)} are drawn, near the end of the order."
+    add(figure, "p", "sb-note", note)
     return figure
+
+
+def _choose_excerpt(witness: Mapping[str, Any], order: Order, returns: Mapping[int, int | None]) -> Excerpt:
+    """Choose the end of the order, where it gets stuck, and the other operations that matter most there."""
+    skipped = max(0, len(order["steps"]) - MAX_STEPS)
+    steps = order["steps"][skipped:]
+    if skipped:
+        start = order["steps"][skipped - 1]["state"]
+    elif _is_start_relevant(witness, order):
+        start = order["start"]
+    else:
+        start = ""
+    placed = {*order["acted"], *(step["call"] for step in order["steps"])}
+    blocked = {entry["call"] for entry in order["blocked"]}
+    # Those that completed come first, since they must take effect, and among them those that cannot come next.
+    unplaced = sorted(returns.keys() - placed, key=lambda call: (returns[call] is None, call not in blocked, call))
+    return Excerpt(skipped, [step["call"] for step in steps], [start, *(step["state"] for step in steps)], unplaced[:MAX_UNPLACED])
+
+
+def _draw_lanes(figure: Element, order: Order, excerpt: Excerpt, spans: Mapping[int, Span], scene: Scene) -> Lanes:
+    """Draw the operations, the states, the line of the order, and a cross on each operation that cannot come next."""
+    points: list[Moment] = []
+    for call in excerpt.steps:
+        points.append(_find_next_moment(call, points))
+    crosses = {entry["call"]: _find_next_moment(entry["call"], points) for entry in order["blocked"] if entry["call"] in spans}
+    states = [_wrap_state(scene.show(state.removeprefix("is "))) for state in excerpt.states]
+    bounds = [(-1, 0), *points, END]
+    # Each state needs room for its text between two steps, and each cross needs a place.
+    needs = [(begin, end, max(map(measure, state), default=0) + 14) for (begin, end), state in zip(pairwise(bounds), states, strict=True)]
+    needs += [(cross, END, 0) for cross in crosses.values()]
+    lanes = Lanes(figure, list(spans.values()), scene, needs, scene.show(order["noun"]))
+    _draw_states(lanes, bounds, states)
+    path = [(lanes.x[point], lanes.get_y(spans[call])) for call, point in zip(excerpt.steps, points, strict=True)]
+    _draw_order(lanes, path, [(lanes.x[cross], lanes.get_y(spans[call])) for call, cross in crosses.items()], excerpt.skipped)
+    return lanes
+
+
+def _find_next_moment(call: int, points: Sequence[Moment]) -> Moment:
+    """Return when an operation takes effect after these steps: as early as it can, after its invocation and after the last of them."""
+    previous = points[-1][0] if points else 0
+    return max(call, previous), len(points) + 1
 
 
 def _describe_omissions(begin: int, returns: Mapping[int, int | None]) -> str:
@@ -111,7 +148,8 @@ def _build_spans(anomaly: Anomaly, order: Order, returns: Mapping[int, int | Non
     quotes = {quote["call"]: quote for quote in anomaly.witness.get("operations", ()) if "a" in quote}
     spans = {}
     for call in calls:
-        bar, quote = bars[call], quotes.get(call)
+        bar = bars[call]
+        quote = quotes.get(call)
         label = format_operation(bar.invoke, bar.done) if quote is None else _label_quote(quote, bar)
         if returns[call] is None and bar.end is not None:
             label += " (still pending)"
@@ -131,7 +169,8 @@ def _label_quote(quote: Mapping[str, Any], bar: Bar) -> str:
 
 def _describe_part(call: int, order: Order, returns: Mapping[int, int | None]) -> tuple[str, str]:
     """Return the CSS class of an operation's bar, and why it is in the order or not."""
-    noun, steps = order["noun"], order["steps"]
+    noun = order["noun"]
+    steps = order["steps"]
     if call in order["acted"]:
         return "sb-placed", "Took effect before this order begins."
     for number, step in enumerate(steps, 1):

@@ -7,14 +7,14 @@ without times has the ops' numbers as its axis.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
 from splitbrain.harness.check.final_state import ON_SOME_NODES
 from splitbrain.harness.check.intervals import format_fault_phrase
 from splitbrain.harness.check.primary_terms import find_primary_terms
-from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Loss
 from splitbrain.harness.report.chart import choose_ticks
 from splitbrain.harness.report.explain import list_anomaly_bars
@@ -25,7 +25,11 @@ from splitbrain.harness.report.pictures.svg import add, start_figure
 LOST_WRITE = "lost-write"
 WRITES = ("add", "enqueue", "send", "write")
 PLAIN_CAPTION = "Time runs from left to right: each mark shows when the operation, the fault or the primary in its row was active."
-MAX_LOSSES, MAX_FAULT_ROWS, MAX_SHRINKS, MAX_EXAMPLE_OPS, MAX_TICKS = 2, 5, 2, 4, 7
+MAX_LOSSES = 2
+MAX_FAULT_ROWS = 5
+MAX_SHRINKS = 2
+MAX_EXAMPLE_OPS = 4
+MAX_TICKS = 7
 CAPTION = (
     "Time runs from left to right: blue shows when the lost writes were acknowledged, and red when they vanished or were found missing."
 )
@@ -39,6 +43,13 @@ class Row(NamedTuple):
     intervals: Sequence[tuple[float, float]]
 
 
+class Section(NamedTuple):
+    """Rows under a title."""
+
+    title: str
+    rows: list[Row]
+
+
 def list_losses(scene: Scene) -> list[Loss]:
     """Return the groups of writes that no node has at the end, the largest first."""
     return sorted((loss for at_end in scene.results.at_end for loss in at_end.lost), key=lambda loss: -loss.count)
@@ -46,28 +57,51 @@ def list_losses(scene: Scene) -> list[Loss]:
 
 def draw_losses(anomaly: Anomaly | None, scene: Scene) -> Element | None:
     """Draw the largest losses, and the operations of one lost write if it is given. Return None if there is nothing to draw."""
+    # A write that some nodes still have is no part of the losses.
     losses = [] if anomaly is not None and anomaly.kind == ON_SOME_NODES else list_losses(scene)
-    sections = [(_title_loss(loss, len(losses)), list(_describe_loss(loss, scene))) for loss in losses[:MAX_LOSSES]]
+    sections = [Section(_title_loss(loss, len(losses)), list(_describe_loss(loss, scene))) for loss in losses[:MAX_LOSSES]]
     if anomaly is not None and (example := _describe_example(anomaly, scene)):
-        sections.append(("One lost write" if losses else "Operations of this finding", example))
-    times = [time for _, rows in sections for row in rows for interval in row.intervals for time in interval]
-    if not times or scene.history.by_sessions:
+        sections.append(Section("One lost write" if losses else "Operations of this finding", example))
+    # Separate sessions have no common time.
+    if not sections or scene.history.by_sessions:
         return None
-    margin = (max(times) - min(times)) / 12 or (0.5 if scene.timed else 1)
-    axis = (max(0, min(times) - margin), max(times) + margin / 3)
-    context = [("Faults", _describe_faults(axis, scene)), ("Primary", _describe_primaries(axis, scene))]
-    caption = CAPTION if losses or any(row.css == "sb-wrong" for row in sections[0][1]) else PLAIN_CAPTION
-    figure = start_figure("sb-losses", caption if anomaly is not None else f"This history also has lost writes. {caption}")
-    chart, ticks = add(figure, "div", "sb-chart"), choose_ticks(*axis, MAX_TICKS, min_step=1e-6 if scene.timed else 1)
-    _draw_axis(chart, axis, ticks, scene)
-    for title, rows in [sections[0], *context, *sections[1:]]:
-        if rows:
-            add(chart, "div", "sb-section", title)
-            for row in rows:
-                _draw_row(chart, row, axis, ticks)
+    first, *others = sections
+    axis = _choose_axis(sections, scene)
+    context = [Section("Faults", _describe_faults(axis, scene)), Section("Primary", _describe_primaries(axis, scene))]
+    figure = start_figure("sb-losses", _choose_caption(anomaly, losses, first))
+    _draw_chart(figure, [first, *context, *others], axis, scene)
     if rest := losses[MAX_LOSSES:]:
         add(figure, "p", "sb-note", f"Not shown: {sum(loss.count for loss in rest):,} more that vanished at other moments.")
     return figure
+
+
+def _choose_axis(sections: Sequence[Section], scene: Scene) -> tuple[float, float]:
+    """Return the ends of an axis that shows all rows, with more margin before them, where the cause is."""
+    times = [time for section in sections for row in section.rows for interval in row.intervals for time in interval]
+    margin = (max(times) - min(times)) / 12
+    if not margin:  # everything happened at one moment
+        margin = 0.5 if scene.timed else 1
+    return max(0, min(times) - margin), max(times) + margin / 3
+
+
+def _choose_caption(anomaly: Anomaly | None, losses: Sequence[Loss], first: Section) -> str:
+    """Return the caption, which explains the colours only if something is red."""
+    has_red = bool(losses) or any(row.css == "sb-wrong" for row in first.rows)
+    caption = CAPTION if has_red else PLAIN_CAPTION
+    if anomaly is None:  # the picture accompanies another finding
+        return f"This history also has lost writes. {caption}"
+    return caption
+
+
+def _draw_chart(figure: Element, sections: Sequence[Section], axis: tuple[float, float], scene: Scene) -> None:
+    chart = add(figure, "div", "sb-chart")
+    ticks = choose_ticks(*axis, MAX_TICKS, min_step=1e-6 if scene.timed else 1)
+    _draw_axis(chart, axis, ticks, scene)
+    for section in sections:
+        if section.rows:
+            add(chart, "div", "sb-section", section.title)
+        for row in section.rows:
+            _draw_row(chart, row, axis, ticks)
 
 
 def _get_time(position: int, scene: Scene) -> float:
@@ -103,17 +137,9 @@ def _describe_loss(loss: Loss, scene: Scene) -> Iterator[Row]:
 
 def _describe_example(anomaly: Anomaly, scene: Scene) -> list[Row]:
     """Return a row for each operation of a finding. Many writes share a row, and so do all but the last of many other operations."""
-    witness, bars = anomaly.witness, list_anomaly_bars(anomaly, scene.history)
-    rows = []
-    for invoke, done, _, _ in bars:
-        begin, end = _get_time(invoke.index, scene), _get_time((done or invoke).index, scene)
-        is_write = done is not None and done.type == OK and invoke.f in WRITES
-        css = "sb-wrong" if invoke.index in witness.get("reads", ()) else "sb-acknowledged" if is_write else "sb-idle"
-        label = scene.show(format_operation(invoke, done, list_focus(witness)))
-        if invoke.index == witness.get("emptied"):
-            css, label = "sb-wrong", scene.show(f"{invoke.f} found the queue empty, with acknowledged elements missing")
-        rows.append(Row(f"{label} ({scene.format_client(invoke)}, {_format_times(end, end, scene)})", css, [(begin, end)]))
-    writes, others = ([row for row in rows if (row.css == "sb-acknowledged") == wanted] for wanted in (True, False))
+    rows = [_describe_operation(bar.invoke, bar.done, anomaly.witness, scene) for bar in list_anomaly_bars(anomaly, scene.history)]
+    writes = [row for row in rows if row.css == "sb-acknowledged"]
+    others = [row for row in rows if row.css != "sb-acknowledged"]
     if len(writes) > MAX_EXAMPLE_OPS:
         acknowledged = [row.intervals[0][1] for row in writes]
         text = f"{writes[0].text} and {len(writes) - 1} more, acknowledged {_format_times(min(acknowledged), max(acknowledged), scene)}"
@@ -122,6 +148,22 @@ def _describe_example(anomaly: Anomaly, scene: Scene) -> list[Row]:
         earlier, others = others[: 1 - MAX_EXAMPLE_OPS], others[1 - MAX_EXAMPLE_OPS :]
         others.insert(0, Row(f"{len(earlier)} other operations", "sb-idle", [row.intervals[0] for row in earlier]))
     return sorted([*writes, *others], key=lambda row: row.intervals[0])
+
+
+def _describe_operation(invoke: Op, done: Op | None, witness: Mapping[str, Any], scene: Scene) -> Row:
+    """Return an operation's row: red if it shows the loss, and blue if it is an acknowledged write."""
+    label = format_operation(invoke, done, list_focus(witness))
+    if invoke.index == witness.get("emptied"):
+        css = "sb-wrong"
+        label = f"{invoke.f} found the queue empty, with acknowledged elements missing"
+    elif invoke.index in witness.get("reads", ()):
+        css = "sb-wrong"
+    elif done is not None and done.type == OK and invoke.f in WRITES:
+        css = "sb-acknowledged"
+    else:
+        css = "sb-idle"
+    begin, end = _get_time(invoke.index, scene), _get_time((done or invoke).index, scene)
+    return Row(f"{scene.show(label)} ({scene.format_client(invoke)}, {_format_times(end, end, scene)})", css, [(begin, end)])
 
 
 def _describe_faults(axis: tuple[float, float], scene: Scene) -> list[Row]:

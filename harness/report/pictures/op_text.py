@@ -40,7 +40,8 @@ def format_value(value: Any, focus: Sequence[Any] = ()) -> str:
         kept = {len(value) - 2, len(value) - 1, *found, *(i - 1 for i in found if i)}
     parts = []
     for i in sorted(kept):
-        parts += ["…"] if i and i - 1 not in kept else []
+        if i and i - 1 not in kept:
+            parts.append("…")
         parts.append(_format_json(value[i]))
     return f"[{', '.join(parts)}]"
 
@@ -93,7 +94,8 @@ def list_steps(invoke: Op, done: Op | None, max_steps: int, show: Callable[[Any]
     if is_transaction(invoke.value) and is_transaction(result):
         steps = [format_micro_op(step, outcome, show) for step in result[:max_steps]]
         return steps + ([f"{len(result) - max_steps:,} more"] if len(result) > max_steps else [])
-    (key, argument), (result_key, result) = split_key(invoke.value), split_key(result)
+    key, argument = split_key(invoke.value)
+    result_key, result = split_key(result)
     key = result_key if key is None else key
     words = [invoke.f, "" if key is None else format_key(key), "" if argument is None else show(argument)]
     is_news = result is not None and (argument is None or encode(result) != encode(argument))

@@ -30,7 +30,8 @@ def find_register_order(witness: Mapping[str, Any]) -> dict[str, Any] | None:
 
 
 def _step(state: str, quote: Quote) -> list[str]:
-    f, value = quote["f"], encode(quote["a"])
+    f = quote["f"]
+    value = encode(quote["a"])
     if f in ("write", "held"):
         return [value]
     if f == "append":
@@ -50,7 +51,8 @@ def _explain_refusal(value: Any, quote: Quote) -> str:
 
 def format_register_operation(quote: Quote) -> str:
     """Format a quoted operation: `write 7`, `read → 3`, `cas 3 to 7`."""
-    f, value = quote["f"], format_value(quote["a"])
+    f = quote["f"]
+    value = format_value(quote["a"])
     if f in ("cas", "not"):
         return f"cas {value} to {format_value(quote['b'])}" + (" (failed)" if f == "not" else "")
     return f"read → {value}" if f in ("read", "held") else f"{f} {value}"

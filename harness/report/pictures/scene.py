@@ -22,7 +22,9 @@ class Scene:
     """What pictures are drawn from. A history file has no events, and may have no times."""
 
     def __init__(self, history: History, results: Results, events: Sequence[Mapping[str, Any]] = ()) -> None:
-        self.history, self.results, self.events = history, results, events
+        self.history = history
+        self.results = results
+        self.events = events
         self.prefix = find_run_prefix(results)
 
     @cached_property

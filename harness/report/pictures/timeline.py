@@ -24,7 +24,8 @@ def draw_timeline(anomaly: Anomaly, scene: Scene) -> Element | None:
     bars = list_anomaly_bars(anomaly, scene.history)
     if not bars:
         return None
-    notes, focus = describe_candidates(anomaly.witness), list_focus(anomaly.witness)
+    notes = describe_candidates(anomaly.witness)
+    focus = list_focus(anomaly.witness)
     spans = []
     for invoke, done, _, end in bars:
         css = "sb-blocked" if invoke.index == anomaly.witness.get("stuck") else "sb-ok" if done and done.type == OK else "sb-idle"
