@@ -39,8 +39,10 @@ OUTCOME_STYLES = {"survived": "valid", "lost": "invalid", "torn": "invalid", "fa
 
 def outline_sweep(results: Results) -> Outline:
     """Return what the report says. A finding that is not confirmed or not promised is a warning."""
-    sweep, folder = msgspec.convert(results.checkers[CRASH_SWEEP.checker]["facts"], SweepResult), Path(results.path)
-    bugs, others = [each for each in sweep.findings if each.is_bug], [each for each in sweep.findings if not each.is_bug]
+    sweep = msgspec.convert(results.checkers[CRASH_SWEEP.checker]["facts"], SweepResult)
+    folder = Path(results.path)
+    bugs = [each for each in sweep.findings if each.is_bug]
+    others = [each for each in sweep.findings if not each.is_bug]
     bugs.sort(key=lambda finding: finding.anomaly != "lost-write")  # lost data is the worst
     found = bugs[0].summary if len(bugs) == 1 else format_count(len(bugs), "finding")
     found = f"{format_count(len(bugs), 'finding')}; {len(others)} more not confirmed or not promised" if others else found
@@ -87,7 +89,8 @@ def _describe_coverage(sweep: SweepResult) -> Iterator[Part]:
     tried = f"{coverage.points_tried} of {format_count(coverage.points, 'point')} tried"
     tried += f", with {coverage.cases_tried} of {format_count(coverage.cases, 'crash', 'crashes')}, in {sweep.seconds:g} s"
     yield "coverage", [tried if sweep.seconds else "unknown: it is stored only at the end"]
-    yield from _describe_covered(sweep.covered) if sweep.covered else ()
+    if sweep.covered:
+        yield from _describe_covered(sweep.covered)
     if coverage.optional:
         kinds = "at rare interleavings, with further states, in further recoveries, or in a long first start"
         optional = f"{coverage.optional_tried} of {coverage.optional} crashes {kinds}"
@@ -119,27 +122,39 @@ def _describe_finding(finding: Finding, folder: Path) -> Entry:
     details: list[Part] = [("anomaly", [finding.anomaly]), ("also when", others)]
     effect = finding.effect or finding.summary.removeprefix(f"{finding.crash}: ")  # earlier releases stored only the summary
     line = f"{effect}, from {finding.crash}" if finding.is_bug else ""
-    effect = f"after a fault, {effect}" if all(each.crash.fault for each in finding.failures) else effect
+    if all(each.crash.fault for each in finding.failures):
+        effect = f"after a fault, {effect}"
     make_entry = partial(Entry, finding.summary, parts, details, effect=effect, cause=finding.crash, line=line)
-    quoted = shlex.quote(str(run))
     if not finding.confirmed:
-        history = folder.joinpath(*Path(finding.failures[0].history).parts[-3:])  # RUN/histories/N.jsonl
-        parts.append(
-            (
-                "not confirmed",
-                [f"{'it was seen only among other crashes' if finding.run else 'it was not repeated yet'}; the history is {history}"],
-            )
-        )
-        parts.append(("try again", [finding.run and f"splitbrain run {quoted}"]))
+        parts += _describe_unconfirmed(finding, folder, run)
         return make_entry()
-    parts.append(("intermittent", ["a second run with this crash did not have the anomaly"] if finding.intermittent else []))
     scene = finding.scene or Scene()
-    kept = f"{run / CRASHED_ARCHIVE}" + ("" if scene.archive == "complete" else f", {scene.archive}")
-    parts.append(("crashed data", [kept if is_regular_file(run / CRASHED_ARCHIVE) else scene.archive]))
+    parts += _describe_confirmed(finding, scene, run)
     details.append(("crashed files", [f"{path} ({format_count(size, 'byte')})" for path, size in scene.files.items()]))
-    parts.append(("run again", [f"splitbrain run {quoted}{' --repeat 10' if finding.intermittent else ''}"]))
-    parts.append(("full evidence", [f"splitbrain explain {quoted}"]))
     return make_entry(partial(_draw_calls_as_text, scene), lambda: _draw_calls(scene) + _draw_run(run), run)
+
+
+def _describe_unconfirmed(finding: Finding, folder: Path, run: Path) -> Iterator[Part]:
+    """Yield where the evidence is for a finding that no run with a single crash has shown."""
+    history = folder.joinpath(*Path(finding.failures[0].history).parts[-3:])  # RUN/histories/N.jsonl
+    why = "it was seen only among other crashes" if finding.run else "it was not repeated yet"
+    yield "not confirmed", [f"{why}; the history is {history}"]
+    yield "try again", [f"splitbrain run {shlex.quote(str(run))}" if finding.run else ""]
+
+
+def _describe_confirmed(finding: Finding, scene: Scene, run: Path) -> Iterator[Part]:
+    """Yield what the run with a finding's single crash has kept, and the commands that repeat and explain it."""
+    yield "intermittent", ["a second run with this crash did not have the anomaly"] if finding.intermittent else []
+    archive = run / CRASHED_ARCHIVE
+    if not is_regular_file(archive):
+        yield "crashed data", [scene.archive]
+    elif scene.archive == "complete":
+        yield "crashed data", [str(archive)]
+    else:
+        yield "crashed data", [f"{archive}, {scene.archive}"]
+    quoted = shlex.quote(str(run))
+    yield "run again", [f"splitbrain run {quoted}{' --repeat 10' if finding.intermittent else ''}"]
+    yield "full evidence", [f"splitbrain explain {quoted}"]
 
 
 def _draw_calls_as_text(scene: Scene) -> list[str]:
@@ -157,7 +172,8 @@ def _draw_calls(scene: Scene) -> str:
     """Return the same as HTML."""
 
     def draw_row(says: str, outcome: str, style: str) -> str:
-        says, outcome = html.escape(escape_line(says)), html.escape(escape_line(outcome))
+        says = html.escape(escape_line(says))
+        outcome = html.escape(escape_line(outcome))
         return f'<tr><td>{says}</td><td><span class="{style}">{outcome}</span></td></tr>'
 
     rows = [draw_row(call.says, call.outcome, OUTCOME_STYLES.get(call.outcome, "unknown")) for call in scene.calls]
@@ -173,7 +189,8 @@ def _draw_run(run: Path) -> str:
     if run.is_symlink() or not all(is_regular_file(run / name) for name in ("results.json", "history.jsonl", "events.jsonl")):
         return ""
     with isolate_failure("drawing a finding", str(run.parent)):
-        results, case = msgspec.json.decode((run / "results.json").read_bytes(), type=Results), read_recorded_case(run)
+        results = msgspec.json.decode((run / "results.json").read_bytes(), type=Results)
+        case = read_recorded_case(run)
         results.path = str(run)
         if (anomaly := choose_headline_anomaly(results)) is not None:
             return build_finding(anomaly, case.history, results, case.context.events).picture

@@ -12,7 +12,9 @@ from splitbrain.harness.report.scenarios.facts import PATTERNS, Finding
 from splitbrain.harness.report.scenarios.sequence import Row, build_sequence
 from splitbrain.harness.store.trials import TrialRecord
 
-MAX_NAME_CHARS, MAX_TEXT_CHARS, MAX_SEEN_CHARS = 14, 90, 300
+MAX_NAME_CHARS = 14
+MAX_TEXT_CHARS = 90
+MAX_SEEN_CHARS = 300
 STROKES = {"answer": "╌", "lost": "━", "held": "━", "released": "━", "duplicate": "━"}
 
 

@@ -127,7 +127,8 @@ def sanitize_command(command: str) -> str:
     except ValueError:
         return ""
     if ending := next((each for each in (FROM_TESTS, FROM_BROWSER) if command.endswith(f" {each}")), ""):
-        options, source = words[2 : -len(ending.split())], ""
+        options = words[2 : -len(ending.split())]
+        source = ""
     is_file = ending or (source.lower().endswith(".toml") and not source.startswith("-"))
     has_known_options = len(options) % 2 == 0 and REPLAY_OPTIONS.issuperset(options[::2])
     return shlex.join(words) if (program, verb) == ("splitbrain", "run") and is_file and has_known_options else ""

@@ -15,13 +15,15 @@ from splitbrain.harness.report.scenarios.facts import Finding, read_facts, read_
 from splitbrain.harness.report.scenarios.picture import draw_sequence
 from splitbrain.harness.report.scenarios.points import FAULTS, LEGEND, build_point_tables
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import read_trials
+from splitbrain.harness.store.trials import TrialRecord, read_trials
 
 
 def outline_scenario_run(results: Results) -> Outline:
     """Return what the report says. What a built-in check found is a warning."""
-    findings, facts = [read_finding(each) for each in results.anomalies], read_facts(results)
-    warnings, is_replay = [read_finding(each) for each in (facts.warnings if facts else [])], bool(facts and "." in facts.only)
+    findings = [read_finding(each) for each in results.anomalies]
+    facts = read_facts(results)
+    warnings = [read_finding(each) for each in (facts.warnings if facts else [])]
+    is_replay = bool(facts and "." in facts.only)
     outline = Outline(
         summary.describe_outcome(results, findings, facts),
         [_make_entry(summary.name_finding(each), each, is_replay, findings[:position]) for position, each in enumerate(findings)],
@@ -40,16 +42,26 @@ def outline_scenario_run(results: Results) -> Outline:
     return recorded.adapt_outline(outline, results, facts, facts.recorded) if facts and facts.recorded else outline
 
 
+def _add_faults(what: str, trial: TrialRecord) -> str:
+    """Complete a sentence about what went wrong with the faults that the trial injected."""
+    faults = ", and then ".join(describe_injection(each) for each in trial.injections if each.at_s is not None)
+    return f"{what} when {faults}" if faults else f"{what} without any fault"
+
+
 def _make_entry(title: str, finding: Finding, is_replay: bool, earlier: Sequence[Finding] = (), is_warning: bool = False) -> Entry:
-    parts, details = list(summary.describe_finding(finding, is_replay, earlier)), list(describe_trial(finding))
+    parts = list(summary.describe_finding(finding, is_replay, earlier))
+    details = list(describe_trial(finding))
     if is_warning:  # the summary says less about it
         details[:0] = [part for part in parts if part[0] not in dict(summary.describe_warning(finding))]
         parts = summary.describe_warning(finding)
     if (trial := finding.trial) is None:
         return Entry(title, parts, details)
-    what = title if is_warning else finding.title or f'"{finding.rule}" is broken'
-    faults = ", and then ".join(describe_injection(each) for each in trial.injections if each.at_s is not None)
-    line = title if finding.names else f"{what} when {faults}" if faults else f"{what} without any fault"
+    if finding.names:  # the title of a recorded request's finding is a whole line already
+        line = title
+    elif is_warning:
+        line = _add_faults(title, trial)
+    else:
+        line = _add_faults(finding.title or f'"{finding.rule}" is broken', trial)
     if not finding.confirmed and not is_replay:
         line = f"not confirmed: {line}"
     draw_text = partial(draw_text_diagram, trial) if trial.steps else list

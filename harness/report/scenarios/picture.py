@@ -10,9 +10,17 @@ from splitbrain.harness.report.scenarios.details import MAX_NAME_CHARS, shorten
 from splitbrain.harness.report.scenarios.sequence import Row, build_sequence, is_step
 from splitbrain.harness.store.trials import TrialRecord
 
-LEFT, HEAD, MIN_GAP, MAX_GAP, PREFERRED_WIDTH = 66, 34, 116, 190, 900  # pixels
-ROW_HEIGHT, ANSWER_HEIGHT, FAULT_HEIGHT = 27, 7, 19
-MAX_LABEL_CHARS, MAX_ANSWER_CHARS = 64, 32
+# In pixels:
+LEFT = 66
+HEAD = 34
+MIN_GAP = 116
+MAX_GAP = 190
+PREFERRED_WIDTH = 900
+ROW_HEIGHT = 27
+ANSWER_HEIGHT = 7
+FAULT_HEIGHT = 19
+MAX_LABEL_CHARS = 64
+MAX_ANSWER_CHARS = 32
 CAPTION = "The trial, with time running down (not to scale). Solid arrows are requests, dashed ones answers; the fault is red."
 
 
@@ -27,11 +35,14 @@ def draw_sequence(trial: TrialRecord) -> str:
     columns = {lifeline: LEFT + MIN_GAP // 2 + number * gap for number, lifeline in enumerate(sequence.lifelines)}
     svg = add(add(figure, "div", "sb-scroll", tabindex="0"), "svg", role="img", aria_label="Sequence diagram of the trial")
     bands, lifelines, arrows = (add(svg, "g") for _ in range(3))  # back to front
-    top, width = HEAD, max(columns.values()) + MIN_GAP // 2
+    top = HEAD
+    width = max(columns.values()) + MIN_GAP // 2
     held: dict[tuple[str, str], int] = {}  # route -> the height at which its message was held
     for row in sequence.rows:
-        height = ROW_HEIGHT + ANSWER_HEIGHT * bool(row.answer) + FAULT_HEIGHT * bool(row.fault and row.text) + 6 * bool(row.fault)
-        y, start, end = top + ROW_HEIGHT - 5, columns[row.source], columns[row.target]
+        height = _measure_height(row)
+        y = top + ROW_HEIGHT - 5
+        start = columns[row.source]
+        end = columns[row.target]
         if row.fault:
             add(bands, "rect", "sb-band", x=0, y=top + 1, width="100%", height=height - 1)
         if row.kind == "held":
@@ -51,11 +62,23 @@ def draw_sequence(trial: TrialRecord) -> str:
     return tostring(figure, encoding="unicode", method="html")
 
 
+def _measure_height(row: Row) -> int:
+    height = ROW_HEIGHT
+    if row.answer:
+        height += ANSWER_HEIGHT
+    if row.fault:
+        height += 6  # the padding of its band
+    if row.fault and row.text:  # the fault needs a line of its own
+        height += FAULT_HEIGHT
+    return height
+
+
 def _draw_row(group: Element, row: Row, start: int, end: int, y: int) -> int:
     """Draw a row whose arrow is at height y, and return how far right its texts reach."""
     add(group, "title", text=escape_line(" → ".join(filter(None, [row.text, row.answer, row.fault]))))
     add(group, "text", "sb-faint", f"{row.at_s:.3f} s", x=LEFT - 4, y=y + 3, text_anchor="end")
-    x, fault = min(start, end) + 14, shorten(escape_line(row.fault), MAX_LABEL_CHARS)
+    x = min(start, end) + 14
+    fault = shorten(escape_line(row.fault), MAX_LABEL_CHARS)
     if row.kind == "crash":
         add(group, "circle", "sb-tip", cx=start, cy=y - 5, r=10)
         add(group, "path", "sb-cross", d=f"M{start - 4} {y - 9}l8 8m0 -8l-8 8")
@@ -72,13 +95,15 @@ def _draw_row(group: Element, row: Row, start: int, end: int, y: int) -> int:
         )
     else:
         _draw_arrow(group, _find_stop(start, end) if row.kind == "released" else start, end, y)
-    text, answer = shorten(escape_line(row.text), MAX_LABEL_CHARS), shorten(escape_line(row.answer), MAX_ANSWER_CHARS)
+    text = shorten(escape_line(row.text), MAX_LABEL_CHARS)
+    answer = shorten(escape_line(row.answer), MAX_ANSWER_CHARS)
     label = add(group, "text", text=text, x=x, y=y - 7)
     if answer:
         add(label, "tspan", "sb-faint", f" → {answer}")
         _draw_arrow(add(group, "g", "sb-answer"), end, start, y + ANSWER_HEIGHT + 1)
     if fault:
-        add(group, "text", "sb-kind", fault, x=x, y=y + FAULT_HEIGHT + ANSWER_HEIGHT * bool(answer) + 2)
+        lowest_arrow = y + ANSWER_HEIGHT if answer else y
+        add(group, "text", "sb-kind", fault, x=x, y=lowest_arrow + FAULT_HEIGHT + 2)
     return x + max(measure(f"{text} → {answer}" if answer else text), measure(fault))
 
 

@@ -55,6 +55,8 @@ def _list_failed_trials(log: TrialLog, results: Results) -> dict[int, Cell]:
     for finding in group_findings(log):
         key = finding.scenario.name, finding.rule, finding.pattern
         cell = next((cell for each, cell in reported if (each.key, each.witness.get("rule"), each.kind or "") == key), INCONCLUSIVE)
-        for trial in finding.trials if cell.anchor or not finding.is_warning else ():
+        if finding.is_warning and not cell.anchor:  # a warning that is not reported marks no trial
+            continue
+        for trial in finding.trials:
             failed[trial.number] = min(cell, failed.get(trial.number, cell))
     return failed

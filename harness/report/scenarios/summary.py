@@ -18,39 +18,48 @@ from splitbrain.harness.report.summary import describe_early_end
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL, TrialRecord
 
-MAX_SHOWN_EFFECTS, MAX_VALUE_CHARS = 3, 400
+MAX_SHOWN_EFFECTS = 3
+MAX_VALUE_CHARS = 400
 OUTCOME_WORDS = {"ok": "succeeded", "refused": "was refused", "unsure": "has an unknown outcome"}
 
 
 def describe_outcome(results: Results, findings: Sequence[Finding], facts: Facts | None) -> str:
     """Return the outcome, for `Outline.headline`."""
-    if results.valid is False:
-        if not findings or not (len(findings) == 1 or all(each.trial for each in findings)):
-            return "rules are broken, but the stored findings are damaged"
-        return name_finding(findings[0]) if len(findings) == 1 else f"{len(findings)} findings"
-    if results.valid is not True:
+    if results.valid is True:
+        return _describe_valid_outcome(len(results.rules), facts)
+    if results.valid is not False:
         return arrange_reasons(results.list_reasons())[0]
-    count = len(results.rules)
-    held = (
-        "both rules held"
-        if count == 2
-        else f"all {count} rules held"
-        if count > 1
-        else "the rule held"
-        if count
-        else "the built-in checks found nothing"
-    )
+    if len(findings) == 1:
+        return name_finding(findings[0])
+    if findings and all(finding.trial for finding in findings):
+        return f"{len(findings)} findings"
+    return "rules are broken, but the stored findings are damaged"
+
+
+def _describe_valid_outcome(rule_count: int, facts: Facts | None) -> str:
+    """Say what held, and under which faults."""
+    held = _describe_held_rules(rule_count)
     if facts is None:
         return held
-    if facts.without_rules:
-        held = f"{held} and no effect was wrong" if count else "no effect was wrong"
-    if accepted := sum(bool(each.witness.get("accepted")) for each in facts.warnings):
+    if accepted := sum(bool(warning.witness.get("accepted")) for warning in facts.warnings):
         held = f"nothing went wrong except {format_count(accepted, 'accepted finding')}"
+    elif facts.without_rules:
+        held = f"{held} and no effect was wrong" if rule_count else "no effect was wrong"
     if "." in facts.only:
         return f"{held} in the trial {facts.only}"
     coverage = facts.coverage
     points = f"{coverage.points_tried:,} of {format_count(coverage.points, 'point')}"
     return f"{held} under {format_count(coverage.cases_tried, 'fault')} at {points}"
+
+
+def _describe_held_rules(count: int) -> str:
+    if count == 0:
+        return "the built-in checks found nothing"
+    if count == 1:
+        return "the rule held"
+    if count == 2:
+        return "both rules held"
+    return f"all {count} rules held"
 
 
 def qualify_outcome(results: Results, facts: Facts | None) -> list[Part]:
@@ -90,33 +99,67 @@ def describe_finding(finding: Finding, is_replay: bool, earlier: Sequence[Findin
     yield from describe_effects(finding)
     yield "cause", [finding.cause if trial.steps else "the rule is false on fresh data, before any `do` step has run"]
     yield from zip(("stale read", "overtaken by"), ([statement] for statement in finding.statements), strict=False)
-    requests = sorted(trial.requests, key=lambda each: each.at_s)
-    names = {each.step: f"{each.step}, {each.text}," if len(finding.routes) > 1 else each.step for each in requests}
-    answers = (f"{names[each.step]} {OUTCOME_WORDS[each.outcome]}" + f" ({_shorten(each.answer)})" * bool(each.answer) for each in requests)
-    yield "requests", ["; ".join(answers)]
-    evidence = "confirmed: it happened again when the trial was repeated" if finding.confirmed else "not confirmed by a repeat"
-    if finding.cleared:
-        evidence = "seen once: nothing went wrong when the trial was repeated, so this fault may not be the cause"
-    elif not finding.confirmed and is_replay:
-        evidence = "seen once: a replay does not repeat its trials"
-    elif not finding.confirmed and trial.injections:
-        evidence += ", so the cause is not certain"
-    if not all(each.evidence for each in trial.injections if each.at_s is not None):
-        evidence += "; the fault could not be verified"
-    others = f"; {format_count(len(finding.also), 'other fault breaks', 'other faults break')} it too" if finding.also else ""
+    yield "requests", [_describe_requests(finding, trial)]
     waited = f"Splitbrain waited {finding.within:g} s; if the application retries later, raise `within`"
-    yield "evidence", [evidence + others, waited if finding.expression == "missing-effect" else ""]
+    yield "evidence", [_describe_evidence(finding, trial, is_replay), waited if finding.expression == "missing-effect" else ""]
     if pattern := PATTERNS.get(finding.kind):
         yield "pattern", [f"{pattern.title}: {pattern.link}"]
     yield "usual fix", [finding.fix]
     yield "decided by", [describe_rule(finding)]
     yield "same cause", finding.names[1:]
     yield "replay", [finding.replay]
-    same = (each for each in earlier if each.trial and (each.trial.scenario, each.rule) == (trial.scenario, finding.rule))
-    if finding.title and not finding.names and (first := next(same, None)):
-        yield "to accept", [f"the line of finding {earlier.index(first) + 1} covers this one too"]
-    elif finding.title:
-        yield "to accept", [f'accept.{json.dumps(name, ensure_ascii=False)} = "YOUR REASON"' for name in finding.names or [finding.rule]]
+    if finding.title:  # a broken rule of the user's own cannot be accepted
+        yield "to accept", _list_accept_lines(finding, trial, earlier)
+
+
+def _describe_requests(finding: Finding, trial: TrialRecord) -> str:
+    """Say how each request of the trial ended, in the order in which they were sent."""
+    requests = sorted(trial.requests, key=lambda request: request.at_s)
+    # In a race between routes, the step alone would not say which request it is.
+    names = {request.step: f"{request.step}, {request.text}," if len(finding.routes) > 1 else request.step for request in requests}
+    outcomes = []
+    for request in requests:
+        outcome = f"{names[request.step]} {OUTCOME_WORDS[request.outcome]}"
+        if request.answer:
+            outcome += f" ({_shorten(request.answer)})"
+        outcomes.append(outcome)
+    return "; ".join(outcomes)
+
+
+def _describe_evidence(finding: Finding, trial: TrialRecord, is_replay: bool) -> str:
+    """Say how certain it is that the trial's fault causes the finding."""
+    evidence = _describe_repeat(finding, trial, is_replay)
+    if not all(injection.evidence for injection in trial.injections if injection.at_s is not None):
+        evidence += "; the fault could not be verified"
+    if finding.also:
+        evidence += f"; {format_count(len(finding.also), 'other fault breaks', 'other faults break')} it too"
+    return evidence
+
+
+def _describe_repeat(finding: Finding, trial: TrialRecord, is_replay: bool) -> str:
+    if finding.cleared:
+        return "seen once: nothing went wrong when the trial was repeated, so this fault may not be the cause"
+    if finding.confirmed:
+        return "confirmed: it happened again when the trial was repeated"
+    if is_replay:
+        return "seen once: a replay does not repeat its trials"
+    if trial.injections:
+        return "not confirmed by a repeat, so the cause is not certain"
+    return "not confirmed by a repeat"
+
+
+def _list_accept_lines(finding: Finding, trial: TrialRecord, earlier: Sequence[Finding]) -> list[str]:
+    """Return the lines that accept a finding, or which earlier finding has the same one."""
+    if finding.names:
+        return [_format_accept_line(name) for name in finding.names]
+    for number, other in enumerate(earlier, 1):
+        if other.trial and (other.trial.scenario, other.rule) == (trial.scenario, finding.rule):
+            return [f"the line of finding {number} covers this one too"]
+    return [_format_accept_line(finding.rule)]
+
+
+def _format_accept_line(name: str) -> str:
+    return f'accept.{json.dumps(name, ensure_ascii=False)} = "YOUR REASON"'
 
 
 def describe_rule(finding: Finding) -> str:
@@ -140,13 +183,23 @@ def count_warnings(warnings: Sequence[Anomaly], source: str = "") -> list[str]:
 def describe_effects(finding: Finding) -> Iterator[Part]:
     """Yield the expected and the actual effects, one above the other, in the same order."""
     if not finding.effects or finding.trial is None:
-        yield from [("outcome", [_shorten(finding.values)])] if finding.title else []
+        if finding.title:
+            yield "outcome", [_shorten(finding.values)]
         return
-    is_race, rows = bool(finding.trial.injections) and len(finding.trial.steps) > 1, finding.effects[:MAX_SHOWN_EFFECTS]
-    is_refusal = finding.expression == "refused-write" or not finding.trial.injections
-    labels = ("in turn", "concurrently") if is_race else ("expected", "actual") if is_refusal else ("normally", "with fault")
-    for side, label in enumerate(labels, 1):
-        yield label, ["; ".join(f"{row[0]} {row[side]}" for row in rows) + "; …" * (len(finding.effects) > len(rows))]
+    expected_label, actual_label = _label_effects(finding, finding.trial)
+    rows = finding.effects[:MAX_SHOWN_EFFECTS]
+    more = "; …" if len(finding.effects) > len(rows) else ""
+    yield expected_label, ["; ".join(f"{place} {expected}" for place, expected, _ in rows) + more]
+    yield actual_label, ["; ".join(f"{place} {actual}" for place, _, actual in rows) + more]
+
+
+def _label_effects(finding: Finding, trial: TrialRecord) -> tuple[str, str]:
+    """Return the labels of the expected and of the actual effects."""
+    if trial.injections and len(trial.steps) > 1:  # a race
+        return "in turn", "concurrently"
+    if finding.expression == "refused-write" or not trial.injections:
+        return "expected", "actual"
+    return "normally", "with fault"
 
 
 def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
@@ -156,7 +209,8 @@ def describe_coverage(results: Results, facts: Facts | None) -> Iterator[Part]:
         return
     source = results.tested.get("target")
     tested = [name for name in facts.scenarios if name not in facts.untested]
-    names = f"scenario{'s' * (len(tested) != 1)} {', '.join(tested) or '(none was reached)'}"
+    noun = "scenario" if len(tested) == 1 else "scenarios"
+    names = f"{noun} {', '.join(tested) or '(none was reached)'}"
     origin = "from Python" if source == "scenarios" else f"of {source}"
     yield COVERAGE_LABEL, [f"{names} {origin}; {format_count(facts.trials, 'trial')} in {facts.seconds:.0f} s"]
     yield from describe_faults(results, facts)
@@ -171,11 +225,15 @@ def describe_faults(results: Results, facts: Facts) -> Iterator[Part]:
     elif coverage.cases:
         points = f"{coverage.points_tried:,} of {format_count(coverage.points, 'point')} (messages between services)"
         pairs = f"{coverage.optional_tried:,} of {coverage.optional:,} pairs of faults" if coverage.optional else "no pairs of faults"
-        pairs += " (a run with a long --time-limit tries more)" if coverage.optional_tried < coverage.optional else ""
+        if coverage.optional_tried < coverage.optional:
+            pairs += " (a run with a long --time-limit tries more)"
         singles = f"{coverage.cases_tried:,} of {coverage.cases:,} injected and verified, at {points}"
         yield "faults", [f"{singles}{': ' if kinds else ''}{kinds}; {pairs}"]
-        skipped = [f"{coverage.equivalent:,} as equivalent to these"] * bool(coverage.equivalent)
-        skipped += [f"{coverage.redundant:,} in the transaction of a race that was found"] * bool(coverage.redundant)
+        skipped = []
+        if coverage.equivalent:
+            skipped.append(f"{coverage.equivalent:,} as equivalent to these")
+        if coverage.redundant:
+            skipped.append(f"{coverage.redundant:,} in the transaction of a race that was found")
         yield "skipped", [f"{', and '.join(skipped)}; --exhaustive tries them"] if skipped else []
     else:
         yield "faults", ["none was injected"]
