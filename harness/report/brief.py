@@ -16,7 +16,8 @@ from splitbrain.harness.report.summary import TERMINAL_COLUMNS, WIDTH, wrap_para
 
 MAX_LINES = 16
 WARNINGS_LABEL = "warnings"
-LIST_LABELS, MAX_LISTED = (OTHERS_LABEL, WARNINGS_LABEL, REST_LABEL), 4  # these have one paragraph for each finding or reason
+LIST_LABELS = (OTHERS_LABEL, WARNINGS_LABEL, REST_LABEL)  # these have one paragraph for each finding or reason
+MAX_LISTED = 4
 _WHAT_WAS_TRIED = ("tested", "coverage", "states", "load", "optional", "skipped", "not reached", "not tried", "not checked", "commands")
 # By verdict: the parts that are shown only if there is room, the least useful first.
 OPTIONAL = {

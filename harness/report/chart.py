@@ -95,5 +95,6 @@ def draw_text(x: float, y: float, text: str, anchor: str = "start", style: str =
 def wrap_svg(title: str, height: int, elements: Iterable[str]) -> str:
     """Return an SVG document with a heading and these elements, on white."""
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12" fill="#222">'
-    background, heading = f'<rect width="{WIDTH}" height="{height}" fill="white"/>', draw_text(LEFT, 24, title, style='font-size="16"')
+    background = f'<rect width="{WIDTH}" height="{height}" fill="white"/>'
+    heading = draw_text(LEFT, 24, title, style='font-size="16"')
     return "\n".join([head, f"<title>{html.escape(title)}</title>", background, heading, *elements, "</svg>"]) + "\n"

@@ -40,7 +40,8 @@ def list_drawings(anomaly: Anomaly) -> list[Drawing]:
         return []
     if edges := witness.get("edges"):
         return [Drawing(anomaly.type, edges)]
-    lines, cycles = witness.get("lines", ()), witness.get("cycles", ())
+    lines = witness.get("lines", ())
+    cycles = witness.get("cycles", ())
     drawings = [
         Drawing(f"{anomaly.type}: if {cycle['first']} came before {cycle['second']} in {cycle['key']}", cycle["edges"]) for cycle in lines
     ]

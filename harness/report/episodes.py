@@ -12,7 +12,8 @@ def describe_episodes(facts: Mapping[str, Any]) -> str:
     """Describe the coverage checker's facts about episodes; "" if the run had none."""
     if not facts:
         return ""
-    played, unplayed = set(facts["played"]), facts["unplayed"]
+    played = set(facts["played"])
+    unplayed = facts["unplayed"]
     sentence = f"{len(played)} of {len({*played, *unplayed, *facts['left_out']})} were played"
     if "measured_failover_s" in facts:
         sentence += f", at a measured failover time of {facts['measured_failover_s']:g} s"

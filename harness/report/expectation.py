@@ -18,7 +18,8 @@ def describe_expected(results: Results) -> str:
     workload = results.tested.get("workload") or ("total-queue" if "total-queue" in results.checkers else "")
     rule = WORKLOAD_RULES.get(workload) if results.expected == "linearizable" else None
     text = f"{rule} (checked as linearizable)" if rule else format_model(results.expected)
-    chosen, promised = results.tested.get("consistency"), results.tested.get("promised")
+    chosen = results.tested.get("consistency")
+    promised = results.tested.get("promised")
     if chosen:
         other = f"; with these options the target promises {promised}" if promised and promised != results.expected else ""
         return f"{text} (set by --consistency{other})"

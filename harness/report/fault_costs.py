@@ -13,7 +13,8 @@ from splitbrain.harness.store.results import Results
 
 NOTHING = "-"
 COLUMN_GAP = "   "
-MAX_TABLE_CHARS, MIN_FAULT_CHARS = 116, 24
+MAX_TABLE_CHARS = 116
+MIN_FAULT_CHARS = 24
 MAX_UNSTATED_PRECISION_S = 1.0  # the terminal's table states only a worse one
 
 

@@ -7,14 +7,16 @@ from collections.abc import Sequence
 from splitbrain.harness.core.verdict import Reason
 
 MAX_HEADLINE_CHARS = 120  # of two ways to write a headline, the longer one is used only if it fits
-DETAIL_LABEL, REST_LABEL = "detail", "also"
+DETAIL_LABEL = "detail"
+REST_LABEL = "also"
 
 
 def arrange_reasons(reasons: Sequence[Reason]) -> tuple[str, list[tuple[str, list[str]]]]:
     """Return the headline, and (label, lines) pairs with all else but the hints. A short detail joins its headline."""
     if not reasons:
         return "no checker reached a verdict", []
-    first, others = reasons[0], (REST_LABEL, [reason.describe() for reason in reasons[1:]])
+    first = reasons[0]
+    others = (REST_LABEL, [reason.describe() for reason in reasons[1:]])
     if len(first.describe()) <= MAX_HEADLINE_CHARS:
         return first.describe(), [others]
     return first.headline, [(DETAIL_LABEL, [first.detail]), others]

@@ -14,7 +14,8 @@ SCOPE_NOTE = (
     "Each cell is one fixed interleaving of simple statements, and no fault was injected. To test other statements, and races such as a "
     "long fork between a primary and a replica, run a workload: omit --isolation-table."
 )
-LINE_CHARS, COLUMN_CHARS = 100, 13
+LINE_CHARS = 100
+COLUMN_CHARS = 13
 
 
 def format_level(name: str) -> str:
@@ -24,7 +25,8 @@ def format_level(name: str) -> str:
 
 def format_cell(cell: Cell) -> str:
     """Return a cell's outcome, with a star if the manual rules the anomaly out."""
-    return OUTCOME_WORDS[cell.outcome] + " *" * cell.ruled_out
+    word = OUTCOME_WORDS[cell.outcome]
+    return f"{word} *" if cell.ruled_out else word
 
 
 def name_example(cell: Cell) -> str:
@@ -43,7 +45,7 @@ def format_text(table: IsolationTable) -> str:
     headings = [["", *format_level(level.name).split()][-2:] for level in table.levels]
     grid = [["", *(words[line] for words in headings)] for line in (0, 1)]
     if table.default in (level.name for level in table.levels):
-        grid.append(["", *("(default)" * (level.name == table.default) for level in table.levels)])
+        grid.append(["", *("(default)" if level.name == table.default else "" for level in table.levels)])
     grid += [[row.title, *(format_cell(table.find_cell(row.name, level.name)) for level in table.levels)] for row in table.rows]
     lines = [table.system, *((first.ljust(width) + "".join(each.ljust(COLUMN_CHARS) for each in rest)).rstrip() for first, *rest in grid)]
     lines += ["", LEGEND]
@@ -85,7 +87,7 @@ def format_markdown(table: IsolationTable) -> str:
         text = format_cell(cell).replace("*", r"\*")
         return f"[{text}]({name_example(cell)})" if has_example(cell) else text
 
-    headings = [format_level(level.name) + " (default)" * (level.name == table.default) for level in table.levels]
+    headings = [format_level(level.name) + (" (default)" if level.name == table.default else "") for level in table.levels]
     lines = [f"# Isolation table of {_escape_markdown(table.system)}", "", format_verdict(table), ""]
     lines += [f"| anomaly | {' | '.join(headings)} | meaning |", "|---" * (len(headings) + 2) + "|"]
     for row in table.rows:
@@ -112,7 +114,9 @@ def format_example(table: IsolationTable, cell: Cell) -> str:
 
 
 def _describe(statement: Statement) -> str:
-    events = ["waits for a lock"] * statement.waited
+    events = []
+    if statement.waited:
+        events.append("waits for a lock")
     if statement.error:
         events.append(f"fails with {statement.error}")
     elif statement.result is not None:

@@ -64,7 +64,8 @@ def _describe_whole(results: Results, name: str) -> ReportedCase:
     text = "\n".join([*report.format_summary(), format_labelled("path", escape_line(results.path))])
     if results.valid is True:
         return ReportedCase(name, "system-out", text)
-    outcome, message = "failure" if results.valid is False else "error", report.describe_in_a_line()
+    outcome = "failure" if results.valid is False else "error"
+    message = report.describe_in_a_line()
     return ReportedCase(name, outcome, text, message, ", ".join(results.broken) or str(results.valid))
 
 

@@ -98,7 +98,8 @@ class HistoryReport(RunReport):
     explained = "each anomaly in full"
 
     def __init__(self, results: Results, case: Case | None) -> None:
-        self.results, self._case = results, case
+        self.results = results
+        self._case = case
 
     def list_parts(self) -> list[tuple[str, str]]:
         return summary.build_summary_parts(self.results)
@@ -148,7 +149,9 @@ class OutlineReport(RunReport):
     """The report of a scenario run or a crash sweep."""
 
     def __init__(self, results: Results, content: outline.Outline) -> None:
-        self.results, self._outline, self.explained = results, content, content.explained
+        self.results = results
+        self._outline = content
+        self.explained = content.explained
         self._headline, self._rest = outline.choose_headline(content)
 
     def list_parts(self) -> list[tuple[str, str]]:

@@ -27,7 +27,8 @@ def format_markdown_page(
     for name, build in sections.items():
         with isolate_failure(f"the section on {name} in report.md", path) as failed:
             lines += list(build())
-        lines += ["", *format_code_block(failed)] if failed else []
+        if failed:
+            lines += ["", *format_code_block(failed)]
     return "\n".join(lines) + "\n"
 
 

@@ -42,8 +42,10 @@ class Cell(NamedTuple):
         return cls(int(label != "finding"), f"{label} {number}", "invalid" if label == "finding" else "unknown", f"{label}-{number}")
 
 
-PASSED, INCONCLUSIVE = Cell(3, "passed", "valid"), Cell(2, "inconclusive", "unknown")
-NOT_REACHED, NOT_TRIED = Cell(4, "not reached", "unknown"), Cell(5, "not tried", "unknown")
+PASSED = Cell(3, "passed", "valid")
+INCONCLUSIVE = Cell(2, "inconclusive", "unknown")
+NOT_REACHED = Cell(4, "not reached", "unknown")
+NOT_TRIED = Cell(5, "not tried", "unknown")
 Table = dict[str, dict[str, Cell]]  # point -> fault -> outcome
 
 
@@ -118,7 +120,8 @@ def choose_headline(outline: Outline) -> tuple[str, list[Part]]:
     first = outline.findings[0]
     if outline.alarm:
         return outline.alarm, [("found", [first.effect or first.title]), ("in all", [outline.headline])]
-    return escape_line(first.effect or first.title), [("in all", [outline.headline] * (outline.headline != first.title))]
+    in_all = [outline.headline] if outline.headline != first.title else []
+    return escape_line(first.effect or first.title), [("in all", in_all)]
 
 
 def iter_brief_parts(outline: Outline) -> Iterator[Part]:
@@ -144,7 +147,8 @@ def iter_parts(outline: Outline) -> Iterator[Part]:
     """Yield the summary below the headline: each finding and warning, and then what was tried and what to do next."""
     for number, finding in enumerate(outline.findings, 1):
         is_headline = len(outline.findings) == 1 and finding.title == choose_headline(outline)[0]
-        yield from [] if is_headline else [(f"finding {number}", [finding.title])]
+        if not is_headline:
+            yield f"finding {number}", [finding.title]
         yield from finding.parts
     for number, warning in enumerate(outline.warnings, 1):
         yield from [(f"warning {number}", [warning.title]), *warning.parts]
@@ -160,7 +164,9 @@ def format_parts(parts: Iterable[tuple[str, str]], width: int) -> list[str]:
     """Return the summary lines, with a paragraph for each finding. Commands and links stay on one line."""
     lines: list[str] = []
     for label, text in parts:
-        lines += [""] if label.startswith(NUMBERED_LABELS) or (label == COVERAGE_LABEL and "" in lines) else []
+        # A blank line sets off each finding, and the coverage from the last one.
+        if label.startswith(NUMBERED_LABELS) or (label == COVERAGE_LABEL and "" in lines):
+            lines.append("")
         lines += wrap_paragraph(label, text, width)
     return lines
 
@@ -173,7 +179,8 @@ def format_entries(outline: Outline, most: int | None = None) -> list[str]:
     for label, entry in entries[:most]:
         lines += ["", f"── {label} ".ljust(WIDTH, "─"), *textwrap.wrap(escape_line(entry.title), WIDTH), ""]
         lines += [line for name, text in escape_parts(entry.details) for line in wrap_paragraph(name, text, WIDTH)]
-        lines += ["", *picture] if (picture := entry.draw_text()) else []
+        if picture := entry.draw_text():
+            lines += ["", *picture]
     if most is not None and len(entries) > most:
         lines += ["", f"{len(entries) - most} more: --most {len(entries)} shows them all"]
     if outline.missed:
@@ -183,8 +190,10 @@ def format_entries(outline: Outline, most: int | None = None) -> list[str]:
 
 def format_tables(outline: Outline) -> Iterator[str]:
     """Yield the tables of points as Markdown."""
-    tables, faults = outline.build_tables(), outline.faults
-    yield from ["", "## Points and faults", "", outline.legend] if tables else []
+    tables = outline.build_tables()
+    faults = outline.faults
+    if tables:
+        yield from ["", "## Points and faults", "", outline.legend]
     for title, table in tables.items():
         yield from ["", f"### {format_markdown_cell(title)}", "", f"| point | {' | '.join(faults)} |", "|---" * (len(faults) + 1) + "|"]
         for point, row in table.items():

@@ -104,7 +104,8 @@ def _format_anomaly(anomaly: Anomaly) -> Iterable[str]:
         ops_text = ", ".join(f"#{index}" for index in anomaly.ops[:12]) + (", …" if len(anomaly.ops) > 12 else "")
         yield f"    ops: {ops_text}"
     if entries := [*(down.text() for down in anomaly.all_down[:MAX_FAULTS]), *anomaly.faults[:MAX_FAULTS]]:
-        entries += [f"and {more} more"] if (more := len(anomaly.faults) - MAX_FAULTS) > 0 else []
+        if len(anomaly.faults) > MAX_FAULTS:
+            entries.append(f"and {len(anomaly.faults) - MAX_FAULTS} more")
         yield from textwrap.wrap(f"active faults: {'; '.join(entries)}", WIDTH, initial_indent="    ", subsequent_indent="    ")
     yield from (f"    {line}" for line in format_log_quotes(anomaly))
 
@@ -222,11 +223,13 @@ def _format_panels(run: RunData) -> Iterator[str]:
     for panel in collect_panels(run):
         if panel.full:
             yield from ["", f"## {panel.title}", "", *format_code_block(label_nodes(line, run.results.names) for line in panel.full)]
-            yield from ["", panel.after] if panel.after else []
+            if panel.after:
+                yield from ["", panel.after]
 
 
 def _format_anomalies(results: Results) -> Iterator[str]:
-    yield from ["", "## Anomalies"] if results.anomalies else []
+    if results.anomalies:
+        yield from ["", "## Anomalies"]
     prefix = find_run_prefix(results)
     for anomaly in results.anomalies:
         lines = [*_format_anomaly(anomaly), *(f"    {line}" for line in format_sql(anomaly.sql))]

@@ -10,8 +10,10 @@ import msgspec
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.util.formatting import format_count, shorten
 
-MAX_VALUE_CHARS, TAIL_CHARS = 90, 12
-LIST_HEAD, LIST_TAIL, MAX_DEPTH = 2, 3, 3  # elements that a long list keeps, and levels of nesting that are shown
+MAX_VALUE_CHARS = 90
+TAIL_CHARS = 12
+LIST_HEAD, LIST_TAIL = 2, 3  # elements that a long list keeps
+MAX_DEPTH = 3  # levels of nesting that are shown
 
 
 def format_value(value: Any, max_chars: int = MAX_VALUE_CHARS, depth: int = 0) -> str:

@@ -18,7 +18,8 @@ from splitbrain.harness.report.panel import Panel, RunData
 
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield a panel with the fault coverage, and a section for files that stay damaged."""
-    coverage, nodes = run.results.coverage, run.results.names
+    coverage = run.results.coverage
+    nodes = run.results.names
     if lines := [
         *_describe_cluster(coverage),
         *_describe_fault_kinds(coverage),

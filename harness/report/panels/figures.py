@@ -14,7 +14,8 @@ from splitbrain.harness.report.panel import Panel, RunData
 
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield a panel for each checker that has statistics. The first checker is the one asked for by name, so its short form is complete."""
-    checkers, reports = run.results.checkers, collect_declarations("checkers", "REPORT")
+    checkers = run.results.checkers
+    reports = collect_declarations("checkers", "REPORT")
     main_checker = next(iter(checkers), "")
     for name, entry in checkers.items():
         if lines := entry.get("report"):  # from a rule in a user's file

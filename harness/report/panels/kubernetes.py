@@ -22,6 +22,7 @@ def panel(run: RunData) -> Iterable[Panel]:
     if reactions := list_reactions(run.events):
         counts = Counter(escape_line(str(event["reason"])) for event in reactions if "reason" in event)
         lines = [f"{event['time'] / 1e9:6.1f} s  {escape_line(str(event.get('says', '')))}" for event in reactions[:MAX_LINES]]
-        lines += [f"and {len(reactions) - MAX_LINES} more in events.jsonl"] if len(reactions) > MAX_LINES else []
+        if len(reactions) > MAX_LINES:
+            lines.append(f"and {len(reactions) - MAX_LINES} more in events.jsonl")
         summary = ", ".join(f"{reason} {count}" for reason, count in counts.items())
         yield Panel("Kubernetes", [f"Kubernetes reacted: {summary}"] if counts else [], lines)
