@@ -12,6 +12,8 @@ from splitbrain.harness.core.protocols.points import Call, CallPattern
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.run.crashes.campaign import OCCURRENCES_FOR_A_STATE, Campaign
+from splitbrain.harness.run.crashes.edges import Padder
+from splitbrain.harness.run.crashes.learning import PointLearner
 from splitbrain.harness.run.crashes.names import Names
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.planning import PATIENCE, Planner
@@ -214,3 +216,63 @@ async def test_which_recoveries_get_points(tmp_path, case, valid, is_learned):
     campaign, _ = make_campaign(tmp_path, make_outcome(valid))
     await campaign._try_case(case, 0)
     assert campaign._planner.add_recovery.called is is_learned
+
+
+@pytest.mark.parametrize(("nodes", "restarts"), [(["n1"], [("maintenance", True)]), (["n1", "n2"], [])])
+async def test_each_activity_is_learned_and_one_that_fails_is_logged(tmp_path, nodes, restarts):
+    async def try_crash(crash):
+        return make_outcome(calls={"n1": record(*APPEND)}, missed=NOT_REACHED if crash.during == "start-up" else None)
+
+    campaign, runner = make_campaign(tmp_path)
+    runner.configure_mock(serving=nodes, node="n1", sync_disks=AsyncMock(), try_crash=AsyncMock(side_effect=try_crash))
+    runner.target.maintenance.return_value = {"compact": None}
+    runner.make_padder.return_value.list_steerable = AsyncMock(return_value=set())
+    campaign._find_roles = AsyncMock(return_value={"": "n1"})
+    campaign._planner.notes = []
+    assert await campaign._learn()
+    tried = [(call.args[0].during, call.args[0].restarted) for call in runner.try_crash.call_args_list]
+    assert tried == [("load", False), ("first start", False), ("maintenance", False), *restarts, ("shutdown", False), ("start-up", False)]
+    assert list(campaign._log.unchecked) == ["no fault, during start-up"]
+    assert {call.args[0].during for call in campaign._planner.add_idle.call_args_list} == {"load", "first start", "maintenance"}
+
+
+class GrowingStore:
+    """Appends each value to `log` as it is, and to `packed` at half its size."""
+
+    def __init__(self, spare_bytes):
+        self.spare_bytes = spare_bytes
+        self.padding = 0
+
+    def count_spare_bytes(self):
+        return self.spare_bytes
+
+    async def pad_next_write(self, access, count):
+        self.padding = count
+
+    async def list_calls(self, node, since_ns):
+        log, packed = record("write log", "write packed")
+        return [replace(log, offset=0, size=20 + self.padding), replace(packed, offset=0, size=20 + self.padding // 2)]
+
+
+@pytest.mark.parametrize(("spare_bytes", "steerable"), [(4095, {"./log"}), (4094, set())])
+async def test_only_records_that_grow_with_their_value_can_be_steered(spare_bytes, steerable):
+    store = GrowingStore(spare_bytes)
+    watch = SimpleNamespace(names=Names(RUN_ID), list_calls=store.list_calls)
+    assert await Padder(AsyncMock(), watch, store, None, "n1").list_steerable() == steerable
+
+
+def test_a_point_that_occurs_only_early_needs_new_data():
+    sweep = Sweep()
+    planner = Planner(sweep, SweepSettings(("kill",), 60), CallWatch(None, RUN_ID), 1, has_peers=False)
+    begun = list(range(1, 41, 2))
+    planner.add_points(Crash(), record("create log", *APPEND * 20), CrashOutcome(beginnings=begun), begun)
+    early = {case.point for case in sweep._all if case.plan.after == CallPattern("create", "./log")}
+    assert early and early <= planner.needs_new_data
+    assert Crash(after=WRITE, before=SYNC).describe_point() not in planner.needs_new_data
+
+
+@pytest.mark.parametrize(("grows", "is_tried"), [(False, True), (True, False)])
+def test_only_an_overwrite_after_an_unsynced_rename_is_kept_without_the_rename(grows, is_tried):
+    rename, write, sync = record("rename new data", *APPEND)
+    gaps = PointLearner(Names(RUN_ID)).learn([rename, replace(write, offset=0, size=8, grows=grows), sync])
+    assert ("data" in {planned.fault for gap in gaps for planned in gap.list_faults()}) is is_tried

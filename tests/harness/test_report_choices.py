@@ -1,5 +1,6 @@
 """Which sentence the report chooses where several could apply: advice, events around a violation, coverage, and rows of diagrams."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -7,12 +8,14 @@ from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.verdict import Anomaly, Example, Happened, Verdict
 from splitbrain.harness.report.advice import advise_on_violation
 from splitbrain.harness.report.cause import _describe_events
+from splitbrain.harness.report.message_diagram import Call, _select_messages
 from splitbrain.harness.report.page.groups import group_anomalies
 from splitbrain.harness.report.scenarios.facts import read_finding
 from splitbrain.harness.report.scenarios.sequence import build_sequence
 from splitbrain.harness.report.scenarios.summary import describe_finding, describe_outcome
 from splitbrain.harness.report.summary import _describe_coverage, describe_system
-from splitbrain.harness.report.violations import choose_headline_anomaly
+from splitbrain.harness.report.violations import choose_headline_anomaly, rank_violations
+from splitbrain.harness.store.messages import JournalEntry
 from splitbrain.harness.store.results import combine_verdicts
 from splitbrain.harness.store.trials import Message, Point, TrialRecord
 from testkit.harness.trial_logs import make_double_charge, make_log
@@ -171,3 +174,36 @@ def test_each_fault_of_a_message_has_its_rows(fault, fields, rows):
     trial = TrialRecord(1, "checkout", "checkout.plain", [])
     trial.messages.append(replace(Message(Point("a", "b", "POST /"), 1.0, 2.0, "ok"), fault=fault, **fields))
     assert [f"{row.kind} {row.source} {row.target} {row.answer}".strip() for row in build_sequence(trial).rows] == rows
+
+
+def test_a_finding_says_how_to_accept_it_unless_an_earlier_one_has_the_same_line():
+    (anomaly,) = check_trials(make_log(make_double_charge()), "run").anomalies
+    finding = replace(read_finding(anomaly), title="a double charge", rule="charges")
+    other = replace(finding, rule="orders")
+    assert dict(describe_finding(finding, False, [other]))["to accept"] == ['accept."charges" = "YOUR REASON"']
+    assert dict(describe_finding(finding, False, [other, finding]))["to accept"] == ["the line of finding 2 covers this one too"]
+
+
+def test_a_defect_that_the_target_saw_comes_before_its_effects():
+    results = make_results(counts={"G0": 1}, broken=["G0"], tested={"defect": {"says": "the log is corrupt"}})
+    violations = rank_violations(results)
+    assert violations.names_cause and violations.sentences[0] == "the log is corrupt" and violations.sentences[1].endswith("(G0)")
+
+
+def test_a_diagram_has_only_the_messages_about_an_operations_key_in_its_time(tmp_path):
+    second = 10**9
+    messages = [
+        (1, "c1", "n1", {"type": "read", "key": 7, "msg_id": 1}, True),
+        (1, "c2", "n1", {"type": "write", "key": 7, "msg_id": 1}, False),
+        (1, "c3", "n1", {"type": "read", "key": 8, "msg_id": 1}, False),
+        (2, "n1", "n2", {"type": "ask", "key": 7}, True),
+        (2, "n1", "n2", {"type": "ask", "key": 8}, False),
+        (2, "n1", "c2", {"type": "write_ok", "in_reply_to": 1}, False),
+        (3, "n1", "c1", {"type": "read_ok", "in_reply_to": 1}, True),
+        (4, "n1", "n2", {"type": "ask", "key": 7}, False),  # between the two reads
+    ]
+    entries = [JournalEntry(0, at * second, at * second, src, dest, body=body) for at, src, dest, body, _ in messages]
+    journal = tmp_path / "messages.jsonl"
+    journal.write_bytes(msgspec.json.Encoder().encode_lines(entries))
+    reads = [Call("read", "n1", began * second, (began + 2) * second, {"key": 7}) for began in (1, 5)]
+    assert _select_messages(journal, 0, reads) == [entry for entry, (*_, is_shown) in zip(entries, messages, strict=True) if is_shown]
