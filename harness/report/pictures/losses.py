@@ -7,7 +7,7 @@ without times has the ops' numbers as its axis.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
@@ -150,7 +150,7 @@ def _describe_example(anomaly: Anomaly, scene: Scene) -> list[Row]:
     return sorted([*writes, *others], key=lambda row: row.intervals[0])
 
 
-def _describe_operation(invoke: Op, done: Op | None, witness: Mapping[str, Any], scene: Scene) -> Row:
+def _describe_operation(invoke: Op, done: Op | None, witness: dict[str, Any], scene: Scene) -> Row:
     """Return an operation's row: red if it shows the loss, and blue if it is an acknowledged write."""
     label = format_operation(invoke, done, list_focus(witness))
     if invoke.index == witness.get("emptied"):
