@@ -38,6 +38,7 @@ def build_environment(scratch: Path) -> dict[str, str]:
     """Return this process's environment without what leads to the development installation or to the user's records."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith(DEVELOPER_VARIABLES)}
     folders = [folder for folder in os.get_exec_path() if Path(folder) != Path(sys.executable).parent]
+    environment["SPLITBRAIN_KERNELS"] = "foreground"  # a background compiler would write into the folder while it is removed
     return environment | {"PATH": os.pathsep.join(folders), "XDG_STATE_HOME": str(scratch / "state")}
 
 
