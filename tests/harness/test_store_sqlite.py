@@ -127,6 +127,16 @@ def test_changes_of_the_schema_are_named_and_undone(shop):
     assert list(connection.iterdump()) == before
 
 
+def test_the_rows_of_a_spatial_index_are_compared(shop):
+    connection, _, store = shop
+    connection.execute("CREATE VIRTUAL TABLE booked USING rtree(id, first_day, last_day)")
+    connection.execute("INSERT INTO booked VALUES (1, 3, 5)")
+    assert [(change.table, change.after) for change in store.take_changes()] == [("booked", {"id": 1, "first_day": 3, "last_day": 5})]
+    connection.execute("DELETE FROM booked")
+    assert [(change.table, change.after) for change in store.take_changes()] == [("booked", None)]
+    assert not store.unseen
+
+
 def test_a_large_file_is_left_out_and_a_removed_one_is_not_created(tmp_path, monkeypatch):
     with contextlib.closing(sqlite3.connect(tmp_path / "app.db")) as connection:
         connection.executescript(SCHEMA)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import sqlite3
 from collections.abc import Callable
 
@@ -10,9 +11,11 @@ from splitbrain.harness.scenarios.queries import convert_value
 from splitbrain.harness.scenarios.stores.changes import MAX_CHANGED_ROWS, RowChange, Table
 from splitbrain.harness.scenarios.stores.ledger import DROPPED, REWRITTEN, TOO_MANY, Ledger, Version
 
-OBJECTS = "SELECT name, type, rootpage FROM {}.sqlite_master WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite^_%' ESCAPE '^'"
+OBJECTS = "SELECT name, type, rootpage, sql FROM {}.sqlite_master WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite^_%' ESCAPE '^'"
 # The tables in which a full-text or spatial index keeps its structure. That depends on the order of the writes, and its content does not.
 INDEX_SUFFIXES = ("data", "idx", "docsize", "config", "segments", "segdir", "stat", "node", "parent", "rowid")
+# A spatial index has its content nowhere else, whereas a full-text index keeps that in an ordinary table.
+SPATIAL_MODULE = re.compile(r"\bUSING\s+(rtree|rtree_i32|geopoly)\b", re.IGNORECASE)
 
 
 class SqliteStore:
@@ -65,9 +68,17 @@ class SqliteStore:
     def _list_tables(self, connection: sqlite3.Connection, schema: str) -> set[str]:
         """Return the tables that hold rows of their own, and note the views."""
         objects = connection.execute(OBJECTS.format(quote(schema))).fetchall()
-        self.views.update(name.lower() for name, kind, _ in objects if kind == "view")
-        virtual = [name for name, kind, first_page in objects if kind == "table" and not first_page]
-        return {name for name, _, first_page in objects if first_page} - {f"{name}_{end}" for name in virtual for end in INDEX_SUFFIXES}
+        tables, structure = set(), set()
+        for name, kind, first_page, definition in objects:
+            if kind == "view":
+                self.views.add(name.lower())
+            elif first_page:
+                tables.add(name)
+            else:  # a virtual table
+                structure |= {f"{name}_{suffix}" for suffix in INDEX_SUFFIXES}
+                if SPATIAL_MODULE.search(definition):
+                    tables.add(name)
+        return tables - structure
 
     def _compare_table(self, connection: sqlite3.Connection, table: str, is_new: bool) -> None:
         described = connection.execute("SELECT name, pk FROM pragma_table_info(?, 'after')", [table]).fetchall()
