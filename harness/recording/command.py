@@ -18,7 +18,8 @@ from collections.abc import Sequence
 from splitbrain.harness.core.errors import UsageError
 
 STDIN, STDERR = 0, 2
-GRACE_S, POLL_S = 3, 0.1
+GRACE_S = 3
+POLL_S = 0.1
 GUARDED = f"""exec 3<&0 </dev/null
 ( (trap '' HUP INT TERM; read -r _ <&3; kill -s TERM 0; sleep {GRACE_S}; kill -s KILL 0) >/dev/null 2>&1 & )
 exec "$@" 3<&-"""

@@ -66,7 +66,8 @@ def describe_row(request: RecordedRequest, service: str, change: RowChange, sche
     """Return one of a request's changed rows."""
     if change.before is not None or len(change.key) != 1 or schema.kind == "keys":
         return WrittenRow(service, change, schema, None)
-    key, table = str(change.key[0]), normalize_table(change.table)
+    key = str(change.key[0])
+    table = normalize_table(change.table)
     if len(key) >= MIN_RANDOM_CHARS:
         is_given = key in request.target or key.encode() in request.data
     else:  # a number from a sequence is not in the statement that adds the row

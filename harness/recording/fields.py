@@ -14,7 +14,9 @@ from splitbrain.harness.recording.recorded import Headers, RecordedRequest
 from splitbrain.harness.scenarios.cells import SECRET_COLUMN
 from splitbrain.harness.scenarios.steps import MIN_SECRET_COOKIE, SECRET_HEADER
 
-MAX_SEARCHED_BYTES, MIN_SECRET, MAX_SECRET = 1 << 18, 4, 4096
+MAX_SEARCHED_BYTES = 1 << 18
+MIN_SECRET = 4
+MAX_SECRET = 4096
 # In JSON, in the arguments of GraphQL, and in a multipart form.
 QUOTED_FIELD = re.compile(r'(?<![\w.-])"?([\w.-]{1,60})"?\s*:\s*("(?:[^"\\]|\\.){0,4096}")')
 PART_FIELD = re.compile(r'; name="([^"\r\n]{1,100})"\r\n(?:[^\r\n]{1,200}\r\n){,4}\r\n([^\r\n]{,4096})\r\n--')

@@ -129,7 +129,9 @@ def _list_calls(request: RecordedRequest, body: bytes) -> list[Any]:
 def _read_call(call: Any) -> Operation | None:
     if not isinstance(call, dict):
         return None
-    document, chosen, method = call.get("query"), call.get("operationName"), call.get("method")
+    document = call.get("query")
+    chosen = call.get("operationName")
+    method = call.get("method")
     if isinstance(document, str) and (operation := _read_document(document, chosen)):
         return operation
     if _is_identifier(chosen) and ("variables" in call or "extensions" in call):  # a persisted query, whose text only the server has
@@ -190,7 +192,8 @@ def _list_definitions(document: str) -> Iterator[Definition]:
         elif token == "}":
             kind, name, *_ = [*(head or ["query"]), ""]
             yield Definition(kind, name, selection[1:])
-            head, selection = [], []
+            head = []
+            selection = []
         else:
             head.append(token)
 

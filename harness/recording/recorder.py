@@ -35,11 +35,18 @@ from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.observer import call_in_thread
 from splitbrain.harness.scenarios.tracker import ChangeTracker
 
-READ_PATIENCE_S, WRITE_PATIENCE_S, MIN_PATIENCE_S = 1.5, 5.0, 0.2  # of silence, before others overtake a request
+# How long a request may be silent before others overtake it.
+READ_PATIENCE_S = 1.5
+WRITE_PATIENCE_S = 5.0
+MIN_PATIENCE_S = 0.2
 PATIENCE_DIVISOR = 5  # for each time in a row that a route was overtaken
-CALL_S, DRAIN_S = 0.2, 3.0
-MAX_REPEATS, REPEATED_REQUESTS = 20, 100  # the relay's start resets pooled connections, and each may fail one of the first requests
-MAX_KEPT_BYTES, MAX_READ_BYTES = 1 << 29, 1 << 28
+CALL_S = 0.2
+DRAIN_S = 3.0
+# The relay's start resets pooled connections, and each may fail one of the first requests.
+MAX_REPEATS = 20
+REPEATED_REQUESTS = 100
+MAX_KEPT_BYTES = 1 << 29
+MAX_READ_BYTES = 1 << 28
 MAX_TOKENS = 300  # each slows down all masking, and pages renew them all the time; passwords have no limit
 
 
@@ -59,19 +66,26 @@ class Recorder:
     """One recording."""
 
     def __init__(self, application: Application, state: ProjectState, tracker: ChangeTracker, say: Say) -> None:
-        self._application, self._state, self._tracker, self._say = application, state, tracker, say
-        self._watcher, self._routes = EffectWatcher(application, tracker), RouteNamer()
+        self._application = application
+        self._state = state
+        self._tracker = tracker
+        self._say = say
+        self._watcher = EffectWatcher(application, tracker)
+        self._routes = RouteNamer()
         self._recording = Recording()
         self._observed: list[Observed] = []  # those that may count
-        self._passwords, self._tokens = set[str](), set[str]()
+        self._passwords: set[str] = set()
+        self._tokens: set[str] = set()
         self._checkpoint: int | None = None  # while it is still the present state
-        self._overtaken, self._kept = Counter[str](), Counter[str]()  # by route
+        self._overtaken: Counter[str] = Counter()  # by route
+        self._kept: Counter[str] = Counter()  # by route
         self._number = self._repeats_left = self._kept_bytes = self._read_bytes = 0
         self._is_live = False
 
     async def run(self, command: Sequence[str] | None) -> Recording:
         """Record until the command or the user has finished."""
-        application, recording = self._application, self._recording
+        application = self._application
+        recording = self._recording
         self._is_live = command is None
         was_connected = any(each["was_connected"] for each in (await application.call("refresh")).values())
         self._repeats_left = MAX_REPEATS if was_connected or application.withholds_tls else 0
@@ -111,7 +125,8 @@ class Recorder:
 
     async def _take_turn(self, head: dict[str, Any], user: asyncio.Future[Any]) -> None:
         request = RecordedRequest(self._number + 1, head["service"], head["port"], head["method"], head["target"], head["route"])
-        request.is_http2, is_safe = head["is_http2"], request.method in SAFE_METHODS
+        request.is_http2 = head["is_http2"]
+        is_safe = request.method in SAFE_METHODS
         if not is_safe and self._kept[self._routes.name(request.route)] < ENOUGH_OF_A_KIND:
             await self._watcher.catch_up()
         is_mixed = self._watcher.is_behind
@@ -146,7 +161,8 @@ class Recorder:
         if self._read_bytes > MAX_READ_BYTES or self._explain_problem(request, turn, has_writes=True):
             self._recording.others["read"] += 1
             return
-        headers, body = encode_headers(turn["answer_headers"]), base64.b64decode(turn["body"])
+        headers = encode_headers(turn["answer_headers"])
+        body = base64.b64decode(turn["body"])
         self._read_bytes += len(request.data) + len(body)
         note_sender(self._tracker.names, request)
         self._observed.append(Observed(request, read_operation(request).name, False, headers, body))
@@ -168,7 +184,8 @@ class Recorder:
         while not (turn := await self._application.call("admit", patience=patience_s, timeout=CALL_S, is_last=user.done())):
             pass
         self._overtaken[request.route] = self._overtaken[request.route] + 1 if turn["ending"] == "overtaken" else 0
-        request.data, request.headers = base64.b64decode(turn["data"]), encode_headers(turn["headers"])
+        request.data = base64.b64decode(turn["data"])
+        request.headers = encode_headers(turn["headers"])
         request.duration_s = round(turn["ended_at"] - turn["admitted_at"], 4)
         request.answer = build_answer(request, turn["status"], [], b"") if turn["status"] else request.answer
         return turn
@@ -198,11 +215,13 @@ class Recorder:
         if has_writes and self._is_live:
             shown = self._tracker.names.mask_route(self._routes.name(request.route, operation))
             self._say(f"  {shown}: {request.answer.summary}")
-        headers, body = encode_headers(turn["answer_headers"]), base64.b64decode(turn["body"])
+        headers = encode_headers(turn["answer_headers"])
+        body = base64.b64decode(turn["body"])
         if self._kept[route] <= ENOUGH_OF_A_KIND and len(self._tokens) < MAX_TOKENS:
             self._tokens |= fields.list_tokens(request, headers)
         if request.problem:
-            request.data, body = b"", b""
+            request.data = b""
+            body = b""
         self._kept_bytes += len(request.data) + len(body)
         is_unsure = bool(request.problem) and may_be_late and (turn["ending"] != "answered" or bool(self._explain_unseen(request)))
         self._observed.append(Observed(request, operation, has_writes or is_unsure, headers, body))

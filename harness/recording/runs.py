@@ -31,7 +31,9 @@ from splitbrain.harness.store.trials import FROM_BROWSER, FROM_TESTS, Recorded
 
 NOT_RESTORED = "the run ended before it had put back the application's data"
 UNTOUCHED = "no data was touched"
-LAST_QUIET_S, LAST_QUIET_TIMEOUT_S, CALLS_TIMEOUT_S = 1.0, 8.0, 90.0
+LAST_QUIET_S = 1.0
+LAST_QUIET_TIMEOUT_S = 8.0
+CALLS_TIMEOUT_S = 90.0
 
 
 class Wishes(NamedTuple):
@@ -57,15 +59,18 @@ class RecordedRun(ScenarioRun):
 
     def __init__(self, suite: Suite, plan: Plan, settings: Settings, quiet: bool, wishes: Wishes) -> None:
         super().__init__(suite, plan, settings, quiet)
-        self._wishes, self._log.recorded = wishes, Recorded(only=wishes.only)
+        self._wishes = wishes
+        self._log.recorded = Recorded(only=wishes.only)
         self._log.source = FROM_TESTS if wishes.command else FROM_BROWSER
 
     @contextlib.asynccontextmanager
     async def _open_campaign(self, application: Application, run_id: str, emit: Emit) -> AsyncIterator[Campaign]:
-        log, wishes = self._log, self._wishes
+        log = self._log
+        wishes = self._wishes
         state = await call_in_thread(ProjectState, application, run_id, wishes.mounts)
         try:
-            overwritten, ending = await call_in_thread(state.describe), await call_in_thread(state.describe_ending)
+            overwritten = await call_in_thread(state.describe)
+            ending = await call_in_thread(state.describe_ending)
             limits = await call_in_thread(state.describe_limits)
             await self._ask(overwritten, [*state.unrestored.values(), *state.notes], [*ending, *limits])
             await application.wait_for_workers()
@@ -108,7 +113,8 @@ class RecordedRun(ScenarioRun):
 
     async def _put_back(self, application: Application, state: ProjectState) -> None:
         """Restore the data once nothing is under way that could write afterwards: a held message, a request, a job, another restore."""
-        left, deadline = self._log.left_behind, Deadline(CALLS_TIMEOUT_S)
+        left = self._log.left_behind
+        deadline = Deadline(CALLS_TIMEOUT_S)
         if has_begun := NOT_RESTORED in left:
             self._say("putting the data back")
             with contextlib.suppress(SplitbrainError):

@@ -57,8 +57,11 @@ def build_answer(request: RecordedRequest, status: int, headers: Headers, body: 
         with contextlib.suppress(zlib.error):
             body = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(body, MAX_ANSWER_BYTES)
     response = http.client.HTTPResponse(cast(socket.socket, _StoredBody(body)))
-    response.status, response.reason = status, http.client.responses.get(status, "")
-    response.headers, response.chunked, response.length = http.client.HTTPMessage(), False, None
+    response.status = status
+    response.reason = http.client.responses.get(status, "")
+    response.headers = http.client.HTTPMessage()
+    response.chunked = False
+    response.length = None
     for name, value in headers:
         if name not in FRAMING and not name.startswith(b":"):
             response.headers[name.decode("latin-1")] = value.decode("latin-1")
@@ -67,7 +70,8 @@ def build_answer(request: RecordedRequest, status: int, headers: Headers, body: 
         answer.outcome = classify_answer(request, answer.value)
     if (code := fields.get(b"grpc-status", b"0")) != b"0":
         answer.outcome = "unsure" if code in GRPC_UNSURE else "refused"
-    answer.method, answer.path = request.method, request.target
+    answer.method = request.method
+    answer.path = request.target
     answer.names = {name.lower() for name in PERSON_FIELD.findall(request.data[:MAX_SEARCHED_BYTES].decode(errors="replace"))}
     return answer
 
@@ -101,7 +105,10 @@ def _exchange_http1(connection: socket.socket, request: RecordedRequest, deadlin
 
 def _exchange_http2(connection: socket.socket, request: RecordedRequest, deadline: float) -> RawAnswer:
     unchanged = h2.config.H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False, validate_inbound_headers=False)
-    client, unsent, headers, body = h2.connection.H2Connection(unchanged), request.data, Headers(), bytearray()
+    client = h2.connection.H2Connection(unchanged)
+    unsent = request.data
+    headers = Headers()
+    body = bytearray()
     client.initiate_connection()
     client.send_headers(1, request.headers, end_stream=not unsent)
     while True:

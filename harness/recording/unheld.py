@@ -29,7 +29,8 @@ from splitbrain.harness.scenarios.tracker import ChangeTracker
 from splitbrain.harness.scenarios.trials import RECOVERY_S, TrackedTrial
 from splitbrain.harness.store.trials import AT_ONCE, Message, Point, TrialLog
 
-MIN_BLOCK_S, MAX_BLOCK_S = 0.05, 1.0  # most drivers wait 5 s for a lock
+MIN_BLOCK_S = 0.05
+MAX_BLOCK_S = 1.0  # most drivers wait 5 s for a lock
 
 
 class Try(NamedTuple):
@@ -90,7 +91,8 @@ class UnheldRunner(ReplayRunner):
         overlaps = 0
         for number, way in enumerate(TRIES):
             trial = await super().run(plan, number)
-            [one, other], [injection] = trial.record.requests, trial.record.injections
+            [one, other] = trial.record.requests
+            [injection] = trial.record.injections
             # Some applications do not wait for a lock. That failure would be due to our lock, and not to the other request.
             if way.blocks_writes and has_failed(trial.record):
                 continue
@@ -105,7 +107,8 @@ class UnheldRunner(ReplayRunner):
         if not is_at_once(plan):
             await super()._send_with_faults(trial, plan, attempt)
             return
-        way, [injection] = TRIES[attempt], trial.record.injections
+        way = TRIES[attempt]
+        [injection] = trial.record.injections
 
         async def send(step: str, delay_s: float) -> None:
             await asyncio.sleep(max(0.0, delay_s))
@@ -115,7 +118,8 @@ class UnheldRunner(ReplayRunner):
             with contextlib.suppress(OSError, RestoreError):  # the try is then one like the others
                 block_s = min(MAX_BLOCK_S, scale_limit(MIN_BLOCK_S + 2 * plan.request_s))
                 await call_in_thread(self._block_writes, injection.point.receiver, block_s)
-        injection.at_s, later_s = round(time.monotonic() - trial.begun, 4), way.later * plan.request_s
+        injection.at_s = round(time.monotonic() - trial.begun, 4)
+        later_s = way.later * plan.request_s
         await asyncio.gather(send(plan.steps[0], -later_s), send(plan.steps[1], later_s))
         await self._wait_for_late_work(trial, RECOVERY_S)
 

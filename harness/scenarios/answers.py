@@ -69,7 +69,8 @@ class Answer:
 
     def asks_for_login(self) -> bool:
         """Return True if the request was redirected to a login page instead of being carried out."""
-        (target, _, query), path = self.location.partition("?"), self.path.partition("?")[0]
+        target, _, query = self.location.partition("?")
+        path = self.path.partition("?")[0]
         if self.status not in (302, 303, 307) or not LOGIN_PATH.fullmatch(target):
             return False
         if any(
@@ -99,14 +100,16 @@ def read_answer(response: http.client.HTTPResponse, deadline: float) -> Answer:
             raise TimeoutError("the body did not end")
     if response.length:
         raise http.client.IncompleteRead(bytes(body), response.length)
-    status, text = response.status, body.decode(errors="replace")
+    status = response.status
+    text = body.decode(errors="replace")
     answer = Answer(
         classify_status(status), f"{status} {response.reason}".strip(), status=status, text=" ".join(mask(text[:8000]).split())[:160]
     )
     try:
         answer.value = json.loads(body) if body.strip() else None
     except (ValueError, RecursionError):
-        answer.value, answer.is_data = text, response.headers.get("Content-Type", "").startswith("text/plain")
+        answer.value = text
+        answer.is_data = response.headers.get("Content-Type", "").startswith("text/plain")
     answer.headers = {name.title(): value for name, value in response.getheaders()}
     pairs = (line.partition(";")[0].strip().partition("=") for line in response.headers.get_all("Set-Cookie") or ())
     answer.cookies = {name: value for name, _, value in pairs}

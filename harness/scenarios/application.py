@@ -24,7 +24,9 @@ from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError
 
 PROXIES = ("nginx", "nginx:", "haproxy", "envoy", "traefik", "caddy", "pgbouncer")
-START_TIMEOUT_S, RECONNECT_TIMEOUT_S, POLL_S = 60.0, 15.0, 0.05
+START_TIMEOUT_S = 60.0
+RECONNECT_TIMEOUT_S = 15.0
+POLL_S = 0.05
 MAX_STARTS = 3
 FIRST_EPHEMERAL_PORT = 32768  # a server that listens above it will probably choose another port at its next start
 
@@ -35,7 +37,9 @@ class Application(ABC):
     requirement: ClassVar[str]  # the hint if the relay does not start
 
     def __init__(self, containers: Mapping[str, Container], services: Mapping[str, str], left_out: Sequence[ExcludedContainer]) -> None:
-        self.containers, self._services, self.left_out = containers, services, left_out
+        self.containers = containers
+        self._services = services
+        self.left_out = left_out
         for container in [each for main in containers.values() for each in (main, *main.sidecars)]:
             register_secrets(find_secrets([f"{name}={value}" for name, value in container.env.items()]))
         self._turns: dict[str, Iterator[int]] = defaultdict(itertools.count)
@@ -171,7 +175,8 @@ class Application(ABC):
         before = self._states[name]
         ports = {port for port in before["ports"] if port < FIRST_EPHEMERAL_PORT}
         await self._bring_back(name, sorted(ports))
-        deadline, reconnect = Deadline(START_TIMEOUT_S), None
+        deadline = Deadline(START_TIMEOUT_S)
+        reconnect = None
         while (state := (await self.call("refresh")).get(name)) and state["running"] and deadline.left():
             if ports <= set(state["ports"]):
                 # A server connects when it gets a request. A worker has no port, and is back when it has connected to something.

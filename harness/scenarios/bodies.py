@@ -17,8 +17,10 @@ from splitbrain.harness.scenarios import templates
 from splitbrain.harness.scenarios.pages import Form, Page
 from splitbrain.harness.scenarios.templates import FORM_START, HttpTemplate, Lookup, StepError
 
-URLENCODED, MULTIPART = "application/x-www-form-urlencoded", "multipart/form-data"
-MAX_UPLOAD_BYTES, MAX_NAMED_FORMS = 10_000_000, 8
+URLENCODED = "application/x-www-form-urlencoded"
+MULTIPART = "multipart/form-data"
+MAX_UPLOAD_BYTES = 10_000_000
+MAX_NAMED_FORMS = 8
 
 
 class Body(NamedTuple):
@@ -32,9 +34,13 @@ class Body(NamedTuple):
 
 def build_body(template: HttpTemplate, path: str, lookup: Lookup, find_page: Lookup, folder: Path) -> Body:
     """Fill the body of a request to `path`. `find_page` looks up `STEP.form`, and files are relative to `folder`."""
-    text, kind, form, page = template.body, template.headers.get("Content-Type", ""), None, None
+    text = template.body
+    kind = template.headers.get("Content-Type", "")
+    form = None
+    page = None
     if (start := FORM_START.match(text)) and isinstance(found := find_page(start[1]), Page):
-        text, page = text[start.end() :], found
+        text = text[start.end() :]
+        page = found
         form = _choose_form(page, start[1], path.partition("?")[0], {name for name, _ in _split_fields(text)})
     elif kind != MULTIPART:
         is_raw = kind and "json" not in kind and "urlencoded" not in kind
@@ -80,7 +86,8 @@ def _fill_part(value: str, lookup: Lookup, folder: Path) -> tuple[str, bytes]:
     name, is_inline, content = value[1:].partition(":")
     if is_inline:
         return templates.fill_text(name, lookup), unquote(templates.fill_url(content, lookup)).encode()
-    file, hint = folder / name, "give a path from the scenario file's folder, or the content as @NAME:TEXT; a plain @ is %40"
+    file = folder / name
+    hint = "give a path from the scenario file's folder, or the content as @NAME:TEXT; a plain @ is %40"
     try:
         if not file.is_file() or file.stat().st_size > MAX_UPLOAD_BYTES:
             raise StepError(f"uploads {file}, which is not a file of at most {MAX_UPLOAD_BYTES // 10**6} MB", hint)
@@ -95,7 +102,8 @@ def _encode_multipart(parts: list[tuple[str, str, bytes]]) -> tuple[bytes, str]:
     def escape(name: str) -> str:
         return re.sub(r'["\r\n]', lambda match: f"%{ord(match[0]):02X}", name)
 
-    boundary, body = f"splitbrain{secrets.token_hex(16)}", b""
+    boundary = f"splitbrain{secrets.token_hex(16)}"
+    body = b""
     for name, file_name, content in parts:
         head = f'--{boundary}\r\nContent-Disposition: form-data; name="{escape(name)}"'
         if file_name:

@@ -57,9 +57,14 @@ class Campaign:
     def __init__(
         self, suite: Suite, application: Application, settings: Settings, log: TrialLog, say: Callable[[str], None], emit: Emit
     ) -> None:
-        self._suite, self._application, self._settings, self._log, self._say = suite, application, settings, log, say
+        self._suite = suite
+        self._application = application
+        self._settings = settings
+        self._log = log
+        self._say = say
         log.data = list(suite.data)
-        self._observer, self._tracker = Observer(suite, application), ChangeTracker(log)
+        self._observer = Observer(suite, application)
+        self._tracker = ChangeTracker(log)
         self._runner = TrialRunner(suite, application, self._observer, self._tracker, log, say)
         self._is_replay = "." in settings.only  # of one trial, as opposed to one scenario
         self._confirmer = Confirmer(self._runner, log, say, self._is_replay)
@@ -101,7 +106,8 @@ class Campaign:
         """Learn a scenario and try its likeliest races, or return why it does not work."""
         rules = {words: rule if isinstance(rule, str) else "" for words, rule in scenario.rule.items()}
         record = ScenarioRecord(scenario.name, list(scenario.do), rules, self._suite.get_within(scenario), has_effects=True)
-        record.ignore, record.accept = [*self._suite.ignore, *scenario.ignore], dict(scenario.accept)
+        record.ignore = [*self._suite.ignore, *scenario.ignore]
+        record.accept = dict(scenario.accept)
         self._log.scenarios.append(record)
         limit_s = self._settings.time_limit_s
         if len(self._log.scenarios) > 1 and limit_s is not None and time.monotonic() - self._begun > limit_s:
@@ -133,7 +139,8 @@ class Campaign:
         cases = [case for case, is_equivalent in planned if not is_equivalent or self._settings.exhaustive or self._is_replay]
         self._sweep.add(case for case in cases if self._is_wanted(case))
         self._sweep.equivalent += len(planned) - len(cases)
-        points, rest = format_count(len({case.point for case in cases}), "point"), len(planned) - len(cases)
+        points = format_count(len({case.point for case in cases}), "point")
+        rest = len(planned) - len(cases)
         self._say(f"{scenario.name}: {points}, {format_count(len(cases), 'fault')} to try" + f", {rest} more are equivalent" * bool(rest))
 
     def _may_crash(self, service: str) -> bool:

@@ -35,19 +35,24 @@ PERSONAL_COLUMN = re.compile(
     r"|address|street|zip|postcode|postal|lat|latitude|lng|lon|longitude|ip)(_|$)"
 )
 READABLE_COLUMN = re.compile(r"(^|_)(status|state|stage|phase|type|kind|action|event|result|outcome|mode|level|currency)$")
-WORD, NAME = re.compile(r"[A-Za-z][A-Za-z_.:-]{0,39}"), re.compile(r"[A-Za-z_$][A-Za-z_$ -]{0,59}\d{0,3}")
+WORD = re.compile(r"[A-Za-z][A-Za-z_.:-]{0,39}")
+NAME = re.compile(r"[A-Za-z_$][A-Za-z_$ -]{0,59}\d{0,3}")
 TIME = re.compile(r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d.*)?")
 EMAIL = re.compile(r"[\w.+%*-]{1,64}@[\w-]{1,63}(\.[\w-]{1,63}){1,8}")
 FIELD = re.compile(r'"([^"\\]{1,60})": ("(?:[^"\\]|\\.)*"?|-?\d[\d.]*)')
 PART = re.compile(r"[^.:/|#, ]+")
 # Of a name: a number, many digits, or many capitals that begin no word.
 DATA_PART = re.compile(r"^\W?\d+$|\d{4}|(\d\D+){3}|([a-z\d][A-Z][a-z]?(?![a-z]).*){3}")
-MAX_DEPTH, MAX_NAME_CHARS, NEAR_S = 3, 80, 3 * 86400
+MAX_DEPTH = 3
+MAX_NAME_CHARS = 80
+NEAR_S = 3 * 86400
 UUID = re.compile(r"(?i)[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 EMBEDDED_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d[\d:.+Z-]*|(?<!\d)\d{10}(\d{3})?(?!\d)")
 WHOLE_NUMBER = re.compile(r"(?<!\d)\d{1,18}(?!\d)")
 TIME_UNITS = (1, 1e3, 1e6, 1e9)
-SKEW_S, ZONE_STEP_S, MAX_ZONE_S = 120, 1800, 14 * 3600  # by which a container's clock may differ, and its time zone
+SKEW_S = 120  # by which a container's clock may differ
+ZONE_STEP_S = 1800  # its time zone differs by a multiple of this
+MAX_ZONE_S = 14 * 3600
 MAX_READABLE_KEY = 100_000
 
 
@@ -55,7 +60,8 @@ class CellMasker:
     """Masks the values of one run."""
 
     def __init__(self) -> None:
-        self._key, self._begun = secrets.token_bytes(16), time.time()
+        self._key = secrets.token_bytes(16)
+        self._begun = time.time()
 
     def mask_cell(self, column: str, value: Any) -> Value:
         """Return what stands for a value. A number is returned as a number only if it may be an amount."""

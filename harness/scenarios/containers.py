@@ -35,7 +35,8 @@ from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.scenarios.application import FIRST_EPHEMERAL_PORT, MAX_STARTS, POLL_S, START_TIMEOUT_S, Application
 
 # How long a service may take to exit after the relay has reset its connections: usually, and if one has done so before.
-LAST_LOOK_S, LONG_LAST_LOOK_S = 1.0, 6.0
+LAST_LOOK_S = 1.0
+LONG_LAST_LOOK_S = 6.0
 ADDRESS_TTL_S = 0.25  # no container is replaced by another server in less time
 
 
@@ -45,7 +46,9 @@ class ContainerApplication(Application):
     requirement = "scenarios need Linux 5.13 or newer with nftables on Docker's host; see splitbrain doctor"
 
     def __init__(self, engine: Engine, attach: Attach, run_id: str) -> None:
-        self._engine, self._run_id, self._inspector = engine, run_id, Inspector(engine)
+        self._engine = engine
+        self._run_id = run_id
+        self._inspector = Inspector(engine)
         nodes, left_out = select_containers(engine, attach)
         facts = inspect_containers(engine, nodes)
         services = {node.label: node.label if node.role == "node" else node.role for node in nodes}
@@ -57,8 +60,10 @@ class ContainerApplication(Application):
         self._homes = {name: snapshot.homes for name, snapshot in self._snapshots.items()}
         self._ids = {name: snapshot.container for name, snapshot in self._snapshots.items()}
         self._located: dict[str, tuple[float, ContainerSnapshot]] = {}  # each with the time at which it expires
-        self._link, self._endpoints = AgentLink(), Endpoints(engine, run_id, os.getpid())
-        self._loop, self._last_look_s = asyncio.get_running_loop(), LAST_LOOK_S
+        self._link = AgentLink()
+        self._endpoints = Endpoints(engine, run_id, os.getpid())
+        self._loop = asyncio.get_running_loop()
+        self._last_look_s = LAST_LOOK_S
 
     async def call(self, do: str, /, **fields: Any) -> dict[str, Any]:
         return await self._call(self._link, do, **fields)
@@ -136,7 +141,8 @@ class ContainerApplication(Application):
 
     def wait_until_listening(self, names: Sequence[str]) -> list[str]:
         """Wait until rebooted containers listen as before, and return a sentence for each that does not. This blocks."""
-        deadline, starts = Deadline(START_TIMEOUT_S), dict.fromkeys(names, 1)
+        deadline = Deadline(START_TIMEOUT_S)
+        starts = dict.fromkeys(names, 1)
         while (waiting := [name for name in names if not self._is_listening(name)]) and deadline.left():
             if not any(map(self.is_running, waiting)):  # these may have needed a service that is up by now
                 if not (retried := [name for name in waiting if starts[name] < MAX_STARTS]):
@@ -232,7 +238,8 @@ class ContainerApplication(Application):
         await self._link.start(agent_argv(self._run_id, labels, list(self.containers), program=RELAY))
         members = [self._describe_member(name) for name in self.containers if name not in (*on_host, *guests)]
         self._states = await self.call("open", run=self._run_id, members=members, allow=list(allow))
-        self._engine.error_class, self._engine.leftovers_note = LostError, "a container may still be down"
+        self._engine.error_class = LostError
+        self._engine.leftovers_note = "a container may still be down"
 
     async def close(self) -> None:
         """End the relay, and start every container that is down."""

@@ -26,8 +26,11 @@ SCENARIO_KEYS = {"given": dict, "do": dict, "see": dict, "rule": dict, "within":
 TYPE_NAMES = {str: "a string", float: "a number", list: "a list of strings", dict: "a table"}
 RESERVED = {*BUILT_IN_NAMES, *FUNCTIONS, *LITERALS, SERIAL, ALL_OR_NOTHING, "env", "cookie", "header", "address", "url", "values"}
 UNIQUE_FORMS = ("unique", "unique.number", "unique.uuid")
-MAX_STEPS, MAX_WITHIN_S, MAX_FILE_BYTES = 8, 3600, 1 << 20
-NAME, HOST = re.compile(r"[\w-]+"), re.compile(r"[\w*][\w.*-]*")
+MAX_STEPS = 8
+MAX_WITHIN_S = 3600
+MAX_FILE_BYTES = 1 << 20
+NAME = re.compile(r"[\w-]+")
+HOST = re.compile(r"[\w*][\w.*-]*")
 
 
 def is_scenario_file(name: str) -> bool:
@@ -147,7 +150,8 @@ def _check_ignored(suite: Suite, key: str, patterns: Any) -> None:
 
 
 def _check_scenario(suite: Suite, scenario: Scenario) -> None:
-    name, within = scenario.name, suite.get_within(scenario)
+    name = scenario.name
+    within = suite.get_within(scenario)
     with report_at(suite, "within" if scenario.within is None else f"{name}.within"):
         if not (math.isfinite(within) and 0 < within <= MAX_WITHIN_S):
             raise StepError(f"is {within}", f"give the seconds in which a rule must come true, above 0 and at most {MAX_WITHIN_S}")

@@ -62,7 +62,9 @@ def rank_holds(trace: Sequence[Message], rivals: Rivals, changed: Collection[str
     ranks = [Hold.EQUIVALENT] * len(trace)
     own = [position for position, message in enumerate(trace) if message.point.sender not in proxies]
     after_reads: list[int] = []
-    is_serial, has_new_read, has_unlocked_read = True, False, False
+    is_serial = True
+    has_new_read = False
+    has_unlocked_read = False
     for position in own:
         message = trace[position]
         if is_write(message):
@@ -79,7 +81,8 @@ def rank_holds(trace: Sequence[Message], rivals: Rivals, changed: Collection[str
             # At a later hold, the rivals would meet this lock, and may then fail in a deadlock instead of showing the stale read.
             if takes_lock(message) and has_unlocked_read:
                 after_reads.append(position)
-            has_new_read, has_unlocked_read = True, not takes_lock(message)
+            has_new_read = True
+            has_unlocked_read = not takes_lock(message)
         is_serial = is_serial and not rivals.come_after(message)
     after_reads.sort(key=lambda position: _changes_nothing(trace[position], changed))
     for position in [*after_reads[:MAX_LIKELY], *list_overtaken(trace, proxies)[-1:]]:

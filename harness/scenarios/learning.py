@@ -21,10 +21,13 @@ from splitbrain.harness.scenarios.trials import LateWork, TrackedTrial, TrialRun
 from splitbrain.harness.store.trials import Message, Request, TrialLog, TrialRecord, normalize_table
 
 # The relay's start resets pooled connections, and each may fail one request or lose one job. So many trials are discarded for that.
-MAX_UNSURE, MAX_BROKEN = 12, 2
+MAX_UNSURE = 12
+MAX_BROKEN = 2
 # How long to watch for work that begins late, such as that of a polled outbox: with rules, which wait for it themselves, and without.
-LINGER_S, LONG_LINGER_S = 3.0, 30.0
-MAX_PERMUTED_STEPS, MAX_NOTED = 3, 3
+LINGER_S = 3.0
+LONG_LINGER_S = 30.0
+MAX_PERMUTED_STEPS = 3
+MAX_NOTED = 3
 
 
 class Learner:
@@ -39,10 +42,19 @@ class Learner:
         keep: Callable[[Plan, TrackedTrial], None],
         log: TrialLog,
     ) -> None:
-        self._suite, self._scenario, self._runner, self._observer, self._keep, self._log = suite, scenario, runner, observer, keep, log
-        self._record, self._notes, self._within_s = log.scenarios[-1], log.notes, suite.get_within(scenario)
+        self._suite = suite
+        self._scenario = scenario
+        self._runner = runner
+        self._observer = observer
+        self._keep = keep
+        self._log = log
+        self._record = log.scenarios[-1]
+        self._notes = log.notes
+        self._within_s = suite.get_within(scenario)
         self._trials: list[TrialRecord] = []
-        self._holds, self._has_idled, self._linger_s = True, False, 0.0
+        self._holds = True
+        self._has_idled = False
+        self._linger_s = 0.0
         self.has_late_work = False
 
     async def learn(self, unseen: Mapping[str, Unseen]) -> Learned | None:
@@ -92,7 +104,8 @@ class Learner:
 
     async def _survey(self, steps: tuple[str, ...]) -> TrackedTrial:
         """Watch one trial for a long time, to learn what its steps change late. Its effects may include late ones of `given`."""
-        linger_s, tracker = min(self._within_s, LINGER_S if self._scenario.rule else LONG_LINGER_S), self._runner.tracker
+        linger_s = min(self._within_s, LINGER_S if self._scenario.rule else LONG_LINGER_S)
+        tracker = self._runner.tracker
         survey = await self._run_until_definite(Plan(self._scenario, steps, linger_s=linger_s), watch=False)
         if not self._list_own_tables(survey) & survey.late:
             return survey
@@ -117,7 +130,8 @@ class Learner:
 
     async def _probe(self) -> None:
         """Run each step between two looks at the result: to learn which redirects are successes, and which rules notice its effect."""
-        scenario, blind = self._scenario, list[set[str]]()
+        scenario = self._scenario
+        blind: list[set[str]] = []
         for text in dict.fromkeys(scenario.do.values()):
             step = next(step for step, each in scenario.do.items() if each == text)
             trial = await self._run_until_definite(Plan(scenario, (step,)), watch=False, look_first=True)
@@ -131,7 +145,9 @@ class Learner:
 
     def _learn_redirect(self, trial: TrackedTrial, is_seen: bool = False) -> None:
         """If a step that ran alone was redirected and had an effect, count that redirect as a success, in this trial and from now on."""
-        [request], do, stores = trial.record.requests, self._scenario.do, self._runner.tracker.stores
+        [request] = trial.record.requests
+        do = self._scenario.do
+        stores = self._runner.tracker.stores
         unobserved = (table for each in trial.record.messages if each.point.receiver not in stores for table in each.writes)
         if request.answer.startswith("3") and (is_seen or self._list_own_tables(trial) or any(map(_is_own_table, unobserved))):
             for step in (step for step in do if do[step] == do[request.step]):
@@ -140,7 +156,8 @@ class Learner:
             count_outcomes(trial)
 
     async def _learn_steps(self) -> dict[str, list[Message]]:
-        messages, late = dict[str, list[Message]](), self._runner.late_work[self._scenario.name]
+        messages: dict[str, list[Message]] = {}
+        late = self._runner.late_work[self._scenario.name]
         for step in self._scenario.do:
             if self._holds:
                 first = await self._run((step,))
@@ -182,14 +199,16 @@ class Learner:
 
     def _check_usable(self, unseen: Mapping[str, Unseen]) -> None:
         """Raise UsageError if a step never works, or if nothing could show what the steps do."""
-        scenario, requests = self._scenario, [request for trial in self._trials for request in trial.requests]
+        scenario = self._scenario
+        requests = [request for trial in self._trials for request in trial.requests]
         for step in () if expects_no_effect(self._record) else scenario.do:
             own = [each for each in requests if each.step == step]
             if all(each.outcome == "refused" for each in own):
                 raise self._explain_failure(own[0], "is always refused")
         if scenario.rule or scenario.see:
             return
-        judge, where = Judge(self._log, self._record), self._suite.locate(f"{scenario.name}.do")
+        judge = Judge(self._log, self._record)
+        where = self._suite.locate(f"{scenario.name}.do")
         messages = [each for trial in self._trials for each in trial.messages if each.point.sender not in self._runner.proxies]
         written = {each.point.receiver for each in messages if "opaque" in each.traits or any(map(_is_own_table, each.writes))}
         has_rows = any(each.action != "send" for trial in self._trials for each in (trial.quiet and trial.quiet.changes) or ())

@@ -17,10 +17,15 @@ def append_message(messages: list[Message], entry: Mapping[str, Any], origin: fl
     traits = [*entry["traits"], *["by_value"] * bool(entry["values"]), *["background"] * entry["background"]]
     answered_s = entry["answered"] and round(entry["answered"] - origin, 4)
     message = Message(Point(*key, occurrence), round(entry["at"] - origin, 4), answered_s, entry["answer"], traits)
-    message.fault, message.meanings = entry.get("fault", ""), entry["meanings"]
-    message.reads, message.writes, message.delivery_id = entry["reads"], entry["writes"], entry["delivery_id"]
-    message.statement, message.keys = entry.get("statement", ""), entry.get("keys", [])
-    message.words, message.digest = entry.get("words"), entry.get("digest", "")
+    message.fault = entry.get("fault", "")
+    message.meanings = entry["meanings"]
+    message.reads = entry["reads"]
+    message.writes = entry["writes"]
+    message.delivery_id = entry["delivery_id"]
+    message.statement = entry.get("statement", "")
+    message.keys = entry.get("keys", [])
+    message.words = entry.get("words")
+    message.digest = entry.get("digest", "")
     if (store := stores.get(entry["receiver"])) and not store.views.isdisjoint(message.reads):
         message.reads = ["*"]
     messages.append(message)

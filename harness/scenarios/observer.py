@@ -28,10 +28,13 @@ from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL, Observation,
 
 T = TypeVar("T")
 AfterStep = Callable[[Session, str], Awaitable[None]]
-READY_TIMEOUT_S, FUNCTION_TIMEOUT_S, RETRY_S = 20.0, 60.0, 0.2
+READY_TIMEOUT_S = 20.0
+FUNCTION_TIMEOUT_S = 60.0
+RETRY_S = 0.2
 CALL_THREAD = "splitbrain-call"
 MAX_STORED_BYTES = 1 << 16  # of one observation
-UNAUTHORIZED, NOT_FOUND = 401, (404, 410)
+UNAUTHORIZED = 401
+NOT_FOUND = (404, 410)
 TEMPORARY = (423, 424, 425, 429)  # refusals that pass: locked, a failed dependency, too early, too many requests
 REFUSED_READY_S = 3.0  # how long any other refusal of `ready` is repeated, if it has never succeeded
 
@@ -69,7 +72,8 @@ async def call_in_thread(function: Callable[..., T], *arguments: Any) -> T:
 
 def count_outcomes(trial: OpenTrial) -> None:
     """Set the values `ok`, `refused`, `unsure` and `did` from the trial's recorded requests."""
-    values, requests = trial.session.trial.values, trial.record.requests
+    values = trial.session.trial.values
+    requests = trial.record.requests
     values |= {outcome: sum(each.outcome == outcome for each in requests) for outcome in ("ok", "refused", "unsure")}
     values["did"] = dict.fromkeys(trial.scenario.do, False) | {each.step: each.outcome == "ok" for each in requests}
 
@@ -78,7 +82,8 @@ class Observer:
     """Carries out the steps of a suite."""
 
     def __init__(self, suite: Suite, application: Application) -> None:
-        self._suite, self._application = suite, application
+        self._suite = suite
+        self._application = application
         self._shared: dict[str, Answer] = {}
         self._hosts = Hosts(lambda: list_host_names(self._list_environments()))
         self._was_ready = self._is_logged_out = False
@@ -90,8 +95,10 @@ class Observer:
 
         A health check may report a connection that the run has reset with any status, so a refusal is repeated too.
         """
-        session, streak = self._open_session(self._suite.headers), 0
-        deadline, first_deadline = Deadline(READY_TIMEOUT_S), Deadline(min(READY_TIMEOUT_S, REFUSED_READY_S))
+        session = self._open_session(self._suite.headers)
+        streak = 0
+        deadline = Deadline(READY_TIMEOUT_S)
+        first_deadline = Deadline(min(READY_TIMEOUT_S, REFUSED_READY_S))
         while self._suite.ready and streak < times:
             answer = await self._perform(session, "ready", self._suite.ready)
             streak = streak + 1 if answer.outcome == "ok" or answer.status == 302 else 0
@@ -106,7 +113,8 @@ class Observer:
 
     async def log_in(self) -> None:
         """Carry out the `given` steps at the top of the file, whose answers all trials share."""
-        self._shared, self._is_logged_out = {}, False
+        self._shared = {}
+        self._is_logged_out = False
         _, self._shared = await self._create_data("given", self._suite.given, self._suite.headers)
 
     async def prepare(self, scenario: Scenario, after_step: AfterStep | None = None) -> Session:
@@ -118,7 +126,8 @@ class Observer:
 
     async def send(self, trial: OpenTrial, name: str) -> None:
         """Carry out a `do` step, and record how it ended."""
-        step, sent = trial.scenario.do[name], time.monotonic()
+        step = trial.scenario.do[name]
+        sent = time.monotonic()
         answer = await self._perform(trial.session, f"{trial.scenario.name}.do.{name}", step)
         text = step.partition(" | ")[0] if isinstance(step, str) else f"{getattr(step, '__name__', name)}()".replace("<lambda>", name)
         at_s, answered_s = (round(each - trial.begun, 4) for each in (sent, time.monotonic()))
@@ -136,17 +145,20 @@ class Observer:
 
     async def observe(self, trial: OpenTrial, patient: bool = False) -> Observation:
         """Read the `see` steps and evaluate the rules. If `patient`, a step that gets no answer is repeated for a while."""
-        scenario, seen = trial.scenario, dict[str, Any]()
+        scenario = trial.scenario
+        seen: dict[str, Any] = {}
         observation = Observation(round(time.monotonic() - trial.begun, 3))
         for name, step in scenario.see.items():
-            key, deadline = f"{scenario.name}.see.{name}", Deadline(READY_TIMEOUT_S if patient else 0)
+            key = f"{scenario.name}.see.{name}"
+            deadline = Deadline(READY_TIMEOUT_S if patient else 0)
             while (answer := await self._perform(trial.session, key, step)).outcome == "unsure" and deadline.left():
                 await asyncio.sleep(RETRY_S)
             if answer.status in NOT_FOUND or (answer.outcome == "ok" and answer.is_data and not answer.asks_for_login()):
                 seen[name] = answer.value if answer.outcome == "ok" else None
                 continue
             error = self._explain_failure(trial.session, key, step, answer)
-            observation.undecided[key], self.hints[key] = error.seen.removeprefix(f"{self._suite.locate(key)} "), error.way_out
+            observation.undecided[key] = error.seen.removeprefix(f"{self._suite.locate(key)} ")
+            self.hints[key] = error.way_out
             return observation
         trial.session.trial.values |= seen
         with contextlib.suppress(ValueError, TypeError, RecursionError):  # rules can use values that cannot be stored
@@ -160,16 +172,19 @@ class Observer:
                     observation.broken[words] = mask(values)
             except StepError as problem:
                 key = f'{scenario.name}.rule."{words}"'
-                observation.undecided[key], self.hints[key] = str(problem), problem.hint
+                observation.undecided[key] = str(problem)
+                self.hints[key] = problem.hint
         return observation
 
     async def _create_data(
         self, key: str, steps: Mapping[str, Step], headers: Mapping[str, str], after_step: AfterStep | None = None
     ) -> tuple[Session, dict[str, Answer]]:
         """Carry out `given` steps. If one is unsure, start over with new unique values, since it may have taken effect."""
-        deadline, may_log_in = Deadline(READY_TIMEOUT_S), True
+        deadline = Deadline(READY_TIMEOUT_S)
+        may_log_in = True
         while True:
-            session, answers = self._open_session(headers), dict[str, Answer]()
+            session = self._open_session(headers)
+            answers: dict[str, Answer] = {}
             for name, step in steps.items():
                 answer = await self._perform(session, f"{key}.{name}", step)
                 if answer.asks_for_login() and session.shared_names and may_log_in:  # the shared login may have expired
@@ -215,7 +230,8 @@ class Observer:
         return await self._perform(session, key, step, may_log_in=False)
 
     def _explain_failure(self, session: Session, key: str, step: Step, answer: Answer) -> SetupError | UsageError:
-        where, service = self._suite.locate(key), session.name_service(step)
+        where = self._suite.locate(key)
+        service = session.name_service(step)
         if answer.asks_for_login():
             hint = "log in with an earlier `given` step of the same user, and check its name and password"
             return UsageError(f"{where} got {answer.describe()}, a login page: the login is missing or has failed", way_out=hint)
@@ -232,7 +248,8 @@ class Observer:
         if not answer.status:
             hint = f"{service} listens on {self._application.describe_ports(service)}; `{logs}` may say more"
             return SetupError(f"{where} got {answer.summary} from {service}", way_out=hint)
-        body, hint = f": {answer.text}" if answer.text else "", f"correct the request, or read `{logs}`"
+        body = f": {answer.text}" if answer.text else ""
+        hint = f"correct the request, or read `{logs}`"
         if answer.status in (403, 419, 422) and not answer.is_data and answer.method != "GET":
             hint += "; a form needs its CSRF token: get its page in an earlier step, and begin the body with {STEP.form}"
         elif answer.status == 406:

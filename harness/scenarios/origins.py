@@ -27,7 +27,9 @@ Phrase = tuple[str, ...]  # the words of a value, in lower case
 WORD = re.compile(r"\d+|[A-Z]+(?![^\W\d_A-Z])|[A-Z]?[^\W\d_A-Z]+")  # camelCase has two
 SEGMENT = re.compile(r"<masked \w+>|[\w .'+-]+")  # no value reaches across the `/` of a path or the `:` of a key
 STATEMENT = re.compile(r"(SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|find|insert|update|delete|aggregate|findAndModify) ")
-MAX_PHRASE_WORDS, MAX_VALUE_CHARS, MAX_DEPTH = 8, 200, 8
+MAX_PHRASE_WORDS = 8
+MAX_VALUE_CHARS = 200
+MAX_DEPTH = 8
 
 
 class Origin(IntEnum):
@@ -125,7 +127,8 @@ class NameMasker:
         if segment.startswith("<"):  # a hash from cells.py
             return segment
         words = list(WORD.finditer(segment))
-        masked, copied_to = "", 0
+        masked = ""
+        copied_to = 0
         while words:
             phrase = tuple(word[0].casefold() for word in words[:MAX_PHRASE_WORDS])
             while len(phrase) > 1 and phrase not in self._origins:

@@ -35,7 +35,8 @@ class Page(HTMLParser):
         self.forms: list[Form] = []
         self.inputs: dict[str, str] = {}
         self.meta: dict[str, str] = {}
-        self._html, self._path = html, path
+        self._html = html
+        self._path = path
         self._by_id: dict[str | None, Form] = {}
         self._form: Form | None = None
         self._controls: list[tuple[Form | None, dict[str, str], list[str]]] = []  # its form, its attributes, the values that it submits
@@ -83,7 +84,8 @@ class Page(HTMLParser):
             self._by_id.setdefault(attributes.get("id"), self._form)
         elif tag in ("input", "button", "select", "textarea"):
             self._controls.append((self._form, attributes, _list_initial_values(tag, attributes)))
-            self._inside, self._options = tag, []
+            self._inside = tag
+            self._options = []
         elif tag == "option":
             self._options.append({**attributes, "text": ""})
             self._inside = tag

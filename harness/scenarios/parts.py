@@ -23,7 +23,9 @@ from splitbrain.harness.scenarios.long_numbers import MIN_LONG
 from splitbrain.harness.store.trials import Part
 
 STATUS, LOCATION, BODY = OWN_PATHS = "the status", "the location", "the body"  # paths that no field has
-MAX_LISTED, MAX_DEPTH, MAX_CLASSES = 4, 40, 2
+MAX_LISTED = 4
+MAX_DEPTH = 40
+MAX_CLASSES = 2
 VOID_TAGS = frozenset(["area", "base", "br", "col", "embed", "hr", "img", "input", "link", "meta", "source", "track", "wbr"])
 UNSEEN_TAGS = frozenset(("script", "style", "template", "svg"))
 UNNESTED_TAGS = frozenset(["dd", "dt", "li", "option", "p", "td", "th", "tr"])  # the next one ends an open one

@@ -52,7 +52,9 @@ class PodApplication(Application):
     )
 
     def __init__(self, attach: Attach, run_id: str, say: Say) -> None:
-        self._attach, self._run_id, self._say = attach, run_id, say
+        self._attach = attach
+        self._run_id = run_id
+        self._say = say
         self._kubectl = check_access(attach).kubectl
         self._agent = choose_agent_namespace(attach), choose_agent_image(attach)
         selection = select_pods(self._kubectl, attach)
@@ -117,7 +119,8 @@ class PodApplication(Application):
         ports = [each for each in self._kube_services.get(service, {}).get("ports", ()) if port in (0, each["port"])]
         if len(ports) != 1:
             return super().locate(service, port)
-        name, target = self._choose_container(service), ports[0].get("targetPort", ports[0]["port"])
+        name = self._choose_container(service)
+        target = ports[0].get("targetPort", ports[0]["port"])
         named = {each.get("name"): each["containerPort"] for spec in self._pods[name].containers for each in spec.get("ports") or ()}
         return self._find_endpoint(name, target if isinstance(target, int) else named.get(target, ports[0]["port"]))
 
@@ -136,8 +139,10 @@ class PodApplication(Application):
         return self._describe_log(self._list_containers(service)[0])
 
     async def crash(self, name: str) -> str:
-        pod, deadline = self._pods[name], Deadline(START_TIMEOUT_S)
-        machine, self._killed[name] = self._machines[pod.machine], _list_container_ids(pod)
+        pod = self._pods[name]
+        deadline = Deadline(START_TIMEOUT_S)
+        machine = self._machines[pod.machine]
+        self._killed[name] = _list_container_ids(pod)
         pids = [pid for each in (await machine.call("kill", self._killed[name])).values() for pid in each]
         while any((await machine.call("pids", self._killed[name])).values()):
             if not deadline.left():
@@ -163,13 +168,15 @@ class PodApplication(Application):
 
     async def _bring_back(self, name: str, ports: list[int]) -> None:
         """Wait until the pod or its replacement runs, deleting it if the kubelet would back off."""
-        old, killed = self._pods[name], self._killed.pop(name, [])
+        old = self._pods[name]
+        killed = self._killed.pop(name, [])
         why_wait = await self._explain_no_replacement(name)
         deleted = bool(killed) and not why_wait and _count_restarts(old) > 0
         if deleted:  # while it is held down, so that the kubelet does not start it once more
             await self._delete(old)
         await self._machines[old.machine].call("release", killed)
-        deadline, announced = Deadline(START_TIMEOUT_S + MAX_BACK_OFF_S * bool(why_wait)), False
+        deadline = Deadline(START_TIMEOUT_S + MAX_BACK_OFF_S * bool(why_wait))
+        announced = False
         while deadline.left():
             pod = self._find_successor(name, await asyncio.to_thread(self._list_pods))
             if pod is not None and (pod.uid == self._pods[name].uid or await self._intercept(name, pod)):
@@ -225,7 +232,8 @@ class PodApplication(Application):
         if attached.get("diverted"):
             raise _refuse_proxy(pod, f"a proxy on its port {attached['diverted'][0]}")
         self._known.add(pod.uid)
-        self._pods[name], self._addresses[name] = pod, attached["addresses"]
+        self._pods[name] = pod
+        self._addresses[name] = attached["addresses"]
         if block:
             await self._update_callees()
         return True
@@ -275,7 +283,8 @@ class PodApplication(Application):
         return self._relay.endpoint(name, port)
 
     def _find_destination(self, name: str) -> Destination | None:
-        pod, addresses = self._pods[name], self._addresses[name]
+        pod = self._pods[name]
+        addresses = self._addresses[name]
         return Destination(tuple(self._machines[pod.machine].pod.argv("node", "relay")), pod.uid, "", addresses[0]) if addresses else None
 
     def _explain_no_restart(self, name: str) -> str:

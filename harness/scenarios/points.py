@@ -30,7 +30,8 @@ from splitbrain.harness.store.trials import FaultName, Message, Point, TrialReco
 
 COSTS: dict[FaultName, int] = {"race": 0, "lost-answer": 1, "lost-request": 2, "duplicate": 3, "crash-before": 4, "crash-after": 4}
 MAX_OCCURRENCES = 12  # of one name in one trial; more are a loop, or the exchanges of a chatty protocol that cannot be read
-RACES_PER_TURN, TURN_COST = 3, 10  # in each turn, every scenario gets so many races, and one fault of each other kind
+RACES_PER_TURN = 3  # in each turn, every scenario gets so many races, and one fault of each other kind
+TURN_COST = 10
 CHAINED_S = 0.25  # a message that follows another within this time may be caused by it
 
 
@@ -88,7 +89,8 @@ def find_stable_messages(first: TrialRecord, second: TrialRecord, is_foreign: Ca
     The relay takes a query that the health check also sends for a poll, and may know it only by its answer. Within a request, that is no
     delivery of a job.
     """
-    earlier, stable = {message.point: message for message in first.messages}, list[Message]()
+    earlier = {message.point: message for message in first.messages}
+    stable: list[Message] = []
     answered_s = last_s = max((each.answered_s for each in second.requests), default=0.0)
     for each in second.messages:
         if not (twin := earlier.get(each.point)) or each.point.occurrence > MAX_OCCURRENCES:
@@ -110,7 +112,8 @@ def find_stable_messages(first: TrialRecord, second: TrialRecord, is_foreign: Ca
 
 def list_faults(message: Message) -> Iterator[FaultName]:
     """Yield the faults that apply to a message, except the race."""
-    is_request, has_effect = message.point.on == "request", "effect" in message.traits
+    is_request = message.point.on == "request"
+    has_effect = "effect" in message.traits
     if not is_request or "expects_answer" in message.traits:
         yield "lost-answer"
     if is_request and has_effect and "acknowledges" not in message.traits:  # there, losing it is the duplicate
@@ -144,7 +147,8 @@ def plan_cases(scenario: Scenario, learned: Learned, may_crash: Callable[[str], 
     # The steps take turns too: the n-th case of each step and kind comes before any (n+1)-th.
     counts: Counter[tuple[str, str]] = Counter()
     for is_equivalent, _, plan in sorted(found, key=lambda each: each[:2]):
-        (fault, message), step = plan.faults[0], plan.steps[0]
+        fault, message = plan.faults[0]
+        step = plan.steps[0]
         turn = counts[step, fault] // (RACES_PER_TURN if fault == "race" else 1)
         counts[step, fault] += 1
         yield Planned(Case(f"{scenario.name}: {message.point}", fault, TURN_COST * turn + COSTS[fault], plan), is_equivalent)
@@ -156,12 +160,14 @@ def _is_write(message: Message) -> bool:
 
 def _plan_races(scenario: Scenario, step: str, learned: Learned, proxies: Collection[str], span_s: float) -> list[Plan]:
     """Return a race at each message of a step. At least one is likely."""
-    trace, others = learned.messages[step], [other for other in scenario.do if other != step]
+    trace = learned.messages[step]
+    others = [other for other in scenario.do if other != step]
     rivals = Rivals([message for other in others for message in learned.messages.get(other, ())], learned.changed)
     ranks = rank_holds(trace, rivals, learned.changed, proxies)
     if trace and Hold.LIKELY not in ranks:
         ranks[choose_fallback(trace, ranks, learned.changed)] = Hold.LIKELY
-    overtaken, plans = list_overtaken(trace, proxies), []
+    overtaken = list_overtaken(trace, proxies)
+    plans = []
     for position, message in enumerate(trace):
         transaction, is_last_write = _find_transaction(trace, position)
         plan = Plan(

@@ -23,7 +23,8 @@ from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.scenarios.redis_login import log_in
 from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError, fill_sql, fill_words
 
-TIMEOUT_S, MAX_ROWS = 5, 10_000
+TIMEOUT_S = 5
+MAX_ROWS = 10_000
 GRACE_S = 2  # the client waits this much longer than the server, whose timeout is the clearer error
 KINDS = {"postgres": "SQL", "mariadb": "SQL", "redis": "REDIS"}  # by target, which is also the name of the driver's extra
 DRIVERS = {"postgres": "psycopg", "mariadb": "pymysql", "redis": "redis"}
@@ -37,7 +38,9 @@ READING_SQL = re.compile(r"(?:[\s(]|--[^\n]*\n|/\*(?![!M])(?:[^*]|\*(?!/))*\*/)*
 # libpq gives no SQLSTATE for an error while connecting.
 POSTGRES_LOGIN = re.compile(r"authentication failed|no password supplied|pg_hba\.conf|role \".*\" (?:does not exist|is not permitted)")
 POSTGRES_UNAVAILABLE = ("08", "53", "57P", "40")  # SQLSTATE classes: connection, resources, shutdown, conflict
-MYSQL_LOGIN, MYSQL_DATABASE, MYSQL_TIMEOUT = (1045, 1130, 1698), (1044, 1046, 1049), (1969, 3024)
+MYSQL_LOGIN = (1045, 1130, 1698)
+MYSQL_DATABASE = (1044, 1046, 1049)
+MYSQL_TIMEOUT = (1969, 3024)
 MYSQL_UNAVAILABLE = (1040, 1047, 1053, 1205, 1213, 1927, 2002, 2003, 2006, 2013, 2055)
 READ_ONLY_HINT = "a query only reads; make changes through the application, with a request in `given` or `do`"
 
@@ -118,7 +121,8 @@ def _query_postgres(psycopg: Any, server: Server, database: str, sql: str, param
                 rows = _limit_rows(stream)
             return _build_rows([column.name for column in cursor.description] if rows else [], rows)
     except psycopg.Error as error:
-        state, message = error.sqlstate or "", describe_postgres_error(error)
+        state = error.sqlstate or ""
+        message = describe_postgres_error(error)
         if not state and POSTGRES_LOGIN.search(str(error)):
             raise build_login_error(server, server.options.get("user") or "postgres") from error
         if not state and re.search(r'database ".*" does not exist', message):

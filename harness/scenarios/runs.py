@@ -55,16 +55,21 @@ class ScenarioRun:
             hint = "start it with docker compose up -d, and add --compose PROJECT; for pods, add --context NAME --namespace NAME"
             raise UsageError("scenarios need a running application", way_out=hint)
         if settings.only:
-            name, names = settings.only.partition(".")[0], [each.name for each in suite.scenarios]
+            name = settings.only.partition(".")[0]
+            names = [each.name for each in suite.scenarios]
             if name not in names:
                 problem = f"the trial {settings.only} belongs to no scenario of {suite.source or 'this list'}"
                 raise UsageError(problem, way_out=suggest(name, names))
             suite = replace(suite, scenarios=[suite.scenarios[names.index(name)]])
-        self._suite, self._plan, self._settings, self.quiet = suite, plan, settings, quiet
+        self._suite = suite
+        self._plan = plan
+        self._settings = settings
+        self.quiet = quiet
         self._log = TrialLog(suite.source, _list_attach_options(plan), only=settings.only)
         source = Path(suite.source)
         self._text = normalize_text(source, source.read_bytes()).decode() if source.is_file() else ""
-        self._secrets, self._begun = get_registered_secrets(), time.monotonic()
+        self._secrets = get_registered_secrets()
+        self._begun = time.monotonic()
         self._names = NameMasker()  # the campaign's, once there is one
 
     def prepare(self, run_id: str) -> Path:
@@ -78,7 +83,9 @@ class ScenarioRun:
         return main()
 
     def execute(self, folder: Path, run_id: str) -> int:
-        log, events, cut_short = self._log, EventLog(folder / "events.jsonl"), UNFINISHED
+        log = self._log
+        events = EventLog(folder / "events.jsonl")
+        cut_short = UNFINISHED
         try:
             asyncio.run(self._run_campaign(folder, run_id, events))
             cut_short = ""
@@ -100,7 +107,8 @@ class ScenarioRun:
             heal_run(run_id, say)
 
     def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
-        log, code = read_trials(folder), process_exit.exit_code
+        log = read_trials(folder)
+        code = process_exit.exit_code
         if log.cut_short == UNFINISHED:  # the child could not say why it ended
             log.cut_short = INTERRUPTED if code == EXIT_INTERRUPTED else process_exit.crash or f"it failed; see {folder / 'error.txt'}"
             with contextlib.suppress(OSError):  # a full disk must not cost the verdict
@@ -112,13 +120,18 @@ class ScenarioRun:
         return make_report(check_trials(log, str(folder))) if has_verdict else None, code
 
     async def _run_campaign(self, folder: Path, run_id: str, events: EventLog) -> None:
-        task, loop, plan, log = asyncio.current_task(), asyncio.get_running_loop(), self._plan, self._log
+        task = asyncio.current_task()
+        loop = asyncio.get_running_loop()
+        plan = self._plan
+        log = self._log
         is_unhandled = signal.getsignal(signal.SIGTERM) in (signal.SIG_DFL, signal.default_int_handler)
         if task is not None and threading.current_thread() is threading.main_thread() and is_unhandled:
             loop.add_signal_handler(signal.SIGTERM, task.cancel)
         events.phase("attach")
         async with open_application(plan.attach, run_id, self._suite.allow, plan.offline, self._say) as application:
-            log.services, log.notes, log.left_behind = application.count_services(), application.notes, application.left_behind
+            log.services = application.count_services()
+            log.notes = application.notes
+            log.left_behind = application.left_behind
             with report_write_errors(folder.parent, "the application is as it was"):
                 mark_latest(folder)
             self._say(f"intercepting the connections between {', '.join(log.services)}")

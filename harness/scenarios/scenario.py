@@ -22,7 +22,8 @@ class Trial:
     """
 
     def __init__(self, unique: str, locate: Callable[[str, int], tuple[str, int]]) -> None:
-        self.unique, self._locate = unique, locate
+        self.unique = unique
+        self._locate = locate
         self.values: dict[str, Any] = {}
 
     def __getattr__(self, name: str) -> Any:

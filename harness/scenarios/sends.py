@@ -16,7 +16,8 @@ class SendFilter:
     """Learns each service's role from the messages of a run. `stores` are the services whose data is observed."""
 
     def __init__(self, proxies: Collection[str], stores: Collection[str]) -> None:
-        self._proxies, self._stores = proxies, stores
+        self._proxies = proxies
+        self._stores = stores
         self._routes: set[tuple[str, str]] = set()
         self._brokers: set[str] = set()  # those from which a service of the project takes jobs
 

@@ -16,7 +16,9 @@ from urllib.parse import unquote
 
 from splitbrain.harness.core.masking import mask
 
-MASK, MAX_FIELDS, MAX_CODE = "*", 40, 999
+MASK = "*"
+MAX_FIELDS = 40
+MAX_CODE = 999
 URL = re.compile(r"(?:(?:[A-Za-z][\w+.-]*:)?//[^/?#]*)?([^?#]*)\??([^#]*)#?(.*)", re.DOTALL)
 # thank-you, sign_in, Login, orderDone, index.php, v2. Ids and tokens have digits, or change their case too often.
 PATH_WORD = re.compile(r"(?=.{,40}$)(_?[A-Z]?[a-z]{2,}([A-Z][a-z]{2,})*([_-][A-Z]?[a-z]+)*(\.(html?|php|aspx?|jsp|json))?|[a-z]|v\d|)")

@@ -30,11 +30,14 @@ from splitbrain.harness.scenarios.scenario import Step, Suite, Trial
 from splitbrain.harness.scenarios.shapes import describe_shape
 from splitbrain.harness.scenarios.templates import HttpTemplate, QueryTemplate, Service, StepError
 
-REQUEST_TIMEOUT_S, MAX_SEARCHED_BYTES = 15.0, 1 << 16
+REQUEST_TIMEOUT_S = 15.0
+MAX_SEARCHED_BYTES = 1 << 16
 BROWSER_ACCEPT = "text/html,application/xhtml+xml,*/*;q=0.8"
 SECRET_HEADER = re.compile(r"(?i)auth|cookie|token|api-?key|secret")
 PERSON_FIELD = re.compile(r'(?i)(?:user|login|name|nick|owner|author|customer)[\w\]%]*(?:=|":\s*")([\w.-]+)')  # in a form or in JSON
-MAX_IDS, MAX_ID_LENGTH, MIN_SECRET_COOKIE = 20, 100, 16
+MAX_IDS = 20
+MAX_ID_LENGTH = 100
+MIN_SECRET_COOKIE = 16
 
 
 class Services(Protocol):
@@ -52,7 +55,9 @@ class Session:
 
     def __init__(self, suite: Suite, services: Services, headers: Mapping[str, str], shared: Mapping[str, Answer], hosts: Hosts) -> None:
         self._hosts = hosts
-        self._suite, self._services, self._headers = suite, services, {name.title(): value for name, value in headers.items()}
+        self._suite = suite
+        self._services = services
+        self._headers = {name.title(): value for name, value in headers.items()}
         self.trial = Trial(f"sb{secrets.token_hex(3)}{secrets.randbelow(10**4):04}", services.locate)
         self._unique = {"unique": self.trial.unique, "unique.number": 10**8 + secrets.randbelow(10**9), "unique.uuid": str(uuid.uuid4())}
         self._given: dict[str, Answer] = {}
@@ -62,7 +67,8 @@ class Session:
 
     def keep(self, name: str, answer: Answer) -> None:
         """Keep the answer of a `given` step for later steps."""
-        self._given[name], self.trial.values[name] = answer, answer.value
+        self._given[name] = answer
+        self.trial.values[name] = answer.value
 
     def look_up(self, placeholder: str) -> Any:
         """Return a placeholder's value. Raise StepError if an answer lacks it."""
@@ -104,7 +110,8 @@ class Session:
         found: Any = None
         hint = "send that request by hand, and compare its answer with the scenario"
         if kind == "id" and not name:
-            found, hint = answer.find_id(), "find the id with a query: given.NAME = 'SQL SERVICE: SELECT id FROM ...'"
+            found = answer.find_id()
+            hint = "find the id with a query: given.NAME = 'SQL SERVICE: SELECT id FROM ...'"
         elif kind == "location" and answer.location:
             query = dict(parse_qsl(answer.location.partition("?")[2]))
             found = templates.get_field(query, name, f"{step}.location") if name else answer.location
@@ -186,7 +193,9 @@ class Session:
             return self._exchange(service, template.method, path, body.content or None, {"Host": host, **referer, **headers})
 
         answer = send(headers["Host"]) if "Host" in headers else self._send_with_accepted_host(service, template, path, send)
-        answer.method, answer.path, answer.user = template.method, path, template.user
+        answer.method = template.method
+        answer.path = path
+        answer.user = template.user
         answer.names = {name.lower() for name in PERSON_FIELD.findall(body.content[:MAX_SEARCHED_BYTES].decode(errors="replace"))}
         if body.form and body.page and any(each.path == body.form.path for each in answer.page.forms):
             answer.form_errors = mask(answer.page.describe_errors(body.page))
@@ -203,13 +212,15 @@ class Session:
                 return self._exchange(service, "OPTIONS", path, None, {"Host": host}).status
             return 0
 
-        hosts, key = self._hosts, (service, template.method, template.path)
+        hosts = self._hosts
+        key = (service, template.method, template.path)
         host = hosts.accepted.get(service) or (f"{service.name}:{service.port}" if service.port else service.name)
         answer = send(host)
         if key not in hosts.checked and (accepted := find_accepted_host(host, answer.status, hosts.list_candidates(), probe)):
             second = send(accepted)
             if (answer.status, second.status) != (403, 404):  # or else the refusal was real, and that host is another site
-                hosts.accepted[service], answer = accepted, second
+                hosts.accepted[service] = accepted
+                answer = second
         if answer.status < 500:
             hosts.checked.add(key)
         return answer
@@ -249,7 +260,8 @@ class Session:
 def create_tls_context() -> ssl.SSLContext:
     """Return a context that verifies nothing: Docker told us the container's address, and no certificate names that."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     return context
 
 

@@ -53,7 +53,8 @@ class _LogMasker:
     """Masks one log once."""
 
     def __init__(self, log: TrialLog, names: NameMasker) -> None:
-        self._log, self._names = log, names
+        self._log = log
+        self._names = names
         self._mask_name = cache(names.mask_name)
         changes = list(_list_changes(log))
         self._numbers = NumberMasker(changes)
@@ -66,7 +67,8 @@ class _LogMasker:
         self._telling_paths = _find_telling_paths(log)
 
     def mask(self) -> TrialLog:
-        log, coverage = self._log, self._log.coverage
+        log = self._log
+        coverage = self._log.coverage
         return replace(
             log,
             scenarios=[self._mask_scenario(scenario) for scenario in log.scenarios],

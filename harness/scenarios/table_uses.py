@@ -53,7 +53,8 @@ class UseLearner:
 
     def note_message(self, entry: Mapping[str, Any]) -> None:
         """Learn from an entry of the relay's log."""
-        sender, columns = entry["sender"], entry.get("columns")
+        sender = entry["sender"]
+        columns = entry.get("columns")
         tables = tuple(map(normalize_table, entry["reads"]))
         is_query = "read" in entry["meanings"]
         access = Access(sender, tables, is_query, entry["background"], tuple(columns) if columns else None)
@@ -68,7 +69,8 @@ class UseLearner:
 
     def note_readers(self, displayed: Iterable[TableId], filled: Iterable[TableId]) -> None:
         """Learn which tables the requests that only ask have read, and to which tables no other request has added a row."""
-        self._displayed, self._filled_by_readers = set(displayed), set(filled)
+        self._displayed = set(displayed)
+        self._filled_by_readers = set(filled)
         for table_id in list(self._schemas):
             self._update(table_id)
 
@@ -78,7 +80,8 @@ class UseLearner:
             self._log.uses = list(self._uses.values())
 
     def _describe(self, table_id: TableId, schema: Schema) -> TableUse:
-        use, accesses = TableUse(table_id[0], schema.name), self._accesses[table_id]
+        use = TableUse(table_id[0], schema.name)
+        accesses = self._accesses[table_id]
         for access in accesses:
             _add_access(use, access, table_id[1], schema)
         pollers = {access.sender for access in accesses if access.is_background}

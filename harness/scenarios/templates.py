@@ -27,7 +27,8 @@ METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS")
 HTTP_LINE = re.compile(r"(?:(?i:as)\s+([\w-]+):\s+)?(\w+)\s+(https?://)?([^/{\s]*)([/{]\S*)\s*(.*)", re.DOTALL)
 QUERY_LINE = re.compile(r"(SQL|REDIS)\s+([\w.-]+)(?:/([\w.-]+))?:\s+(\S.*)", re.DOTALL | re.IGNORECASE)
 SERVICE = re.compile(r"(https?://)?([\w.-]+)(?::(\d{1,5}))?/?")
-JSON_STRING, SQL_STRING = r'"(?:[^"\\]|\\.)*"', r"'(?:[^']|'')*'"
+JSON_STRING = r'"(?:[^"\\]|\\.)*"'
+SQL_STRING = r"'(?:[^']|'')*'"
 HEADER_START = re.compile(rf"{JSON_STRING}|(?:^|\s)\|\s+([\w-]+):\s*")
 URL_CHARACTERS = "!#$%&'()*+,/:;=?@[]~"
 Lookup = Callable[[str], Any]  # a placeholder's name -> its value
@@ -153,7 +154,8 @@ def fill_path(text: str, lookup: Lookup, resolve: Callable[[str], str]) -> str:
     """Fill a path. A placeholder at its start is a URL, of which `resolve` returns the path and query."""
     if not (start := PLACEHOLDER.match(text)):
         return fill_url(text, lookup)
-    url, rest = lookup(start[1]), fill_url(text[start.end() :], lookup)
+    url = lookup(start[1])
+    rest = fill_url(text[start.end() :], lookup)
     if not isinstance(url, str) or not re.match("/|https?://", url) or not (path := resolve(url)):
         raise StepError(f"begins its path with {start[1]}, which is {shorten_value(url)} and not a URL", "begin the path with /")
     path = quote(path, safe=URL_CHARACTERS)

@@ -35,7 +35,9 @@ NewIds = dict[tuple[str, str, str], set[str]]  # (service, column, value) -> the
 DISTINCTIVE = re.compile(r"(?i)sb[0-9a-f]{6}\d{4}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:[0-9a-f]{32}|[0-9a-f]{24}|\d{9,10})\b")
 SHORT_KEY = re.compile(r"[a-z]id")  # `nid` is the key of Drupal's `node`, and refers to it elsewhere
 REMOVED = ""  # in the place of a column
-MAX_ATTEMPTS, RETRY_S, MAX_SEARCHED_CHARS = 3, 0.3, 20_000
+MAX_ATTEMPTS = 3
+RETRY_S = 0.3
+MAX_SEARCHED_CHARS = 20_000
 
 
 @dataclass(eq=False)
@@ -64,8 +66,10 @@ class ChangeTracker:
 
     def __init__(self, log: TrialLog) -> None:
         self.stores: dict[str, Store] = {}  # by service
-        self._log, self.masker = log, CellMasker()
-        self.names, self.uses = NameMasker(), UseLearner(log)
+        self._log = log
+        self.masker = CellMasker()
+        self.names = NameMasker()
+        self.uses = UseLearner(log)
         self._owners: dict[RowId, tuple[Ledger, str]] = {}  # with the `given` step that created the row, or ""
         self._targets: dict[str, list[tuple[str, str]]] = {}  # `basket` -> the tables with owned rows to which `basket_id` may refer
         self._values: dict[str, Ledger] = {}
@@ -129,7 +133,8 @@ class ChangeTracker:
 
     def _describe_change(self, row_id: RowId, ledger: Ledger, new_ids: NewIds, new_keys: Collection[int] = ()) -> Change | None:
         """Return the masked change of a row, or None if only the present time has changed in it."""
-        store, row = self.stores[row_id[0]], ledger.rows[row_id]
+        store = self.stores[row_id[0]]
+        row = ledger.rows[row_id]
         row = replace(row, after=row.after and {**row.after, **ledger.kept.get(row_id, {})})
         change = Change(store.service, self._name_table(row), "update", is_linked=row_id in ledger.linked, is_temporary=row.expires)
         if row.after is not None:
@@ -219,7 +224,8 @@ class ChangeTracker:
 
     def _note_target(self, store: Store, row: RowChange) -> None:
         """Note the names by which columns may refer to a table. If `project_users` has a `user_id` itself, that means another one."""
-        words, key = split_words(row.table), store.describe_table(row.table).key
+        words = split_words(row.table)
+        key = store.describe_table(row.table).key
         columns = {"".join(split_words(column)) for column in row.after or () if column not in key}
         for stem in (make_singular("".join(words[start:])) for start in range(len(words))):
             targets = self._targets.setdefault(stem, [])
@@ -248,7 +254,9 @@ class ChangeTracker:
     def _add_values(self, change: Change, row: RowChange, ledger: Ledger, new_ids: NewIds, new_keys: Collection[int]) -> None:
         """Add the masked values of a new row to its change, or what has changed in an updated one."""
         store = self.stores[change.source]
-        before, after, table = dict(flatten(row.before or {})), dict(flatten(row.after or {})), store.describe_table(row.table)
+        before = dict(flatten(row.before or {}))
+        after = dict(flatten(row.after or {}))
+        table = store.describe_table(row.table)
         for column in sorted(before.keys() | after.keys()):
             old, new = before.get(column), after.get(column)
             if old == new:

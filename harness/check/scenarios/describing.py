@@ -10,7 +10,8 @@ from splitbrain.harness.check.scenarios.facts import DISTINCT, Facts, Place, for
 from splitbrain.harness.check.scenarios.shown import Mismatch
 from splitbrain.harness.check.scenarios.signs import list_effects
 
-MAX_ROWS, MAX_PATH_ELEMENTS = 8, 3
+MAX_ROWS = 8
+MAX_PATH_ELEMENTS = 3
 ORDER = ("update", "add", "remove", "send")  # a stock or a balance says most
 
 

@@ -14,10 +14,21 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.scenarios.facts import generalize_name
 
-RACE, DOUBLE, MISSING, REFUSED = VIOLATIONS = ("race", "double-effect", "missing-effect", "refused-write")
-PENDING, HALF_DONE, REDELIVERY, SIDE, STATUS, OTHER = "pending", "half-done", "redelivery", "bookkeeping", "status", "other-data"
+RACE = "race"
+DOUBLE = "double-effect"
+MISSING = "missing-effect"
+REFUSED = "refused-write"
+VIOLATIONS = (RACE, DOUBLE, MISSING, REFUSED)
+PENDING = "pending"
+HALF_DONE = "half-done"
+REDELIVERY = "redelivery"
+SIDE = "bookkeeping"
+STATUS = "status"
+OTHER = "other-data"
 SERVER_ERROR = "server-error"
-ANSWERS, LATER_ANSWERS = "answers", "later answers"  # in the place of a table: those of the steps, and those of probes
+# These stand in the place of a table.
+ANSWERS = "answers"  # of the steps
+LATER_ANSWERS = "later answers"  # of probes
 MAX_SYMPTOMS = 3
 
 

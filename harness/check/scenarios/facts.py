@@ -19,12 +19,18 @@ from splitbrain.harness.core.util.formatting import format_count, format_times, 
 from splitbrain.harness.store.trials import Action, Change, Value
 
 Entry = tuple[str, Value]  # the `given` step that created the row, or "", and the value
-ANY, REPEATED, DISTINCT = "*", "repeated with the same id", "different values of "
-REFERENCE, TIME, MOVED = "#", "<time ", "moved by "  # how the key of an older row, a date, and a change of a date begin
-MAX_SHOWN_VALUES, MAX_SHOWN_CHARS = 4, 60
+ANY = "*"
+REPEATED = "repeated with the same id"
+DISTINCT = "different values of "
+REFERENCE = "#"  # begins the key of an older row
+TIME = "<time "  # begins a date
+MOVED = "moved by "  # begins the change of a date
+MAX_SHOWN_VALUES = 4
+MAX_SHOWN_CHARS = 60
 # What stands for users' data in names, and for long numbers (scenarios/stored_log.py). No number of a row is stored that is as large.
 PSEUDONYM = re.compile(r"<data\d+>|<masked \w+>")
-FIRST_STAND_IN, STAND_IN_STEP = 10**20, 10**12
+FIRST_STAND_IN = 10**20
+STAND_IN_STEP = 10**12
 
 
 class Place(NamedTuple):

@@ -249,7 +249,8 @@ def _list_scenario_notes(log: TrialLog, judge: Judge, findings: list[Finding]) -
 
 def _explain_no_comparison(log: TrialLog, judge: Judge) -> Iterator[str]:
     """Yield why the `see` steps of a scenario without other effects were not compared."""
-    scenario, outcomes = judge.scenario, judge.outcomes
+    scenario = judge.scenario
+    outcomes = judge.outcomes
     has_seen = any(trial.deadline and trial.deadline.seen for trial in judge.trials)
     if judge.list_tables() or (scenario.has_effects and not has_seen):
         return

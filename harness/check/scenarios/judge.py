@@ -60,8 +60,10 @@ class Judge:
     """Judges the trials of one scenario by those of `log` that had no fault."""
 
     def __init__(self, log: TrialLog, scenario: ScenarioRecord) -> None:
-        self.scenario, self.trials = scenario, [each for each in log.trials if each.scenario == scenario.name]
-        self.outcomes, self.baseline = Outcomes(self.trials), Baseline(scenario, self.trials, log.background)
+        self.scenario = scenario
+        self.trials = [each for each in log.trials if each.scenario == scenario.name]
+        self.outcomes = Outcomes(self.trials)
+        self.baseline = Baseline(scenario, self.trials, log.background)
         self.weights = Weights(self.baseline, log.uses, log.data)
         alone = {each.steps[0]: each.messages for each in self.trials if len(each.steps) == 1 and each.messages and not each.injections}
         # Only what a step causes every time can be missing. The rest is background work that happened to be in that trial.
@@ -112,7 +114,8 @@ class Judge:
         """Return what was wrong at one of a trial's observations."""
         if observation is None or not trial.steps:
             return []
-        trial, rules = replace(trial, deadline=observation), self.scenario.rules
+        trial = replace(trial, deadline=observation)
+        rules = self.scenario.rules
         broken = [Broken(rule, "", values) for rule, values in observation.broken.items()]
         check = select_check(trial)
         seen = self.outcomes.find_difference(trial) if check and self.outcomes.can_compare(trial) else ""

@@ -23,7 +23,8 @@ from splitbrain.harness.store.trials import TrialRecord
 
 GENERATED_VALUE = re.compile(r"(?i)[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}|\d{4}-\d\d-\d\d[T ]\d\d:\d\d[\d:.+Z-]*|\bsb[0-9a-f]{6}\d{4}")
 UNIX_TIME = re.compile(r"(1[6-9]|2\d)\d{8}((\d{3}){0,3}|\.\d+)")  # from 2020 to 2065, in any usual unit
-MASK, MAX_SHOWN = "*", 80
+MASK = "*"
+MAX_SHOWN = 80
 Path = tuple[str, ...]  # the keys that lead to a value; lists add none
 
 
@@ -65,7 +66,8 @@ class Outcomes:
 
     def find_difference(self, trial: TrialRecord) -> str:
         """Return "" if a fault-free trial explains this one, or else how it ended and how it could have."""
-        succeeded, candidates = _list_steps(trial, "ok"), self._list_candidates(trial)
+        succeeded = _list_steps(trial, "ok")
+        candidates = self._list_candidates(trial)
         ended = self._mask(_get_seen(trial))
         differences = [[*_list_differences(ended, self._mask(_get_seen(each)), "")] for each in candidates]
         if not differences:
@@ -84,7 +86,8 @@ class Outcomes:
         return bool(self._list_candidates(trial))
 
     def _list_candidates(self, trial: TrialRecord) -> list[TrialRecord]:
-        succeeded, unsure = _list_steps(trial, "ok"), _list_steps(trial, "unsure")
+        succeeded = _list_steps(trial, "ok")
+        unsure = _list_steps(trial, "unsure")
         return [
             each for each in self._references if set(each.steps) <= set(trial.steps) and succeeded <= _list_steps(each, "ok", "unsure")
             and _list_steps(each, "ok") <= succeeded | unsure

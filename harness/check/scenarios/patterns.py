@@ -87,7 +87,8 @@ def _describe_missing(point: Point, hit: Message) -> str:
 
 
 def _recognize_race(held: Message, trial: TrialRecord) -> Pattern:
-    point, messages = held.point, trial.messages
+    point = held.point
+    messages = trial.messages
     earlier = (each for each in messages if each.at_s < held.at_s and each.point.sender == point.sender)
     reads = [each for each in earlier if _has_meaning(each, "read") and not takes_lock(each)]
     meanwhile = [each for each in messages if each.at_s > held.at_s and each.point.receiver == point.receiver and _is_write(each)]

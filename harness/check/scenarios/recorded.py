@@ -134,7 +134,8 @@ def _find_stale_read(finding: Finding) -> str:
 
 def describe_merged(same: Sequence[Finding]) -> dict[str, Any]:
     """Return what the witness of the first finding says about all with its cause."""
-    difference, fix = _get_difference(same[0]), FIXES.get(same[0].check, "")
+    difference = _get_difference(same[0])
+    fix = FIXES.get(same[0].check, "")
     if difference.kind == effects.RACE and difference.amount and not difference.lacks_rows:
         fix = LOST_FIX if difference.amount == "less" else ADDED_FIX
     routes = sorted({route for each in same for route in each.scenario.routes})
@@ -162,13 +163,15 @@ def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[Reason]:
 def _explain_too_little_tested(log: TrialLog) -> Reason | None:
     """Return a reason unless at least half of the requests were tested, or all of those that the user has asked for."""
     assert log.recorded is not None
-    groups, only = log.recorded.groups, log.recorded.only
+    groups = log.recorded.groups
+    only = log.recorded.only
     if not groups and only:
         return Reason("nothing-observed", f"no recorded request has the route of {only}")
     if not groups:
         return Reason("nothing-observed", "no recorded request changed data that can be observed")
     untested = [group for group in groups if group.problem]
-    total, count = sum(group.count for group in groups), sum(group.count for group in untested)
+    total = sum(group.count for group in groups)
+    count = sum(group.count for group in untested)
     tolerated = 0 if only else total / 2
     if count > tolerated:
         headline = f"{count} of {format_count(total, 'request')} could not be tested, such as {untested[0].route}"

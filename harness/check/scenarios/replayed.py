@@ -50,7 +50,8 @@ def explain_uncompared(weights: Weights) -> str:
 def _describe_race(trial: Comparison, difference: Difference) -> Difference:
     if difference.rests_on and difference.tables in ((ANSWERS,), (LATER_ANSWERS,)):
         return difference
-    facts, usual = trial.facts, trial.whole.facts
+    facts = trial.facts
+    usual = trial.whole.facts
     counted = trial.list_counted(usual)
     places = select_named([place for place in counted if not place.column or place.rows not in counted], facts, usual)
     tables = set()

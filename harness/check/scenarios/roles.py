@@ -57,7 +57,8 @@ STATE_COLUMN = re.compile(
 )
 # Not `used` or `valid`: two requests that both spend one voucher are a bug.
 FLAG_COLUMN = re.compile(r"^((in)?active|published|approved|verified|visible|hidden|closed|blocked|banned|suspended|pinned|starred|read)$")
-FAILURE, RETRY = re.compile(r"(?i)fail|error|cancel|declin|reject|refund|abort|crash|dead|rolled|discard"), re.compile(r"(?i)retry")
+FAILURE = re.compile(r"(?i)fail|error|cancel|declin|reject|refund|abort|crash|dead|rolled|discard")
+RETRY = re.compile(r"(?i)retry")
 UNDONE_COLUMN = re.compile(r"(^|_)(failed|error|cancell?ed|deleted|discarded|voided|success|successful|succeeded)(_|$)")
 WORD_ENDING = re.compile(r"(e|l?ed|l?ing|ure|(lat)?ion|back|letter)?s?")
 MAX_CACHED_NAMES = 1 << 16

@@ -108,7 +108,8 @@ def list_new_values(place: Place, facts: Facts, references: Sequence[Facts]) -> 
 
 def list_places_with(words: re.Pattern[str], trial: Comparison) -> list[Place]:
     """Return where the trial has one of the words unread, and its nearest reference has not: as a value, or as a new row's table."""
-    usual, found = trial.nearest.facts, []
+    usual = trial.nearest.facts
+    found = []
     for place in (place for place in trial.counted if place.action != "send"):
         texts = [str(value) for value in list_new_values(place, trial.facts, [usual])]
         if place.action == "add" and not place.column and place not in usual:
@@ -121,7 +122,8 @@ def list_places_with(words: re.Pattern[str], trial: Comparison) -> list[Place]:
 
 def is_lacking(trial: Comparison, place: Place) -> bool:
     """Return True if something of the nearest reference is not there. Of a job that is, only its end can be: a state, a flag or a time."""
-    facts, usual = trial.facts, trial.nearest.facts
+    facts = trial.facts
+    usual = trial.nearest.facts
     if place not in usual:
         return False
     if trial.weights.believes_name(place, roles.has_name(roles.VERSION_COLUMN, place.column)):
@@ -140,7 +142,8 @@ def _is_state_of_job(trial: Comparison, place: Place) -> bool:
 
 def is_still_queued(trial: Comparison) -> bool:
     """Return True if a queue has all the jobs of the nearest reference, and more or in another state."""
-    facts, usual = trial.facts, trial.nearest.facts
+    facts = trial.facts
+    usual = trial.nearest.facts
     for place in trial.list_different(usual):
         has_all_rows = len(facts.get(place.rows, ())) >= max(1, len(usual.get(place.rows, ())))
         if place.action == "add" and has_all_rows and trial.weights.is_queue(place, facts, usual):

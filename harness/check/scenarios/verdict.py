@@ -28,7 +28,9 @@ from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored
 
-CHECKER, BROKEN_RULE, WRONG_EFFECT = "scenarios", "broken-rule", "wrong-effect"
+CHECKER = "scenarios"
+BROKEN_RULE = "broken-rule"
+WRONG_EFFECT = "wrong-effect"
 TITLES = {
     effects.RACE: "{requests} end as no serial order of them does",
     effects.DOUBLE: "{requests} had an effect twice",
@@ -183,7 +185,8 @@ def _cut_request(text: str) -> str:
 
 def describe_injection(injection: Injection) -> str:
     """Return a clause such as `the answer to worker -> payments: POST /charges was lost`."""
-    point, clause = injection.point, FAULT_CLAUSES[injection.fault]
+    point = injection.point
+    clause = FAULT_CLAUSES[injection.fault]
     if point.name == AT_ONCE:
         clause = "the requests were sent at once"
     elif point.on == "answer" and injection.fault == "lost-answer":
@@ -248,7 +251,8 @@ def _build_anomaly(finding: Finding, log: TrialLog) -> Anomaly:
 
 def _list_other_faults(finding: Finding) -> list[str]:
     """Return the other faults that have caused a finding, except those whose repeat was clean."""
-    own, cleared = finding.example.injections, finding.cleared_numbers
+    own = finding.example.injections
+    cleared = finding.cleared_numbers
     clauses = []
     for trial in finding.trials:
         if trial.injections and not recorded.are_same_faults(trial.injections, own) and trial.number not in cleared:
@@ -328,7 +332,8 @@ def _doubt_effects(finding: Finding) -> Reason | None:
         state = "was missing, and came later,"
     else:
         return None
-    scenario, values = finding.scenario, finding.shown_broken.values
+    scenario = finding.scenario
+    values = finding.shown_broken.values
     return Reason("late-effect", f"{scenario.name}: an effect {state} after {scenario.within:g} s ({values})", hint=hint)
 
 

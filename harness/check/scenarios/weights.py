@@ -133,7 +133,9 @@ def is_read(case: Case) -> bool:
 
 def _has_lost_change(case: Case) -> bool:
     """Return True if a number has moved no further than usual, or is lower in a new row: a counter that both requests began at zero."""
-    place, usual, actual = case.place, case.usual.get(case.place, ()), case.facts.get(case.place, ())
+    place = case.place
+    usual = case.usual.get(case.place, ())
+    actual = case.facts.get(case.place, ())
     if not place.column:
         return False
     if place.action == "add":
@@ -175,7 +177,8 @@ class Weights:
     """
 
     def __init__(self, baseline: Baseline, uses: Sequence[TableUse], declared: Sequence[str]) -> None:
-        self.baseline, self.declared = baseline, declared
+        self.baseline = baseline
+        self.declared = declared
         self.ignored_names: set[Place] | None = None
         self._uses = {(use.source, use.table): use for use in uses}
 

@@ -25,7 +25,9 @@ from splitbrain.harness.recording.state.ownership import MOUNT_OPTION, Project
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreError
 from splitbrain.harness.recording.state.versions import Archive
 
-MAX_BYTES, MAX_PATHS, MAX_LOOKS = 8 << 30, 500_000, 10
+MAX_BYTES = 8 << 30
+MAX_PATHS = 500_000
+MAX_LOOKS = 10
 UNRECOGNIZED = "unrecognized.json"  # `Project.unrecognized`, so that heal does not restart those servers
 
 
@@ -38,9 +40,13 @@ class FilesState:
     def __init__(
         self, helper: Helper, notes: Iterable[str] = (), list_left: Callable[[], list[str]] = list, project: Project | None = None
     ) -> None:
-        self._tree, self._stack, self.notes, self._list_left = Tree(helper), contextlib.ExitStack(), list(notes), list_left
+        self._tree = Tree(helper)
+        self._stack = contextlib.ExitStack()
+        self.notes = list(notes)
+        self._list_left = list_left
         self._stack.callback(self._tree.close)
-        self._roots, self._project = helper.roots, project
+        self._roots = helper.roots
+        self._project = project
         self._named_logs: set[str] = set()
         try:
             if self._roots:
@@ -70,7 +76,8 @@ class FilesState:
     def begin(self, folder: Path) -> None:
         tree = self._tree
         tree.close()  # a new agent sends every content
-        tree.archive, tree.contents = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True))), "send"
+        tree.archive = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True)))
+        tree.contents = "send"
         if self._roots:
             tree.look(is_thorough=True)
             tree.note_holders()
@@ -136,7 +143,8 @@ class FilesState:
                 )
         tree.note_holders(is_everyone=True)
         self._leave_out_servers()
-        size, count = sum(entry.size for entry in tree.versions.present.values()), len(tree.versions.present)
+        size = sum(entry.size for entry in tree.versions.present.values())
+        count = len(tree.versions.present)
         if size > MAX_BYTES or count > MAX_PATHS:
             problem = f"{', '.join(root.title for root in self._roots)} hold {count} files and {size >> 20} MB, too much to copy"
             raise SetupError(
@@ -178,7 +186,9 @@ class FilesRecovery:
             archive = on_error.enter_context(contextlib.closing(Archive(folder, is_new=False)))
             index = json.loads(archive.read_index(str))
             tree = self._tree = on_error.enter_context(contextlib.closing(Tree(open_helper([Root(*each) for each in index["roots"]]))))
-            tree.archive, tree.contents, tree.ignored = archive, "digests", set(index["ignored"])
+            tree.archive = archive
+            tree.contents = "digests"
+            tree.ignored = set(index["ignored"])
             tree.held = {pattern: Hold(title, tuple(containers)) for pattern, (title, containers) in index["held"].items()}
             for key, fields in index["entries"].items():
                 tree.versions.put(key, decode_entry(fields))
@@ -186,7 +196,8 @@ class FilesRecovery:
             self._stack = on_error.pop_all()
 
     def describe_changes(self) -> list[str]:
-        tree, counts = self._tree, dict[str, Counter[str]]()
+        tree = self._tree
+        counts: dict[str, Counter[str]] = {}
         for key, entry in (plan := compare_all(tree)).items():
             change = "added" if not entry else "changed" if key in tree.versions.present else "removed"
             counts.setdefault(tree.helper.roots[int(key.partition("/")[0])].title, Counter())[change] += 1
@@ -203,7 +214,8 @@ class FilesRecovery:
         with contextlib.ExitStack() as stack:
             tree = stack.enter_context(contextlib.closing(Tree(self._tree.helper)))
             scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
-            tree.archive, tree.contents = stack.enter_context(contextlib.closing(Archive(scratch, is_new=True))), "send"
+            tree.archive = stack.enter_context(contextlib.closing(Archive(scratch, is_new=True)))
+            tree.contents = "send"
             tree.ignored = self._tree.ignored
             tree.look(is_thorough=True)
             # A held file is of use only with the others that belong to it.
@@ -234,7 +246,8 @@ def open_state(project: Project) -> FilesState:
             tops = tuple(f"/{root.top}/" for root in roots if root.kind == "container" and root.source == name)
             paths = {path for path, _ in list_changes(project, name).items() - before.items() if not f"{path}/".startswith(tops)}
             if paths := paths - {posixpath.dirname(path) for path in paths}:
-                service, path = project.application.get_service(name), min(paths)
+                service = project.application.get_service(name)
+                path = min(paths)
                 hint = f"to restore a folder, add {MOUNT_OPTION} {service}:/FOLDER"
                 count = format_count(len(paths), "path")
                 left.append(f"changes to {count} outside the restored folders of {service} remain, such as {path}; {hint}")

@@ -22,11 +22,15 @@ import time
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-CHUNK_BYTES, DIGEST_BYTES, MAX_WATCHES = 1 << 20, 20, 30_000
+CHUNK_BYTES = 1 << 20
+DIGEST_BYTES = 20
+MAX_WATCHES = 30_000
 RECENT_NS = 2 * 10**9  # a file may change again within this time and keep its status
-EVENTS, OVERFLOW = 0x3CE, 0x4000  # IN_MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE and DELETE; IN_Q_OVERFLOW
+EVENTS = 0x3CE  # IN_MODIFY, ATTRIB, CLOSE_WRITE, MOVED_FROM, MOVED_TO, CREATE and DELETE
+OVERFLOW = 0x4000  # IN_Q_OVERFLOW
 GONE = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EXDEV)
-DRAFT, SQLITE_HEADER = ".splitbrain-restoring", b"SQLite format 3\0"
+DRAFT = ".splitbrain-restoring"
+SQLITE_HEADER = b"SQLite format 3\0"
 READING = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | getattr(os, "O_NOATIME", 0)
 FILE, FOLDER, LINK = "file", "folder", "link"
 Message = dict[str, Any]
@@ -108,7 +112,8 @@ class Folders:
     def open_bases(self, roots: list[list[str]]) -> Iterator[None]:
         """Open the bases for one request, so that no file system stays busy."""
         with contextlib.ExitStack() as stack:
-            self.roots, self.bases = roots, {}
+            self.roots = roots
+            self.bases = {}
             for number, (base, container, _) in enumerate(roots):
                 if not base:  # it cannot be reached, and its keys are ignored
                     continue
@@ -145,7 +150,8 @@ class Scanner:
     """Knows the entries of all keys, and reports how they change."""
 
     def __init__(self, folders: Folders) -> None:
-        self.folders, self.libc = folders, ctypes.CDLL(None)
+        self.folders = folders
+        self.libc = ctypes.CDLL(None)
         self.entries: dict[str, Entry] = {}
         self.signatures: dict[str, tuple[int, ...]] = {}
         self._children: dict[str, set[str]] = {}
@@ -162,7 +168,9 @@ class Scanner:
 
         Keys that match `ignored` count as absent. Files that match `unread` get their status for a content.
         """
-        self._request, self._before, self._has_links = request, dict[str, Entry | None](), False
+        self._request = request
+        self._before: dict[str, Entry | None] = {}
+        self._has_links = False
         self._ignored, self._unread = (re.compile(request[name] or "(?!)", re.DOTALL) for name in ("ignored", "unread"))
         self._named, has_overflowed = self._read_events()
         tops = [f"{number}/{top}".rstrip("/") for number, (_, _, top) in enumerate(self.folders.roots)]
@@ -182,13 +190,15 @@ class Scanner:
                 send({"key": key, "entry": self.entries.get(key)})
 
     def _read_events(self) -> tuple[set[str], bool]:
-        keys, has_overflowed = set(), False
+        keys = set()
+        has_overflowed = False
         with contextlib.suppress(BlockingIOError):
             while self._inotify >= 0 and (data := os.read(self._inotify, 1 << 20)):
                 start = 0
                 while start < len(data):
                     watch, mask, _, length = struct.unpack_from("iIII", data, start)
-                    name, start = os.fsdecode(data[start + 16 : start + 16 + length].rstrip(b"\0")), start + 16 + length
+                    name = os.fsdecode(data[start + 16 : start + 16 + length].rstrip(b"\0"))
+                    start += 16 + length
                     has_overflowed |= bool(mask & OVERFLOW)
                     if watch in self._watches:
                         keys.add(f"{self._watches[watch]}/{name}".rstrip("/"))
@@ -244,7 +254,8 @@ class Scanner:
         is_known = self._watches.get(watch) == key and self._watch_of.get(key) == watch  # otherwise it is new, or was moved here
         if not is_known:
             self._drop_watch(key)
-            self._watches[watch], self._watch_of[key] = key, watch
+            self._watches[watch] = key
+            self._watch_of[key] = watch
         if self._is_deep or not is_known:
             for name in {*os.listdir(descriptor), *self._children.setdefault(key, set())}:
                 with self._forget_if_gone(f"{key}/{name}"):
@@ -262,7 +273,8 @@ class Scanner:
     def _put(self, key: str, kind: str, status: os.stat_result, content: tuple[str, ...], descriptor: int | None) -> None:
         values = {name: os.getxattr(descriptor, name) for name in _list_attributes(descriptor)} if descriptor is not None else {}
         attributes = tuple(f"{base64.b64encode(value).decode()} {name}" for name, value in values.items())
-        owner, size = (status.st_uid, status.st_gid), status.st_size if kind == FILE else 0
+        owner = (status.st_uid, status.st_gid)
+        size = status.st_size if kind == FILE else 0
         self._forget_file(key)
         self.entries[key] = Entry(kind, stat.S_IMODE(status.st_mode), *owner, status.st_mtime_ns, size, content, attributes)
         self.signatures[key] = _sign(status)

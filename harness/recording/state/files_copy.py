@@ -67,7 +67,8 @@ def _write_tar(path: Path, tree: Tree, entries: Mapping[str, Entry], names: Mapp
             entry = entries[key]
             member = _describe_member(names[key], entry)
             if entry.same_as in names:
-                member.type, member.linkname = tarfile.LNKTYPE, names[entry.same_as]
+                member.type = tarfile.LNKTYPE
+                member.linkname = names[entry.same_as]
             with tempfile.SpooledTemporaryFile(CHUNK_BYTES, dir=str(path.parent)) as content:
                 for digest in entry.content if member.isreg() else ():
                     member.size += content.write(tree.read_chunk(digest))
@@ -77,7 +78,10 @@ def _write_tar(path: Path, tree: Tree, entries: Mapping[str, Entry], names: Mapp
 
 def _describe_member(name: str, entry: Entry) -> tarfile.TarInfo:
     member = tarfile.TarInfo(name)
-    member.type, member.mode, member.uid, member.gid = TAR_TYPES[entry.kind], entry.mode, entry.owner, entry.group
+    member.type = TAR_TYPES[entry.kind]
+    member.mode = entry.mode
+    member.uid = entry.owner
+    member.gid = entry.group
     member.linkname = entry.content[0] if entry.kind == LINK else ""
     seconds, nanoseconds = divmod(entry.modified, 10**9)
     member.mtime = seconds

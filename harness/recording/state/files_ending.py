@@ -70,7 +70,8 @@ def _write_and_verify(tree: Tree, holds: list[Hold]) -> list[str]:
         if plan := compare():
             why = _write_what_is_intact(tree, plan)
             tree.look(is_thorough=bool(holds))
-    lost, remarks = [], []
+    lost = []
+    remarks = []
     for key, old in sorted(compare().items()):
         new = tree.versions.present.get(key)
         if _differs_only_in_time(old, new):  # as after a write to an ignored file, or on a file system with coarse times

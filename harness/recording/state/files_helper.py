@@ -35,7 +35,10 @@ class Channel:
     """Messages to and from the agent. Its methods raise OSError if that has ended. `frames` is for a stream of Docker's."""
 
     def __init__(self, stream: socket.socket, frames: FrameParser) -> None:
-        self._stream, self._frames, self._unread, self._errors = stream, frames, bytearray(), b""
+        self._stream = stream
+        self._frames = frames
+        self._unread = bytearray()
+        self._errors = b""
         stream.settimeout(scale_limit(SILENCE_S))
 
     def send(self, message: Message, data: bytes = b"") -> None:
@@ -79,8 +82,13 @@ class Helper:
         self, project: Project, roots: Sequence[Root], script: str = files_agent.__file__, capabilities: Sequence[str] = ()
     ) -> None:
         assert isinstance(project.application, ContainerApplication)
-        self._project, self._application, self._engine, self._name = project, project.application, project.engine, ""
-        self.roots, self._script, self._capabilities = roots, script, capabilities
+        self._project = project
+        self._application = project.application
+        self._engine = project.engine
+        self._name = ""
+        self.roots = roots
+        self._script = script
+        self._capabilities = capabilities
         self._sources: list[str] = []  # what the running helper has for each root
 
     @property
@@ -95,7 +103,8 @@ class Helper:
     def connect(self) -> Channel:
         """Start the agent. Its container removes itself when the channel is closed, also by this process's death."""
         self.close()
-        api, self._name = self._engine.api, f"sb-{self._project.run_id}-files-{secrets.token_hex(2)}"
+        api = self._engine.api
+        self._name = f"sb-{self._project.run_id}-files-{secrets.token_hex(2)}"
         self._sources = self._find_sources()
         mounts = [
             {"Type": root.kind, "Source": source, "Target": f"/roots/{number}"}

@@ -22,7 +22,8 @@ from splitbrain.harness.recording.state.ownership import MOUNT_OPTION, Mount, Pr
 from splitbrain.harness.recording.state.restorable import UNTOUCHED
 from splitbrain.harness.scenarios.stores.discovery import OTHER_DATABASES, OTHER_SERVERS, TOOLS, list_programs
 
-ADDED, DIRECTORY_BIT = 1, 1 << 31  # in Docker's list of changes, and in its modes
+ADDED = 1  # in Docker's list of changes
+DIRECTORY_BIT = 1 << 31  # in Docker's file modes
 MAX_CREATED = 20  # more new folders than this are an installation
 UNUSED_VOLUME = "/data/configdb"  # the image of MongoDB declares it, but only a sharded cluster uses it
 NOT_DATA = re.compile(  # in a container's own file system
@@ -97,7 +98,8 @@ def list_unrestored(project: Project, containers: Collection[str], roots: list[R
     notes: dict[str, str] = {}  # by place, so that a shared mount has one
     for name in (*containers, *servers):
         for mount in project.mounts[name]:
-            place, title = _locate_mount(mount), _name(project, name, mount.path)
+            place = _locate_mount(mount)
+            title = _name(project, name, mount.path)
             is_restored = any(root.source == mount.source or _is_within(place, _locate(root)) for root in roots)
             owner = next((server for other, server in of_servers.items() if _is_within(place, other)), "")
             if mount.kind == "tmpfs" or (is_restored and not owner) or not _is_folder(project, name, mount.path):

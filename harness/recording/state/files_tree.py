@@ -48,7 +48,9 @@ class Tree:
     """
 
     def __init__(self, helper: Helper) -> None:
-        self.helper, self.versions, self.contents = helper, Versions[str, Entry](), ""
+        self.helper = helper
+        self.versions = Versions[str, Entry]()
+        self.contents = ""
         self.archive: Archive
         self.held: dict[str, Hold] = {}
         self.ignored = {re.escape(f"{number}/{path}") + "(/.*)?" for number, root in enumerate(helper.roots) for path in root.excluded}
@@ -61,7 +63,8 @@ class Tree:
 
     def look(self, is_thorough: bool = False) -> set[str]:
         """Read what has changed, and return those keys. A thorough look reads every file, also the held ones."""
-        is_all, found = is_thorough or self._channel is None, Plan()
+        is_all = is_thorough or self._channel is None
+        found = Plan()
         patterns = {"ignored": "|".join(self.ignored), "unread": "" if is_thorough else "|".join(self.held)}
         with self._connect() as channel:
             for message, data in self._call(channel, {"do": "look", "all": is_all, "contents": self.contents, **patterns}):
@@ -87,21 +90,25 @@ class Tree:
         self._forget_former_holders(is_everyone)
         self._note_server_folders(holder["key"] for holder in holders)
         for holder in sorted(holders, key=lambda each: not each["is_locked"]):
-            key, hold = holder["key"], self.find_hold(holder["key"])
+            key = holder["key"]
+            hold = self.find_hold(holder["key"])
             if hold:
                 pattern, title = next((pattern, hold.title) for pattern, each in self.held.items() if each is hold)
             elif holder["is_sqlite"]:
                 key = re.sub("-(wal|shm|journal)$", "", key)
-                pattern, title = re.escape(key) + SQLITE_JOURNALS, f"the SQLite file {self.name(key)}"
+                pattern = re.escape(key) + SQLITE_JOURNALS
+                title = f"the SQLite file {self.name(key)}"
             elif LOG.fullmatch(key):
                 self.logs.add(self.name(key))
                 self.ignored.add(re.escape(key) + r"([.-][\d.-]+(\.gz)?)?")  # with its rotations
                 continue
             elif holder["is_locked"]:
                 key = key if (entry := self.versions.present.get(key)) and entry.kind == FOLDER else key.rpartition("/")[0]
-                pattern, title = re.escape(key) + "/.*", f"the locked folder {self.name(key)}"
+                pattern = re.escape(key) + "/.*"
+                title = f"the locked folder {self.name(key)}"
             else:
-                pattern, title = re.escape(key), f"the file {self.name(key)}"
+                pattern = re.escape(key)
+                title = f"the file {self.name(key)}"
             self.held[pattern] = Hold(title, tuple(sorted({holder["container"], *(hold.containers if hold else ())})))
             if not holder["is_sqlite"]:
                 self.open_files.setdefault(holder["container"], set()).add(holder["key"])
@@ -151,7 +158,8 @@ class Tree:
 
     def write(self, plan: Plan, checkpoint: int, is_lasting: bool = False) -> None:
         """Give some keys their entries of a checkpoint."""
-        plan, present = dict(plan), self.versions.present
+        plan = dict(plan)
+        present = self.versions.present
         if any(entry and entry.kind == FILE for entry in plan.values()):  # the other names of a file that is replaced
             plan |= {key: entry for key, entry in present.items() if entry.same_as in plan and self.versions.get(key, checkpoint) == entry}
         parents = {key.rpartition("/")[0] for key in plan} - plan.keys()  # writing in a folder changes its time

@@ -23,7 +23,9 @@ class ApplicationHalt:
 
     def __init__(self, project: Project, report: Callable[[str], None]) -> None:
         assert isinstance(project.application, ContainerApplication)
-        self._project, self._application, self.report = project, project.application, report
+        self._project = project
+        self._application = project.application
+        self.report = report
         self._restarted: list[str] = []
         self._protected: dict[str, str] = {}  # container -> why it must not be restarted
         self._is_complete = False
@@ -36,7 +38,8 @@ class ApplicationHalt:
 
     def choose_containers(self) -> None:
         """Decide what will be restarted. Call this once the servers are known, and before the user is asked."""
-        servers, proxies = list_servers(self._project), self._application.list_proxies()
+        servers = list_servers(self._project)
+        proxies = self._application.list_proxies()
         for name in self._project.ids:
             if name in servers or self._application.get_service(name) in proxies:
                 continue

@@ -35,7 +35,8 @@ from splitbrain.harness.scenarios.stores.discovery import locate_server, name_ta
 from splitbrain.harness.scenarios.templates import StepError
 
 SAVED = "overwritten"  # the folder, in the user's state folder, for what heal has replaced
-MAX_SHOWN_LINES, MIN_DRAFT_AGE_S = 30, 5
+MAX_SHOWN_LINES = 30
+MIN_DRAFT_AGE_S = 5
 
 
 def heal_data(is_confirmed: bool, say: Say, run_ids: Collection[str] | None = None) -> tuple[int, int]:
@@ -57,11 +58,14 @@ def heal_data(is_confirmed: bool, say: Say, run_ids: Collection[str] | None = No
             say(f"kept the copy of the data of run {folder.name}, which is in progress")
             continue
         except SplitbrainError as error:
-            problem, remedy = error.seen, error.way_out
+            problem = error.seen
+            remedy = error.way_out
         except StepError as error:
-            problem, remedy = f"Splitbrain {error}", error.hint
+            problem = f"Splitbrain {error}"
+            remedy = error.hint
         except (OSError, msgspec.DecodeError) as error:
-            problem, remedy = f"a file cannot be used: {error}", ""
+            problem = f"a file cannot be used: {error}"
+            remedy = ""
         failed += 1
         say(f"the data that run {folder.name} has overwritten was not put back: {problem}")
         command = f"splitbrain heal {folder.name}"
@@ -110,7 +114,8 @@ def _open_recoveries(
     project: Project, halt: ApplicationHalt, manifest: Manifest, folder: Path, stack: contextlib.ExitStack
 ) -> dict[str, Recovery]:
     """Return the recovery of each part, by the part's name for the user."""
-    application, recoveries = project.application, {}
+    application = project.application
+    recoveries = {}
     systems = {Part(name_target(system), name): system for system in detect_systems(application.containers) for name in system.instances}
     for index, part in enumerate(manifest.parts):
         recover: Callable[..., Recovery] = import_kind(part.kind).recover

@@ -20,7 +20,8 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
 from splitbrain.harness.recording.state.restorable import UNTOUCHED
 
-FOLDER, MANIFEST = "snapshots", "manifest.json"
+FOLDER = "snapshots"
+MANIFEST = "manifest.json"
 
 
 class Part(msgspec.Struct, frozen=True):

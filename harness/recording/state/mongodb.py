@@ -30,7 +30,8 @@ from splitbrain.harness.scenarios.stores import mongodb
 from splitbrain.harness.scenarios.stores.mongodb import BATCH, INTERNAL_DATABASES, MongoStore, decode_id, identify_process, split_batch
 from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, Oplog, Top
 
-MAX_DOCUMENTS, WRITE_BATCH = 2_000_000, 200
+MAX_DOCUMENTS = 2_000_000
+WRITE_BATCH = 200
 PASSING_ERRORS = (26, 43, 91, 175, 11600, 11602)  # a collection or a cursor has just gone, or the server is shutting down
 OPTIONS, INDEXES, WHOLE = b"options", b"indexes", b"whole"  # no id looks like these
 FUNCTIONS = "system.js"  # only its documents are restored, since some versions refuse to drop it
@@ -44,7 +45,9 @@ class Collections:
     """The contents of one server, now and at each checkpoint. Its methods other than `close` are called within `connect`."""
 
     def __init__(self, site: Site) -> None:
-        self.site, self.server, self.versions = site, site.locate(), Versions[Key, bytes]()
+        self.site = site
+        self.server = site.locate()
+        self.versions = Versions[Key, bytes]()
         self.archive: Archive
         self.client: Any = None
         self.is_complete = True  # the copies of earlier versions lack system.js and the database admin, which must then be left alone
@@ -61,7 +64,8 @@ class Collections:
             with mongodb.explain_errors(self.server):
                 if self.client is None:
                     self.server = self.site.locate()  # another container may have the old address
-                    self.client, self._position = mongodb.connect(self.server), None
+                    self.client = mongodb.connect(self.server)
+                    self._position = None
                 try:
                     yield
                 except OperationFailure as error:
@@ -121,7 +125,9 @@ class Collections:
                 found |= {OPTIONS: self._add(new["options"]), INDEXES: self._add(by_name)}
             for part, digest in found.items():
                 self.put((name, part), digest)
-        self._catalog, self._position, self._process = catalog, position, identify_process(hello)
+        self._process = identify_process(hello)
+        self._catalog = catalog
+        self._position = position
 
     def plan(self, checkpoint: int) -> Plan:
         """Return what differs from a checkpoint."""
@@ -176,7 +182,8 @@ class Collections:
             return {key: self.archive.add(document) for batch in batches for key, document in split_batch(batch).items()}
 
     def _write_collection(self, name: str, parts: dict[bytes, bytes | None]) -> None:
-        collection, is_new = self.get_collection(name), OPTIONS in parts
+        collection = self.get_collection(name)
+        is_new = OPTIONS in parts
         if is_new:
             collection.drop()
             if not parts[OPTIONS]:
@@ -308,7 +315,8 @@ class MongoRecovery:
             self._stack = on_error.pop_all()
 
     def describe_changes(self) -> list[str]:
-        lines, present = [], self._data.versions.present
+        lines = []
+        present = self._data.versions.present
         for name, parts in sorted(self._plan().items()):
             changes = {part: "added" if not old else "changed" if (name, part) in present else "removed" for part, old in parts.items()}
             other = [f"{part.decode()} {changes.pop(part)}" for part in (OPTIONS, INDEXES, WHOLE) if part in changes]
@@ -347,7 +355,8 @@ class MongoRecovery:
         return self._data.plan(0)
 
 
-open_state, recover = MongoState, MongoRecovery
+open_state = MongoState
+recover = MongoRecovery
 
 
 def _is_erased(data: Collections) -> bool:

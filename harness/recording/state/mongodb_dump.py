@@ -16,7 +16,9 @@ from splitbrain.harness.recording.state.journal import create_private
 from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, Site
 
 DUMP_FOLDER = "dump"
-MAX_NAME_CHARS, CUT_NAME_CHARS = 238, 208  # mongodump's; after a cut, mongorestore reads the name from the metadata
+# The limits are mongodump's. After a cut, mongorestore reads the name from the metadata.
+MAX_NAME_CHARS = 238
+CUT_NAME_CHARS = 208
 INSTRUCTIONS_TEXT = """This is a complete copy of {service}. Loading it replaces its collections, views, users and roles.
 Collections that were created later stay. Stop the application, and run this in this folder:
 

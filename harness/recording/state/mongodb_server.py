@@ -19,7 +19,8 @@ EVERY_DATABASE = ({"db": "", "collection": ""}, {"anyResource": True})
 
 def check_server(site: Site, client: Any) -> None:
     """Raise SetupError for a server that must not or cannot be restored."""
-    hello, no_privilege = client.admin.command("isMaster"), f"the login of {site.service} lacks a privilege that is needed to restore it"
+    hello = client.admin.command("isMaster")
+    no_privilege = f"the login of {site.service} lacks a privilege that is needed to restore it"
     if hello.get("msg") == "isdbgrid" or not hello["ismaster"]:
         raise SetupError(f"{site.service} is a router, or is not a primary", UNTOUCHED, "run one server or replica set in the project")
     login = client.admin.command("connectionStatus", showPrivileges=True)["authInfo"]
@@ -28,7 +29,8 @@ def check_server(site: Site, client: Any) -> None:
         raise SetupError(f"{no_privilege}: {min(missing)} on every database", UNTOUCHED, f"it needs the role root; {LOGIN_HINT}")
     try:
         members = client.admin.command("replSetGetConfig")["config"]["members"] if "setName" in hello else ()
-        outsider, options = find_outsider(site, client), client.admin.command("getCmdLineOpts")["parsed"]
+        outsider = find_outsider(site, client)
+        options = client.admin.command("getCmdLineOpts")["parsed"]
     except OperationFailure as error:
         if error.code != UNAUTHORIZED:
             raise

@@ -41,7 +41,8 @@ from splitbrain.harness.scenarios.stores.mysql_activity import read_activity
 from splitbrain.harness.scenarios.stores.mysql_table import fetch, pack_image, quote, select_image
 
 BATCH_BYTES = 1 << 18  # as a statement, a few times more
-DEADLOCK, DUPLICATE = 1213, 1062
+DEADLOCK = 1213
+DUPLICATE = 1062
 RECORD_CHANGED = 1020  # MariaDB's snapshot isolation: another transaction has changed the row since our first read
 JSON_TYPES = "json-types"
 WRITING = (
@@ -67,10 +68,14 @@ class MysqlServer:
     """The `SqlServer` for MySQL and MariaDB. It needs an administrator, or the owner of all databases (mysql_limited.py)."""
 
     def __init__(self, site: Site) -> None:
-        self._site, self._pymysql, self.images = site, queries.import_driver("mariadb"), Images()
+        self._site = site
+        self._pymysql = queries.import_driver("mariadb")
+        self.images = Images()
         self.store = MysqlStore(site.locate(), self.images)
-        self.ledger, self.product = self.store.ledger, "MariaDB" if self.store.is_mariadb else "MySQL"
-        self._schema, self._layouts = Schema(frozenset(), {}, {}), dict[Name, Layout]()
+        self.ledger = self.store.ledger
+        self.product = "MariaDB" if self.store.is_mariadb else "MySQL"
+        self._schema = Schema(frozenset(), {}, {})
+        self._layouts: dict[Name, Layout] = {}
         self._seen: tuple[int, dict[Name, Any]] | None = None  # the number of DDL statements, and when each table was created
         self._held: Any = None
         self._writer: Any = None
@@ -90,7 +95,8 @@ class MysqlServer:
             seen = sum(int(count) for _, count in fetch(connection, DDL_COUNTS)), {name: stamp.created for name, stamp in stamps.items()}
             if seen != self._seen or self.images.is_interrupted:
                 schema, self._layouts = mysql_catalog.read_schema(connection, stamps)
-                self._schema, self._seen = self._schema if schema == self._schema else schema, seen
+                self._schema = self._schema if schema == self._schema else schema
+                self._seen = seen
         with self.store.convert_errors():
             yield self._schema
 
@@ -227,7 +233,8 @@ class MysqlServer:
         yield from (statement + b"\n;;;" for trigger in triggers for statement in trigger.creation)
 
     def _read_json_types(self, name: Name) -> JsonTypes:
-        layout, types = self._layouts[name], JsonTypes()
+        layout = self._layouts[name]
+        types = JsonTypes()
         with self._connect() as connection:
             if connection.get_server_info().startswith("5."):  # it has no JSON_TABLE
                 return types
@@ -346,7 +353,8 @@ class MysqlServer:
             raise Rejected(f"{self._site.service} rejected a statement with the error {code}: {message}") from error
 
     def _disconnect(self) -> None:
-        writer, self._writer = self._writer, None
+        writer = self._writer
+        self._writer = None
         with contextlib.suppress(self._pymysql.Error):
             if writer:
                 writer.close()

@@ -65,10 +65,12 @@ def _read_accounts(connection: Any) -> Accounts:
     for user, host in fetch(connection, NAMES):
         if is_mariadb and not host:
             name = user if user == "PUBLIC" else quote(user)
-            account, creation = f"ROLE {name}", f"CREATE ROLE {name}"
+            account = f"ROLE {name}"
+            creation = f"CREATE ROLE {name}"
         else:
             name = f"{quote(user)}@{quote(host)}"
-            account, creation = f"USER {name}", fetch(connection, f"SHOW CREATE USER {name}")[0][0]
+            account = f"USER {name}"
+            creation = fetch(connection, f"SHOW CREATE USER {name}")[0][0]
         grants = sorted(grant for (grant,) in fetch(connection, f"SHOW GRANTS FOR {name}"))
         if grants or account != PUBLIC:
             accounts[account] = [creation, *grants]

@@ -42,7 +42,8 @@ PEERS = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('wsrep_on', 'group_replic
 
 def read_schema(connection: Any, stamps: dict[Name, Stamp]) -> tuple[Schema, dict[Name, Layout]]:
     """Return what the server holds, and how each of the tables in `stamps` is written."""
-    hashed, engines = choose_hash(connection), {name: stamp.engine for name, stamp in stamps.items() if stamp.engine in ENGINES}
+    hashed = choose_hash(connection)
+    engines = {name: stamp.engine for name, stamp in stamps.items() if stamp.engine in ENGINES}
     layouts = {name: Layout(".".join(map(quote, name)), [], [], [], engine, hashed) for name, engine in engines.items()}
     definitions: dict[Name, list[str]] = {}
     for database, table, column, kind, is_nullable, is_generated, full_type, charset, collation in fetch(connection, COLUMNS):

@@ -85,7 +85,8 @@ class MysqlDumper(Dumper):
         for host in self.site.list_hosts():  # root@localhost is another account than root@%
             self._login = [*COMMON_OPTIONS, f"--host={host}", f"--port={port}", f"--user={options.get('user') or 'root'}"]
             # A lesser account of the same name would leave out what it cannot see.
-            query, output = "SELECT CURRENT_USER()" if is_limited else "SELECT COUNT(*) FROM mysql.user", bytearray()
+            query = "SELECT CURRENT_USER()" if is_limited else "SELECT COUNT(*) FROM mysql.user"
+            output = bytearray()
             ended = self._run([self._client, *self._login, f"--execute={query}"], self._env, output.extend)
             if ended.code == 0 and (not is_limited or account.encode() in output.splitlines()):
                 return

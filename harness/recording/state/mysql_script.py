@@ -25,7 +25,9 @@ class Section(NamedTuple):
     name: str = ""
 
 
-HEADER, EVENTS, ROUTINES = Section("header"), Section("events"), Section("routines")
+HEADER = Section("header")
+EVENTS = Section("events")
+ROUTINES = Section("routines")
 
 
 def split_sections(lines: Iterable[bytes]) -> Iterator[tuple[Section, Iterator[bytes]]]:

@@ -66,12 +66,14 @@ def build_deletes(layout: Layout, images: Sequence[bytes]) -> list[str]:
 
 def build_inserts(layout: Layout, images: Sequence[bytes], json_types: JsonTypes | None = None) -> Iterator[str]:
     """Yield statements that insert the images."""
-    rows, variables = [], 0
+    rows = []
+    variables = 0
     for image in images:
         values = []
         for place, value in enumerate(IMAGE.decode(image)[1:]):
             if isinstance(value, bytes) and len(value) > CHUNK_BYTES:
-                name, variables = f"@splitbrain{variables}", variables + 1
+                name = f"@splitbrain{variables}"
+                variables += 1
                 for start in range(0, len(value), CHUNK_BYTES):
                     piece = f"x'{value[start : start + CHUNK_BYTES].hex()}'"
                     yield f"SET {name} = CONCAT({name}, {piece})" if start else f"SET {name} = {piece}"
@@ -89,7 +91,8 @@ def _write_value(layout: Layout, place: int, value: int | bytes | None) -> str:
     if value is None:
         return "NULL"
     assert isinstance(value, bytes)
-    kind, charset = layout.columns[place].kind, layout.charsets[place]
+    kind = layout.columns[place].kind
+    charset = layout.charsets[place]
     if kind in NUMBERS:
         if not re.fullmatch(rb"-?\d+(?:\.\d+)?", value):
             raise RestoreError(f"a saved value of {layout.name} is not a number")

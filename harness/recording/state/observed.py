@@ -20,15 +20,20 @@ class ObservedState:
     """Passes on what an observer reports. After a failure it finds the server again, since a restart may change the address."""
 
     def __init__(self, site: Site, store: MovableStore) -> None:
-        self.service, self.unseen, self.views = site.service, store.unseen, store.views
-        self._site, self._store, self._has_failed = site, store, False
+        self.service = site.service
+        self.unseen = store.unseen
+        self.views = store.views
+        self._site = site
+        self._store = store
+        self._has_failed = False
 
     def take_changes(self) -> list[RowChange]:
         """Return the net changes since the previous call."""
         if self._has_failed:
             self._store.move(self._site.locate())
         self._has_failed = True
-        changes, self._has_failed = self._store.take_changes(), False
+        changes = self._store.take_changes()
+        self._has_failed = False
         return changes
 
     def describe_table(self, table: str) -> Table:

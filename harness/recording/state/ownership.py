@@ -52,7 +52,10 @@ class Project:
     """
 
     def __init__(self, application: Application, run_id: str, named: Sequence[str] = ()) -> None:
-        self.application, self.run_id, self.named, self.engine = application, run_id, tuple(named), Engine()
+        self.application = application
+        self.run_id = run_id
+        self.named = tuple(named)
+        self.engine = Engine()
         self.databases: set[str] = set()  # the containers whose data is restored through their server
         self.data_paths: dict[str, set[str]] = {}  # where the server in each of those keeps its data
         self.unrecognized: dict[str, str] = {}  # a container that was found to run an unknown server -> a clause that says so
@@ -174,8 +177,10 @@ class Project:
         return ["127.0.0.1", *(network["IPAddress"] for network in networks.values() if network.get("IPAddress"))]
 
     def _classify(self, mount: dict[str, Any], container: dict[str, Any]) -> Mount:
-        kind, source = mount.get("Type", "bind"), mount.get("Name") or mount.get("Source") or ""
-        path, labels = mount["Destination"], container["Config"].get("Labels") or {}
+        kind = mount.get("Type", "bind")
+        source = mount.get("Name") or mount.get("Source") or ""
+        path = mount["Destination"]
+        labels = container["Config"].get("Labels") or {}
         found = Mount(path, kind, source, "")
         if kind == "volume":
             options = self.engine.api.inspect_volume(source).get("Options") or {}
@@ -189,7 +194,8 @@ class Project:
 
     def _describe_foreign_volume(self, name: str) -> str:
         volume = self.engine.api.inspect_volume(name)
-        labels, options = volume.get("Labels") or {}, volume.get("Options") or {}
+        labels = volume.get("Labels") or {}
+        options = volume.get("Options") or {}
         is_anonymous = ANONYMOUS in labels or has_generated_name(name)
         if not is_anonymous and labels.get(PROJECT) not in self._projects:
             return f"the external volume {name}"

@@ -40,7 +40,8 @@ AND xact_start < now() - make_interval(secs => %s)
 AND EXISTS (SELECT FROM pg_locks l WHERE l.pid = a.pid AND locktype = 'relation' AND mode <> 'AccessShareLock')"""
 LAGGING = """SELECT FROM pg_stat_replication JOIN pg_stat_activity USING (pid) WHERE datname IS NULL AND replay_lsn < %s::pg_lsn"""
 MATERIALIZED_VIEWS = "SELECT oid::regclass::text, relispopulated FROM pg_class c WHERE relkind = 'm' ORDER BY c.oid"
-MAX_REPLICA_WAIT_S, MAX_READ_SEQUENCES = 2.0, 200
+MAX_REPLICA_WAIT_S = 2.0
+MAX_READ_SEQUENCES = 200
 
 
 def open_state(site: Site) -> RestorableSql:
@@ -59,12 +60,15 @@ class PostgresServer:
     product = "PostgreSQL"
 
     def __init__(self, site: Site) -> None:
-        self._site, self._psycopg, self.images = site, queries.import_driver("postgres"), Images()
+        self._site = site
+        self._psycopg = queries.import_driver("postgres")
+        self.images = Images()
         self.store = PostgresStore(site.locate(), self.images)
         self.ledger = self.store.ledger
         self._databases: dict[str, Database] = {}
         self._contents: dict[str, tuple[Catalog, Contents]] = {}  # with the observer's catalog, which is replaced after any DDL
-        self._schema, self._layouts = Schema(frozenset(), {}, {}), dict[Name, Layout]()
+        self._schema = Schema(frozenset(), {}, {})
+        self._layouts: dict[Name, Layout] = {}
         self._writers: dict[str, Any] = {}  # by database; from the first restore on
         self._begun: set[str] = set()
         self._locked: list[str] = []
@@ -80,7 +84,8 @@ class PostgresServer:
     @contextlib.contextmanager
     def hold(self) -> Iterator[Schema]:
         with self.store.hold(COPY_TIMEOUT_S) as databases:
-            earlier, self._databases = self._databases, {database.name: database for database in databases}
+            earlier = self._databases
+            self._databases = {database.name: database for database in databases}
             for name, database in self._databases.items():
                 if earlier.get(name) is not database:  # it was not observed for a while
                     self.images.missed |= {each for each in self._schema.tables if each[0] == name}
@@ -187,7 +192,8 @@ class PostgresServer:
     def write(self, surplus: Difference, counters: Counters, present: Counters) -> None:
         counters = {name: value for name, value in counters.items() if not self._gives_block_again(name, value, present[name])}
         for database in sorted({name[0] for name in (*surplus, *counters)}):
-            connection, tables = self._begin(database), [table for table in surplus if table.database == database]
+            connection = self._begin(database)
+            tables = [table for table in surplus if table.database == database]
             for statement in self._switch_triggers(tables, is_on=False):
                 connection.execute(statement)
             identities = postgres_catalog.list_undeletable(connection, [table.name for table in tables])
@@ -205,7 +211,8 @@ class PostgresServer:
             # setval is not transactional. In one message with the commit, it cannot take effect alone if this process dies.
             ending = [*self._switch_triggers(tables, is_on=True), *self._set_sequences(database, counters), "COMMIT"]
             connection.execute(";\n".join(ending))
-            position, deadline = connection.execute("SELECT pg_current_wal_lsn()::text").fetchone(), time.monotonic() + MAX_REPLICA_WAIT_S
+            position = connection.execute("SELECT pg_current_wal_lsn()::text").fetchone()
+            deadline = time.monotonic() + MAX_REPLICA_WAIT_S
             while connection.execute(LAGGING, position).rowcount and time.monotonic() < deadline:
                 time.sleep(0.005)
 
@@ -243,7 +250,10 @@ class PostgresServer:
         return f"the materialized view {self.name_table(name)} in {self._site.service}/{name[0]}"
 
     def _read_schema(self) -> None:
-        contents, tables, layouts, objects = {}, {}, {}, dict[Name, str]()
+        contents = {}
+        tables = {}
+        layouts = {}
+        objects: dict[Name, str] = {}
         for name, database in self._databases.items():
             known = self._contents.get(name)
             if known is None or known[0] is not database.catalog:
@@ -254,16 +264,21 @@ class PostgresServer:
             contents[name] = known
             objects |= {(name, phrase): digest for phrase, digest in known[1].objects.items()}
             for oid in database.catalog.relations.keys() & known[1].layouts.keys():
-                key, layout = (name, database.catalog.relations[oid].sql), known[1].layouts[oid]
-                tables[key], layouts[key] = TableId(*key, ", ".join(layout.definition)), layout._replace(name=key[1])
+                key = (name, database.catalog.relations[oid].sql)
+                layout = known[1].layouts[oid]
+                tables[key] = TableId(*key, ", ".join(layout.definition))
+                layouts[key] = layout._replace(name=key[1])
         schema = Schema(frozenset(contents), tables, objects)
-        self._contents, self._layouts, self._schema = contents, layouts, self._schema if schema == self._schema else schema
+        self._contents = contents
+        self._layouts = layouts
+        self._schema = self._schema if schema == self._schema else schema
 
     @contextlib.contextmanager
     def _read(self, table: TableId) -> Iterator[Any]:
         """Yield the connection with the snapshot. TRUNCATE and ALTER TABLE hide a table's rows from it, and give the table a new file."""
         database = self._databases[table.database]
-        connection, files = database.connections[0], {each.sql: each.filenode for each in database.catalog.relations.values()}
+        connection = database.connections[0]
+        files = {each.sql: each.filenode for each in database.catalog.relations.values()}
         try:
             connection.execute(f"SET LOCAL statement_timeout = '{COPY_TIMEOUT_S}s'")
             yield connection
@@ -329,7 +344,8 @@ class PostgresServer:
         except (errors.LockNotAvailable, errors.DeadlockDetected) as error:
             raise Blocked from error
         except self._psycopg.Error as error:
-            state, message = error.sqlstate or "", queries.describe_postgres_error(error)
+            state = error.sqlstate or ""
+            message = queries.describe_postgres_error(error)
             if not state or state.startswith(("08", "57P", "53300", "42P01")):  # also a table that has just been dropped
                 raise ConnectionError(message) from error
             # The message of a data exception quotes the value.
@@ -351,7 +367,8 @@ def _build_delete(layout: Layout, images: list[bytes]) -> str:
 
 
 def _build_insert(layout: Layout, images: list[bytes]) -> str:
-    columns, values = f"({', '.join(layout.columns)})" if layout.columns else "", ", ".join(f"(s.r).{name}" for name in layout.columns)
+    columns = f"({', '.join(layout.columns)})" if layout.columns else ""
+    values = ", ".join(f"(s.r).{name}" for name in layout.columns)
     rows = f"SELECT {values} FROM {_select_rows(layout, images)}, generate_series(1, s.n)"
     return f"INSERT INTO {layout.name} {columns} OVERRIDING SYSTEM VALUE {rows}"
 

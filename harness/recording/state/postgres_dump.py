@@ -118,7 +118,8 @@ class PostgresDumper(Dumper):
     def load(self, load: Load) -> str:
         if load.definition == CLOSED:
             return CLOSED.decode()
-        database, undumped = load.database, json.loads(load.definition.splitlines()[-1])
+        database = load.database
+        undumped = json.loads(load.definition.splitlines()[-1])
         aside = f"splitbrain_replaced_{secrets.token_hex(4)}"
         with self._connect(avoided=database) as connection:
             slots = connection.execute("SELECT slot_name::text, plugin::text FROM pg_replication_slots WHERE database = %s", [database])

@@ -19,7 +19,8 @@ def prepare_lines(lines: Iterable[bytes], versions: Mapping[str, str], is_lenien
     With `is_lenient`, the script also accepts two things that a database can hold, although its dump then fails: a function in a
     constraint or a view that needs the usual search path, and rows that break a foreign key, as fixtures can leave them.
     """
-    is_data, previous = False, b""
+    is_data = False
+    previous = b""
     for line in lines:
         if is_data:
             is_data = line != b"\\.\n"

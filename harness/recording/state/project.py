@@ -58,13 +58,16 @@ class ProjectState:
     def __init__(self, application: Application, run_id: str, mounts: Sequence[str] = ()) -> None:
         if not isinstance(application, ContainerApplication):
             raise SetupError("data is restored only in Docker containers", UNTOUCHED, "run the application with Docker Compose")
-        self._project, self._last = Project(application, run_id, mounts), 0
-        self._application, self._halt = application, ApplicationHalt(self._project, application.notes.append)
+        self._project = Project(application, run_id, mounts)
+        self._last = 0
+        self._application = application
+        self._halt = ApplicationHalt(self._project, application.notes.append)
         self._parts: dict[Part, Restorable] = {}
         self._journal: Journal | None = None
         self._sqlite: SqliteState | None = None
         self.notes: list[str] = []  # which files are not restored; to be shown before the user agrees
-        self.opened, self.unrestored = Opened([], {}), dict[str, str]()
+        self.opened = Opened([], {})
+        self.unrestored: dict[str, str] = {}
         try:
             self._project.check_named()
             self._refuse_earlier_journal()
@@ -103,7 +106,8 @@ class ProjectState:
 
     def begin(self) -> None:
         """Save checkpoint 0 on disk. Raise SetupError if that cannot be done."""
-        project, draft = self._project, Journal(journal.create_folder(journal.FOLDER, self._project.run_id))
+        project = self._project
+        draft = Journal(journal.create_folder(journal.FOLDER, self._project.run_id))
 
         def begin_part(index: int, state: Restorable) -> None:
             state.begin(draft.add_folder(index))
@@ -111,7 +115,8 @@ class ProjectState:
         try:
             for index, (part, state) in enumerate(self._parts.items()):
                 self._call(part, partial(begin_part, index, state))
-            mounts, storage = project.list_named_sources(), identify_storage(project)
+            mounts = project.list_named_sources()
+            storage = identify_storage(project)
             draft.commit(Manifest(project.ids, mounts, list(self._parts), time.time(), project.compose_projects, storage))
             self._journal = draft
             self._call_sqlite(lambda sqlite: sqlite.save(0))  # only now, since reading it may write a checkpoint of its log
@@ -151,7 +156,8 @@ class ProjectState:
 
     def close(self, before_restart: Callable[[], object] = lambda: None) -> Ending:
         """Put back checkpoint 0, and restart the application. The journal is removed only if all the data has been verified."""
-        kept, self._journal = self._journal, None
+        kept = self._journal
+        self._journal = None
         with contextlib.ExitStack() as stack:
             stack.callback(self._project.engine.close)
             for close in [state.close for state in self._parts.values()] + [store.close for store in self.opened.stores]:
@@ -186,7 +192,8 @@ class ProjectState:
 
     def _open_sqlite(self, tree: Tree) -> None:
         """Observe the SQLite databases among the files, and note those that cannot be."""
-        project, application = self._project, self._application
+        project = self._project
+        application = self._application
         try:
             self._sqlite = SqliteState(tree, Helper(project, tree.helper.roots, sqlite_agent.__file__, ["SYS_CHROOT"]))
         except OSError as error:

@@ -33,8 +33,10 @@ from splitbrain.harness.recording.state.versions import Archive, Versions, compu
 from splitbrain.harness.scenarios.stores.redis import BATCH, READERS, RedisStore, Tracker, explain_errors
 from splitbrain.harness.scenarios.stores.redis_keys import name_table
 
-BATCH_BYTES, MAX_KEYS = 512 << 10, 2_000_000
-TRIAL_MS, REPLICA_WAIT_MS = 60_000, 2000
+BATCH_BYTES = 512 << 10
+MAX_KEYS = 2_000_000
+TRIAL_MS = 60_000
+REPLICA_WAIT_MS = 2000
 JITTER_MS = 100  # of a deadline that is computed from PTTL, before Redis 7
 # These change a stream without a notice.
 GROUP_COMMANDS = tuple(b"cmdstat_" + name for name in (b"xreadgroup", b"xack", b"xclaim", b"xautoclaim", b"xgroup", b"xsetid", b"xnack"))
@@ -56,8 +58,11 @@ class Keyspace:
     """The keys of one server, now and at each checkpoint. Its methods other than `close` are called within `connect`."""
 
     def __init__(self, site: Site) -> None:
-        self.site, self.server = site, site.locate()
-        self.tracker, self.versions, self.counters = Tracker(self.server), Versions[Key, Entry](), Counter[bytes]()
+        self.site = site
+        self.server = site.locate()
+        self.tracker = Tracker(self.server)
+        self.versions = Versions[Key, Entry]()
+        self.counters = Counter[bytes]()
         self.archive: Archive
         self._silent: dict[Key, bytes] = {}  # the streams and the values of modules, with their types
         self._written: dict[Key, tuple[Entry, Entry]] = {}  # what was put back, and what it became: DUMP has no fixed order of members
@@ -92,7 +97,8 @@ class Keyspace:
 
     def refresh(self, is_thorough: bool = False) -> int:
         """Read the keys that may have changed, or all of them. Return the server's time."""
-        earlier, self.counters = self.counters, self.tracker.read_counters()
+        earlier = self.counters
+        self.counters = self.tracker.read_counters()
         names = self.tracker.read_notices() if self.tracker.is_tracking else None
         called = {name for name in {*earlier, *self.counters} if earlier[name] != self.counters[name]}
         if names is None or is_thorough or not self._is_current or b"cmdstat_swapdb" in called:
@@ -105,7 +111,8 @@ class Keyspace:
         self._is_current = True
         for key, kind, dump, deadline in self.read(sorted(keys)):
             self._used.add(key[0])
-            entry, old = Entry(self.archive.add(dump), len(dump), deadline) if dump else None, self.versions.present.get(key)
+            entry = Entry(self.archive.add(dump), len(dump), deadline) if dump else None
+            old = self.versions.present.get(key)
             if not (old and entry and old.digest == entry.digest and self._is_same_time(old.deadline, deadline)):
                 self.versions.put(key, entry)
             self._silent.pop(key, None)
@@ -123,11 +130,13 @@ class Keyspace:
 
     def plan(self, checkpoint: int, now: int, shift: int) -> dict[Key, Entry | None]:
         """Return the keys that must be written, with their entries at a checkpoint. Deadlines are to be `shift` ms later."""
-        present, targets = self.versions.present, self.versions.compare(checkpoint)
+        present = self.versions.present
+        targets = self.versions.compare(checkpoint)
         due = {key for key, deadline in self._deadlines.items() if deadline < now + TRIAL_MS} if shift else set()
         plan: dict[Key, Entry | None] = {}
         for key in {*targets, *due}:
-            target, entry = self.versions.get(key, checkpoint), present.get(key)
+            target = self.versions.get(key, checkpoint)
+            entry = present.get(key)
             target = None if target and target.deadline and target.deadline + shift <= now else target
             if target in self._emptied:
                 target = None
@@ -209,7 +218,8 @@ class Keyspace:
     def _run(self, writes: Mapping[Key, Collection[Command]]) -> list[tuple[Key, bytes, bytes | None, int]]:
         """Run each key's commands and read it, all in one transaction."""
         commands: list[Command] = [("TIME",)]
-        places, selected = [], None
+        places = []
+        selected = None
         for (database, name), each in writes.items():
             commands += [("SELECT", database)] * (database != selected)
             commands += [*each, ("TYPE", name), ("DUMP", name), ("PEXPIRETIME" if self._has_deadlines else "PTTL", name)]
@@ -254,7 +264,8 @@ class RedisState(ObservedState):
 
     def begin(self, folder: Path) -> None:
         keys = self._keys
-        keys.archive, keys.versions = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True))), Versions()
+        keys.archive = self._stack.enter_context(contextlib.closing(Archive(folder, is_new=True)))
+        keys.versions = Versions()
         with keys.connect():
             keys.refresh(is_thorough=True)
         self.save(0)  # with what has changed during the copy
@@ -352,7 +363,8 @@ class RedisRecovery:
         """Write the commands that undo `restore`, for `redis-cli --pipe`, and an RDB file if it would replace search indexes."""
         keys = sorted(self._plan())
         with self._keys.connect():
-            site, link = self._keys.site, self._keys.tracker.link
+            site = self._keys.site
+            link = self._keys.tracker.link
             present = self._keys.read_definitions()
             restored = load_definitions(self._folder) or present
 
@@ -382,7 +394,8 @@ class RedisRecovery:
             return self._keys.plan(0, self._keys.refresh(), 0)
 
 
-open_state, recover = RedisState, RedisRecovery
+open_state = RedisState
+recover = RedisRecovery
 
 
 def _is_erased(keys: Keyspace) -> bool:
@@ -436,7 +449,8 @@ def _put_back_keys(keys: Keyspace) -> str:
             why = _write_what_is_accepted(keys, plan) or why
             if not (plan := keys.plan(0, keys.refresh(), 0)):
                 return ""
-    count, example = format_count(len(plan), "key"), name_table(*min(plan))
+    count = format_count(len(plan), "key")
+    example = name_table(*min(plan))
     return f"{count} of {keys.site.service} could not be put back, such as {example}: {why or 'a client keeps writing'}"
 
 
@@ -469,7 +483,8 @@ def _split(plan: Mapping[Key, Entry | None]) -> Iterable[list[Key]]:
         more = entry.size if (entry := plan[key]) else 0
         if batch and (len(batch) == BATCH or size + more > BATCH_BYTES):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(key)
         size += more
     if batch:

@@ -17,7 +17,9 @@ from splitbrain.harness.recording.state.redis_server import Command, pair_up
 from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError, Site
 from splitbrain.harness.scenarios.stores.redis import Link
 
-COMMANDS_FILE, RDB_FILE, LOADER_FILE = "complete.resp", "complete.rdb", "load-rdb.sh"
+COMMANDS_FILE = "complete.resp"
+RDB_FILE = "complete.rdb"
+LOADER_FILE = "load-rdb.sh"
 CHUNK_BYTES = 1 << 20
 PREAMBLE = """set -e
 PATH=$PATH:/opt/redis-stack/bin

@@ -61,7 +61,8 @@ def check_server(site: Site, link: Link) -> None:
         raise SetupError(f"{site.service} is a replica of a server outside the project", UNTOUCHED, "run the primary in the project")
     if outsider := find_outsider(site, link):
         raise SetupError(outsider, UNTOUCHED, "disconnect it, or run it as a service of the project")
-    folder, files = read_setting(link, "dir"), [name for each in DATA_FILES if (name := read_setting(link, each))]
+    folder = read_setting(link, "dir")
+    files = [name for each in DATA_FILES if (name := read_setting(link, each))]
     site.check_paths([posixpath.join(folder, name) for name in files] if folder and files else ["/"])
 
 
@@ -69,7 +70,8 @@ def find_outsider(site: Site, link: Link) -> str:
     """Return a clause about a connection from outside the project, or "". Redis does not tell whether a client has written."""
     for line in link.call("CLIENT", "LIST").decode(errors="replace").splitlines():
         client = dict(re.findall(r"(\S+?)=(\S*)", line))
-        host, flags = client["addr"].rpartition(":")[0].strip("[]"), client["flags"]
+        host = client["addr"].rpartition(":")[0].strip("[]")
+        flags = client["flags"]
         if client["name"] != CLIENT_NAME and "U" not in flags and not site.is_inside(host):  # U: through a Unix socket
             role = "replica" if "S" in flags else "subscriber" if "P" in flags or "O" in flags else "client that may write"
             return f"{site.service} has a {role} outside the project, at {host}"

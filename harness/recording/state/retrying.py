@@ -11,7 +11,8 @@ from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.scenarios.templates import StepError
 
-PATIENCE_S, RETRY_S = 30.0, 0.2  # for a server that is unavailable, as after a crash
+PATIENCE_S = 30.0  # for a server that is unavailable, as after a crash
+RETRY_S = 0.2
 DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
 T = TypeVar("T")
 

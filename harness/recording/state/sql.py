@@ -27,11 +27,14 @@ from splitbrain.harness.recording.state.timeline import Copy, Difference, TableI
 from splitbrain.harness.scenarios.stores.changes import LockReporter, RowChange, Table
 from splitbrain.harness.scenarios.stores.ledger import Name
 
-MAX_COPIED_ROWS, MAX_COPIED_BYTES = 10_000_000, 2 << 30  # of one server
+MAX_COPIED_ROWS = 10_000_000  # of one server
+MAX_COPIED_BYTES = 2 << 30  # of one server
 TRANSACTION_WAIT_S = 5.0  # then the session is ended
 OUTSIDER_WAIT_S = 6.0  # a probe disconnects, and a replica reconnects, within this time
-POLL_S, MAX_CONFLICTS = 0.02, 5
-ROWS, INDEX = "rows", "index"
+POLL_S = 0.02
+MAX_CONFLICTS = 5
+ROWS = "rows"
+INDEX = "index"
 
 
 class Checkpoint(NamedTuple):
@@ -52,8 +55,11 @@ class SqlState:
     """The rows and counters of a SQL server at each checkpoint. It closes the server."""
 
     def __init__(self, site: Site, server: SqlServer) -> None:
-        self.service, self._site, self._server = site.service, site, server
-        self.unseen, self.views = server.store.unseen, server.store.views
+        self.service = site.service
+        self._site = site
+        self._server = server
+        self.unseen = server.store.unseen
+        self.views = server.store.views
         self._checkpoints: dict[int, Checkpoint] = {}
         self._schema = Schema(frozenset(), {}, {})
         self._doubted: set[Name] = set()  # the tables that must be compared with the copy
@@ -104,7 +110,9 @@ class SqlState:
 
     def begin(self, folder: Path) -> None:
         """Copy all tables in one snapshot."""
-        server, copies, copied = self._server, dict[TableId, Copy](), 0
+        server = self._server
+        copies: dict[TableId, Copy] = {}
+        copied = 0
 
         def check_size(rows: int, size: int) -> None:
             if copied + rows > MAX_COPIED_ROWS or size > MAX_COPIED_BYTES:
@@ -120,7 +128,8 @@ class SqlState:
                 with contextlib.closing(server.read_rows(table)) as images:
                     copies[table] = write_copy(file, images, server.digest, check_size)
                 copied += copies[table].rows
-        self._schema, self._doubted = schema, set()
+        self._schema = schema
+        self._doubted = set()
         self._checkpoints = {0: Checkpoint(schema, server.read_counters())}
         self._timeline = Timeline(folder / ROWS, copies, server.digest)
         with create_private(folder / INDEX) as file:
@@ -140,7 +149,8 @@ class SqlState:
         self._catch_up()
         self._refuse_outsiders()
         self._timeline.move(checkpoint)
-        wanted, unseen = self._checkpoints[checkpoint], dict(self.unseen)
+        wanted = self._checkpoints[checkpoint]
+        unseen = dict(self.unseen)
         self._write_patiently(partial(self._find_whole_surplus, wanted.schema), wanted.counters)
         self._catch_up(unseen)
         return self._compare_schemas(self._checkpoints[checkpoint].schema, self._schema)
@@ -153,7 +163,8 @@ class SqlState:
 
     def _write_patiently(self, find_surplus: Callable[[], Difference], counters: Counters) -> None:
         """Undo a surplus and set the counters, as soon as no transaction is in the way. The surplus is found anew for each attempt."""
-        started, conflicts = time.monotonic(), 0
+        started = time.monotonic()
+        conflicts = 0
         while True:
             try:
                 with self._server.exclude_writers(self._checkpoints[0].schema.databases):
@@ -217,7 +228,10 @@ class SqlState:
     def _take_images(self) -> dict[Name, Counter[bytes]]:
         images = self._server.images
         self._doubted |= self._schema.tables.keys() if images.is_interrupted else images.missed
-        changes, images.changes, images.missed, images.is_interrupted = images.changes, {}, set(), False
+        changes = images.changes
+        images.changes = {}
+        images.missed = set()
+        images.is_interrupted = False
         return changes
 
     def _refuse_outsiders(self) -> None:
@@ -231,7 +245,8 @@ class SqlState:
         def tell(subject: str, was_there: bool, is_there: bool) -> str:
             return f"{subject} was {'changed' if was_there and is_there else 'dropped' if was_there else 'created'}, which is not undone"
 
-        databases, others = sorted(old.databases ^ new.databases), list[str]()
+        databases = sorted(old.databases ^ new.databases)
+        others: list[str] = []
         clauses = [tell(f"the database {name} in {self.service}", name in old.databases, name in new.databases) for name in databases]
         for name in sorted(old.tables.keys() | new.tables.keys()):
             if name[0] not in databases and old.tables.get(name) != new.tables.get(name):

@@ -23,8 +23,13 @@ from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreE
 from splitbrain.harness.recording.state.sql_server import Refusal
 from splitbrain.harness.recording.state.timeline import split_batches
 
-FOLDER, INDEX, ACCOUNTS, ERRORS = "dump", "index.json", "accounts.sql", "load-errors.txt"
-MAX_PARALLEL_PROGRAMS, MAX_NAME_CHARS, MAX_ERROR_CHARS = 4, 100, 300
+FOLDER = "dump"
+INDEX = "index.json"
+ACCOUNTS = "accounts.sql"
+ERRORS = "load-errors.txt"
+MAX_PARALLEL_PROGRAMS = 4
+MAX_NAME_CHARS = 100
+MAX_ERROR_CHARS = 300
 NO_ACCOUNTS = b"-- The accounts were not copied, since the login may not read them.\n"
 Write = Callable[[bytes], object]
 

@@ -42,7 +42,8 @@ class RestorableSql(SqlState):
 
     def __init__(self, site: Site, open_server: OpenServer, dumper: Dumper) -> None:
         super().__init__(site, open_server(site))
-        self._open_server, self._dumper = open_server, dumper
+        self._open_server = open_server
+        self._dumper = dumper
         self._no_copy: str | None = None
         self._is_closed = self._has_dump = self._has_accounts = False
         self.check_server()
@@ -109,7 +110,10 @@ class SqlRecovery:
     """The `Recovery` of a SQL server. It has no connection between calls."""
 
     def __init__(self, site: Site, open_server: OpenServer, dumper: Dumper, folder: Path) -> None:
-        self._site, self._open_server, self._dumper, self._folder = site, open_server, dumper, folder
+        self._site = site
+        self._open_server = open_server
+        self._dumper = dumper
+        self._folder = folder
         self._copy = CompleteCopy(folder) if (folder / sql_dump.FOLDER).exists() else None
 
     def describe_changes(self) -> list[str]:

@@ -80,7 +80,8 @@ class RowsRecovery(SqlState):
     def save_current(self, folder: Path) -> None:
         """Write a script for each database that leads from checkpoint 0 to the present rows."""
         self._catch_up()
-        surplus, present = self._find_fitting_surplus(), self._server.read_counters()
+        surplus = self._find_fitting_surplus()
+        present = self._server.read_counters()
         moved = {name: present[name] for name in self._find_moved(self._first.counters, present)}
         for database in {name[0] for name in (*surplus, *moved)}:
             lacking = {table: {image: -n for image, n in counts.items()} for table, counts in surplus.items() if table.database == database}

@@ -23,7 +23,9 @@ from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.scenarios.stores.discovery import SQLITE_SETTING, Unseen
 from splitbrain.harness.scenarios.stores.sqlite import SqliteStore
 
-MAX_BYTES, MAX_DATABASES, MIN_PAGE_BYTES = 64 << 20, 8, 512  # each look reads a whole database
+MAX_BYTES = 64 << 20  # each look reads a whole database
+MAX_DATABASES = 8
+MIN_PAGE_BYTES = 512
 SUFFIXES = (".sqlite", ".sqlite3")
 Image = list[bytes]
 
@@ -36,7 +38,8 @@ class SqliteState:
     """
 
     def __init__(self, tree: Tree, helper: Helper) -> None:
-        self._tree, self._helper = tree, helper
+        self._tree = tree
+        self._helper = helper
         self._channel: Channel | None = None
         self._lock = threading.Lock()
         self._known: dict[str, Image] = {}  # what the agent has too
@@ -78,7 +81,8 @@ class SqliteState:
         """End the agent. The next call starts another one."""
         if self._channel:
             self._channel.close()
-        self._channel, self._known = None, {}
+        self._channel = None
+        self._known = {}
         self._helper.close()
 
     def _list_databases(self) -> Iterator[str]:
@@ -134,13 +138,15 @@ class SqliteState:
 
 def list_users(project: Project, tree: Tree, key: str) -> list[str]:
     """Return the containers that can reach a file."""
-    root, servers = tree.helper.roots[int(key.partition("/")[0])], list_servers(project)
+    root = tree.helper.roots[int(key.partition("/")[0])]
+    servers = list_servers(project)
     return [name for name in project.ids if name not in servers and is_used_by(project, root, name)]
 
 
 def explain_unobserved(project: Project, tree: Tree, state: SqliteState) -> dict[str, Unseen]:
     """Return service -> why an SQLite database that it seems to use is not observed."""
-    application, unseen = project.application, dict[str, Unseen]()
+    application = project.application
+    unseen: dict[str, Unseen] = {}
     for key, why in state.left_out.items():
         for service in map(application.get_service, list_users(project, tree, key)):
             problem = f"{service} keeps data in the SQLite file {tree.name(key)}, which is not observed, since {why}"
@@ -157,7 +163,8 @@ def explain_unobserved(project: Project, tree: Tree, state: SqliteState) -> dict
 
 def _find_other_database(project: Project, container: str, found: Sequence[str]) -> str:
     """Return a phrase for a database of a container that is not among the keys that were found, or ""."""
-    application, names = project.application, set(map(posixpath.basename, found))
+    application = project.application
+    names = set(map(posixpath.basename, found))
     written = (path for path in list_changes(project, container) if path.endswith(SUFFIXES))
     for path in (*application.sqlite_files.get(container, ()), *written):
         if posixpath.basename(path) not in names:

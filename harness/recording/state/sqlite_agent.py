@@ -15,7 +15,9 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-HEADER, BLOCK_BYTES, BUSY_S = b"SQLite format 3\0", 1 << 14, 5.0
+HEADER = b"SQLite format 3\0"
+BLOCK_BYTES = 1 << 14
+BUSY_S = 5.0
 RECENT_NS = 2 * 10**9  # a file may change again within this time and keep its status
 Message = dict[str, Any]
 
@@ -118,17 +120,20 @@ class Agent:
 
     def answer(self, request: Message, data: bytes, path: str) -> None:
         """Carry out a request, and send its answer."""
-        key, known = request["key"], self._images.get(request["key"], [])
+        key = request["key"]
+        known = self._images.get(request["key"], [])
         if request["do"] == "identify":
             send({"is_database": is_database(path)})
         elif request["do"] == "read":
             signature = sign(path)
             if signature is None or signature != self._signatures.get(key):
-                self._images[key], self._signatures[key] = split_blocks(read_image(path)), signature
+                self._images[key] = split_blocks(read_image(path))
+                self._signatures[key] = signature
             send(*make_patch(known, self._images[key]))
         elif request["do"] == "write":
             write_image(path, b"".join(image := apply_patch(known, request, data)))
-            self._images[key], self._signatures[key] = image, None
+            self._images[key] = image
+            self._signatures[key] = None
             send({})
         else:
             with connect(path) as database:

@@ -21,7 +21,8 @@ import msgspec
 
 from splitbrain.harness.recording.state.restorable import RestoreError
 
-BATCH_ROWS, BATCH_BYTES = 5000, 1 << 20
+BATCH_ROWS = 5000
+BATCH_BYTES = 1 << 20
 MODULUS = 1 << 64  # of sums of digests
 
 
@@ -56,8 +57,11 @@ class Timeline:
     """The rows at each checkpoint. `digest` maps an image to the number that the server can also compute and add up."""
 
     def __init__(self, path: Path, copies: Mapping[TableId, Copy], digest: Callable[[bytes], int]) -> None:
-        self._path, self._copies, self._digest = path, copies, digest
-        self._nodes, self._at = {0: Node(0, {})}, 0
+        self._path = path
+        self._copies = copies
+        self._digest = digest
+        self._nodes = {0: Node(0, {})}
+        self._at = 0
         self.pending: Difference = {}
 
     def add(self, table: TableId, counts: Mapping[bytes, int]) -> None:
@@ -66,7 +70,9 @@ class Timeline:
 
     def save(self, checkpoint: int) -> None:
         """Make the present rows a checkpoint."""
-        self._nodes[checkpoint], self._at, self.pending = Node(self._at, self.pending), checkpoint, {}
+        self._nodes[checkpoint] = Node(self._at, self.pending)
+        self._at = checkpoint
+        self.pending = {}
 
     def move(self, checkpoint: int) -> None:
         """Make `pending` relative to another checkpoint."""
@@ -82,16 +88,19 @@ class Timeline:
 
     def reconcile(self, table: TableId, sums: tuple[int, int], read_rows: Callable[[], Iterable[bytes]]) -> None:
         """Find the changes of a table that were not observed. Its rows are read only if their number or sum of digests is unexpected."""
-        known, at = {table: dict(self.pending.get(table, {}))}, self._at
+        known = {table: dict(self.pending.get(table, {}))}
+        at = self._at
         while at:
             _add(known, {table: self._nodes[at].difference.get(table, {})}, 1)
             at = self._nodes[at].parent
-        copy, since = self._copies.get(table, Copy()), known.get(table, {})
+        copy = self._copies.get(table, Copy())
+        since = known.get(table, {})
         total = copy.total + sum(count * self._digest(image) for image, count in since.items())
         if (sums[0], sums[1] % MODULUS) == (copy.rows + sum(since.values()), total % MODULUS):
             return
         # Compare with the copy by hashes, so that only the rows that differ are in memory.
-        missing, found = Counter(map(_hash, self.read_copy(table))), Counter[bytes]()
+        missing = Counter(map(_hash, self.read_copy(table)))
+        found = Counter[bytes]()
         for image in read_rows():
             if missing.get(key := _hash(image)):
                 missing[key] -= 1
@@ -110,14 +119,17 @@ class Timeline:
 
     def read_copy(self, table: TableId) -> Iterator[bytes]:
         """Yield a table's images at checkpoint 0. In the end, raise RestoreError if they are not those that were written."""
-        copy, rows, total = self._copies.get(table, Copy()), 0, 0
+        copy = self._copies.get(table, Copy())
+        rows = 0
+        total = 0
         with self._path.open("rb") as file:
             file.seek(copy.start)
             try:
                 while file.tell() < copy.end:
                     size = min(int.from_bytes(file.read(8), "big"), os.fstat(file.fileno()).st_size)
                     images = msgspec.msgpack.decode(file.read(size), type=list[bytes])
-                    rows, total = rows + len(images), total + sum(map(self._digest, images))
+                    rows += len(images)
+                    total += sum(map(self._digest, images))
                     yield from images
             except msgspec.DecodeError:
                 rows = -1
@@ -127,9 +139,13 @@ class Timeline:
 
 def write_copy(file: BinaryIO, images: Iterable[bytes], digest: Callable[[bytes], int], check: Callable[[int, int], None]) -> Copy:
     """Append a table's images to the file. `check` gets the table's rows so far and the size of the file, and may raise."""
-    start, rows, total = file.tell(), 0, 0
+    start = file.tell()
+    rows = 0
+    total = 0
     for batch in split_batches(images):
-        rows, total, data = rows + len(batch), total + sum(map(digest, batch)), msgspec.msgpack.encode(batch)
+        rows += len(batch)
+        total += sum(map(digest, batch))
+        data = msgspec.msgpack.encode(batch)
         file.write(len(data).to_bytes(8, "big") + data)
         check(rows, file.tell())
     return Copy(start, file.tell(), rows, total % MODULUS)
@@ -142,7 +158,8 @@ def split_batches(images: Iterable[bytes], max_bytes: int = BATCH_BYTES) -> Iter
     for image in images:
         if batch and (len(batch) == BATCH_ROWS or size + len(image) > max_bytes):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(image)
         size += len(image)
     if batch:

@@ -15,8 +15,10 @@ import msgspec
 from splitbrain.harness.recording.state.journal import create_private
 from splitbrain.harness.recording.state.restorable import RestoreError
 
-CONTENTS, INDEX = "contents", "index"
-DIGEST_BYTES, SIZE_BYTES = 20, 8
+CONTENTS = "contents"
+INDEX = "index"
+DIGEST_BYTES = 20
+SIZE_BYTES = 8
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
@@ -71,12 +73,14 @@ class Archive:
     """A folder with contents, each of which is stored once, and an index of checkpoint 0. One that is not new is never written."""
 
     def __init__(self, folder: Path, is_new: bool) -> None:
-        self._folder, self._is_new = folder, is_new
+        self._folder = folder
+        self._is_new = is_new
         self._places: dict[bytes, tuple[int, int]] = {}
         self._end = 0
         self._descriptor = os.open(folder / CONTENTS, os.O_RDWR | os.O_CREAT | os.O_TRUNC if is_new else os.O_RDONLY, 0o600)
         while header := os.pread(self._descriptor, SIZE_BYTES + DIGEST_BYTES, self._end):
-            start, size = self._end + SIZE_BYTES + DIGEST_BYTES, int.from_bytes(header[:SIZE_BYTES], "big")
+            start = self._end + SIZE_BYTES + DIGEST_BYTES
+            size = int.from_bytes(header[:SIZE_BYTES], "big")
             if start + size > os.fstat(self._descriptor).st_size:  # the run died while it wrote this one
                 break
             self._places.setdefault(header[SIZE_BYTES:], (start, size))
@@ -89,7 +93,8 @@ class Archive:
         """Store a content, and return its digest."""
         digest = compute_digest(content)
         if self._is_new and digest not in self._places:
-            record, written = memoryview(len(content).to_bytes(SIZE_BYTES, "big") + digest + content), 0
+            record = memoryview(len(content).to_bytes(SIZE_BYTES, "big") + digest + content)
+            written = 0
             with self._name_file():
                 while written < len(record):
                     written += os.pwrite(self._descriptor, record[written:], self._end + written)

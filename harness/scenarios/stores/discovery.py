@@ -128,7 +128,8 @@ class ServiceStore:
             self._taken += self._parts[index][0].take_changes()
             self.unseen |= self._parts[index][0].unseen
             self.views.update(self._parts[index][0].views)
-        changes, self._taken = self._taken, []
+        changes = self._taken
+        self._taken = []
         return changes
 
     def has_lock_waiter(self) -> bool:
@@ -155,7 +156,8 @@ def open_stores(application: Application, open_own: OpenOwn | None = None, repor
     `open_own` gets the target, container and address of each primary, and may return a store that follows changes of address by itself.
     Without `reports_sqlite`, SQLite is left to the caller.
     """
-    opened, systems = Opened([], {}), detect_systems(application.containers)
+    opened = Opened([], {})
+    systems = detect_systems(application.containers)
     try:
         for system in systems:
             if name_target(system) in OBSERVERS:
@@ -181,7 +183,8 @@ def locate_server(application: Application, system: DetectedSystem, name: str) -
     target = name_target(system)
     instance = system.instances[name]
     address = application.locate_container(name, instance.ports["client"])
-    env, options = application.containers[name].env, dict(instance.options)
+    env = application.containers[name].env
+    options = dict(instance.options)
     if target == "mariadb" and (database := env.get("MARIADB_DATABASE") or env.get("MYSQL_DATABASE")):
         options.setdefault("database", database)  # the detector gives it only for a login that is limited to it
     server = Server(target, application.get_service(name), *address, options)
@@ -212,7 +215,8 @@ def _add_unseen(opened: Opened, service: str, problem: str, hint: str) -> None:
 
 def _open_system(application: Application, system: DetectedSystem, opened: Opened, open_own: OpenOwn | None) -> None:
     """Observe each primary, or one of each group of primaries that replicate each other."""
-    target, names = name_target(system), _list_serving(system)
+    target = name_target(system)
+    names = _list_serving(system)
     observer = OBSERVERS[target]
     try:
         importlib.import_module(observer.driver)

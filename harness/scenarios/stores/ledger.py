@@ -85,7 +85,8 @@ class Ledger:
 
     def discard(self, unseen: dict[str, str]) -> None:
         """Forget the recorded changes, and what was missed since `unseen` was copied. The images stay."""
-        self._counts, self._incomplete = {}, set()
+        self._counts = {}
+        self._incomplete = set()
         for table in self.unseen.keys() - unseen.keys():
             del self.unseen[table]
 
@@ -98,7 +99,8 @@ class Ledger:
                 self.miss(table, TOO_MANY)
             if table not in self._incomplete:
                 changes += paired
-        self._counts, self._incomplete = {}, set()
+        self._counts = {}
+        self._incomplete = set()
         return changes
 
 

@@ -24,11 +24,14 @@ from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, NoLog, Opl
 from splitbrain.harness.scenarios.templates import StepError
 
 BATCH = 1000
-MAX_COPY_S, MAX_COPY_BYTES = 30.0, 256 << 20  # after that, only the newest documents of each collection are copied
+# Beyond either limit, only the newest documents of each collection are copied.
+MAX_COPY_S = 30.0
+MAX_COPY_BYTES = 256 << 20
 MAX_UNLOGGED_DOCUMENTS = 20_000  # without a log of the writes, all are compared at each call
 OVERLAP = 500  # inserts may commit out of order, so the search for new documents goes on past this many known ones
 INTERNAL_DATABASES = ("admin", "config", "local")
-UNAUTHORIZED, AUTHENTICATION_FAILED = 13, 18
+UNAUTHORIZED = 13
+AUTHENTICATION_FAILED = 18
 ID_SIZES = {0x07: 12, 0x10: 4, 0x12: 8}  # by BSON type: ObjectId and the integers
 SEE_HINT = "read it in a Python `see` function, and write a `rule` for it"
 LOGIN_HINT = "the login comes from the container's MONGO_INITDB_ROOT_USERNAME and MONGO_INITDB_ROOT_PASSWORD"
@@ -90,7 +93,8 @@ class MongoStore:
     """The `Store` for one server, with all the databases that its login may read."""
 
     def __init__(self, server: Server) -> None:
-        self.service, self._server = server.service, server
+        self.service = server.service
+        self._server = server
         self.unseen: dict[str, str] = {}
         self.views: set[str] = set()
         self._copies: dict[str, Copy] = {}  # by `database.collection`
@@ -107,7 +111,8 @@ class MongoStore:
             except OperationFailure as error:
                 if error.code != UNAUTHORIZED:
                     raise
-                self._log, self._position = NoLog(), None
+                self._log = NoLog()
+                self._position = None
             self._catalog = self._list_collections()
             self._copy_all()
             on_error.pop_all()
@@ -124,7 +129,9 @@ class MongoStore:
         except StepError as error:
             raise ConnectionError(str(error)) from error
         # Nothing can fail from here on, so the copy and the returned changes stay in step.
-        self._process, self._position, self._catalog = identify_process(hello), position, catalog
+        self._process = identify_process(hello)
+        self._position = position
+        self._catalog = catalog
         return [change for name, update in sorted(updates.items()) for change in self._apply(name, update, hello["localTime"])]
 
     def describe_table(self, table: str) -> Table:
@@ -139,7 +146,8 @@ class MongoStore:
         """Follow the server to another address."""
         if server != self._server:
             self.close()
-            self._server, self._client = server, connect(server)
+            self._client = connect(server)
+            self._server = server
             self._log = self._log if isinstance(self._log, NoLog) else (Oplog if isinstance(self._log, Oplog) else Top)(self._client)
 
     def _get_collection(self, name: str) -> Any:
@@ -164,7 +172,8 @@ class MongoStore:
         if isinstance(self._log, NoLog) and sum(counts.values()) > MAX_UNLOGGED_DOCUMENTS:
             problem = f"may read neither the oplog nor `top` of {self.service}, which has more than {MAX_UNLOGGED_DOCUMENTS} documents"
             raise StepError(problem, LOGIN_HINT)
-        end, room = time.monotonic() + MAX_COPY_S, MAX_COPY_BYTES
+        end = time.monotonic() + MAX_COPY_S
+        room = MAX_COPY_BYTES
         for name in sorted(names, key=counts.__getitem__):  # so that a large one does not use up the limits
             copy = self._copies[name] = self._scan(name, end, room)
             room -= sum(map(len, copy.documents.values()))
@@ -188,7 +197,9 @@ class MongoStore:
     def _read_updates(self, writes: Writes, catalog: dict[str, dict[str, Any]]) -> dict[str, Update]:
         updates = {}
         for name in {*catalog, *self._catalog}:
-            old, new, copy = self._catalog.get(name), catalog.get(name), self._copies.get(name) or Copy()
+            old = self._catalog.get(name)
+            new = catalog.get(name)
+            copy = self._copies.get(name) or Copy()
             if (new or old or {})["type"] == "timeseries":
                 buckets = name.replace(".", ".system.buckets.", 1)
                 if writes.is_all or {name, buckets} & {*writes.documents, *writes.appended, *writes.rewritten}:
@@ -242,9 +253,11 @@ class MongoStore:
         """Update the copy of a collection, and return the differences."""
         database, _, collection = name.partition(".")
         self._usual_database = self._usual_database or database
-        table, copy = collection if database == self._usual_database else name, self._copies.setdefault(name, Copy())
+        table = collection if database == self._usual_database else name
+        copy = self._copies.setdefault(name, Copy())
         changes: list[RowChange] = []
-        copy.is_whole, why = update.is_whole, update.unseen
+        copy.is_whole = update.is_whole
+        why = update.unseen
         for key, new in update.documents.items():
             old = copy.documents.pop(key, None)
             if new is not None:
@@ -274,7 +287,8 @@ def identify_process(hello: Mapping[str, Any]) -> Any:
 
 def split_batch(batch: bytes) -> Documents:
     """Split concatenated BSON without decoding it. The server puts `_id` first, and its usual types have a size that is easy to find."""
-    documents, start = {}, 0
+    documents = {}
+    start = 0
     while start < len(batch):
         document = batch[start : start + read_int32(batch, start)[0]]
         start += len(document)

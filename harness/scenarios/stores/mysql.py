@@ -21,9 +21,12 @@ from splitbrain.harness.scenarios.stores.mysql_activity import Activity, Stamp
 from splitbrain.harness.scenarios.stores.mysql_table import RANGE_ROWS, Column, Comparison, Missed, Range, Writes, fetch, quote
 from splitbrain.harness.scenarios.templates import StepError
 
-STATEMENT_TIMEOUT_S, CLOCK_SLACK_S = 60, 1
+STATEMENT_TIMEOUT_S = 60
+CLOCK_SLACK_S = 1
 COPIED_ENGINES = ("MyISAM", "Aria", "MEMORY", "CSV")
-LOCK_TIMEOUT, NO_SUCH_TABLE, DEFINITION_CHANGED = 1205, 1146, 1412
+LOCK_TIMEOUT = 1205
+NO_SUCH_TABLE = 1146
+DEFINITION_CHANGED = 1412
 SETTINGS = "sql_mode = '', time_zone = '+00:00', lock_wait_timeout = 1, wait_timeout = 2000000, sql_select_limit = 18446744073709551615"
 OPTIONAL_SETTINGS = ("information_schema_stats_expiry", "idle_transaction_timeout", "idle_readonly_transaction_timeout")  # set to 0
 COLUMNS = """SELECT column_name, data_type, is_nullable = 'YES', IFNULL(generation_expression, '') <> ''
@@ -55,9 +58,12 @@ class MysqlStore:
     """The `Store` for MySQL and MariaDB. Raises OSError if the server is unavailable, and StepError if it cannot be observed."""
 
     def __init__(self, server: queries.Server, images: Images | None = None) -> None:
-        self.service, self.server, self._pymysql = server.service, server, queries.import_driver("mariadb")
+        self.service = server.service
+        self.server = server
+        self._pymysql = queries.import_driver("mariadb")
         self.ledger = Ledger(images)
-        self.unseen, self.views = self.ledger.unseen, self.ledger.views
+        self.unseen = self.ledger.unseen
+        self.views = self.ledger.views
         self._usual = server.options.get("database", "")  # the database whose tables are named without it
         self._connections: list[Any] = []  # the first holds the old snapshot
         self._tables: dict[Name, Known] = {}
@@ -129,7 +135,8 @@ class MysqlStore:
                 self._connections.pop().close()
 
     def _open(self) -> None:
-        self._tables, self._last = {}, None
+        self._tables = {}
+        self._last = None
         try:
             for _ in range(2):
                 self._connections.append(connection := queries.connect_mysql(self.server, "", STATEMENT_TIMEOUT_S, autocommit=True))
@@ -173,15 +180,20 @@ class MysqlStore:
         old, new = self._connections
         large = [name for name, known in self._tables.items() if known.stamp.rows > RANGE_ROWS]
         # The order matters. With no writer left after counting, the new snapshot has all that was counted.
-        now, counted_before = int(fetch(new, "SELECT UNIX_TIMESTAMP()")[0][0]), mysql_activity.count_writes(new, large)
-        activity, oldest_s = self._read_activity(), self._oldest_s
+        now = int(fetch(new, "SELECT UNIX_TIMESTAMP()")[0][0])
+        counted_before = mysql_activity.count_writes(new, large)
+        activity = self._read_activity()
+        oldest_s = self._oldest_s
         new.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
         new.query("SAVEPOINT unlocked")
         is_still = self._read_activity() == activity and activity.position and (activity.writers is not None or activity == self._last)
-        stamps, counted = mysql_activity.read_stamps(new), mysql_activity.count_writes(new, large)
+        stamps = mysql_activity.read_stamps(new)
+        counted = mysql_activity.count_writes(new, large)
         if not self._last or activity.views != self._last.views:
             self.views.update(name.lower() for (name,) in fetch(new, mysql_activity.VIEWS))
-        tables, comparisons, was_truncated = {}, [], not self._last or activity.truncates != self._last.truncates
+        tables = {}
+        comparisons = []
+        was_truncated = not self._last or activity.truncates != self._last.truncates
         for name, stamp in stamps.items():
             known = tables[name] = replace(self._tables.get(name) or Known(stamp))
             if comparison := self._compare_table(name, known, stamp, counted.get(name), was_truncated):
@@ -198,12 +210,15 @@ class MysqlStore:
         # Where the start of open transactions matters and is unknown, every table written since the first snapshot stays suspect.
         if oldest_s is not None or not self.is_mariadb or not self._last:
             self._since = now - (oldest_s or 0) - CLOCK_SLACK_S
-        self._connections, self._tables, self._last = [new, old], tables, activity
+        self._connections = [new, old]
+        self._tables = tables
+        self._last = activity
         self._is_still = bool(is_still) and all(known.copy is None for known in tables.values())
 
     def _compare_table(self, name: Name, known: Known, stamp: Stamp, counted: Writes | None, was_truncated: bool) -> Comparison | None:
         """Return how a table differs, if it may. Update `known`, and report what cannot be read."""
-        is_new, title = name not in self._tables, self._name_table(name)
+        is_new = name not in self._tables
+        title = self._name_table(name)
         is_restamped = stamp._replace(rows=bool(stamp.rows)) != known.stamp._replace(rows=bool(known.stamp.rows))
         if stamp.engine not in ("InnoDB", *COPIED_ENGINES):
             self.unseen.setdefault(title, f"its storage engine, {stamp.engine or 'which is unknown'}, is not read")
@@ -233,11 +248,14 @@ class MysqlStore:
             for connection in self._connections if self._last else self._connections[1:]:
                 connection.query("ROLLBACK TO SAVEPOINT unlocked")
         self.ledger.miss(title, reason, name)
-        known.ranges, known.settled, known.copy = [Range()], None, None
+        known.ranges = [Range()]
+        known.settled = None
+        known.copy = None
         return None
 
     def _compare_copy(self, name: Name, known: Known) -> Comparison | None:
-        comparison, copy = self._start_comparison(None, name, known), known.copy
+        comparison = self._start_comparison(None, name, known)
+        copy = known.copy
         known.copy = comparison.compare_with_copy(copy or Counter())
         if copy is None and name in self._tables:  # the first copy, or its columns or engine have changed
             if self._last:
@@ -246,7 +264,8 @@ class MysqlStore:
         return comparison
 
     def _compare_snapshots(self, name: Name, known: Known, counted: Writes | None, is_restamped: bool) -> Comparison:
-        settled, unexplained = known.settled, None
+        settled = known.settled
+        unexplained = None
         if settled and counted and counted.operations and known.is_counted:
             unexplained = Writes(counted.operations - settled.operations, counted.growth - settled.growth)
             if is_restamped and not unexplained.operations:  # the totals were reset
@@ -283,7 +302,9 @@ class MysqlStore:
         key = tuple(row[1] for row in keys if row[0] == "PRIMARY" and row[1] in stored)
         self.ledger.tables[self._name_table(name)] = Table(key, references)
         known.copy = known.copy if columns == known.columns and stamp.engine != "InnoDB" else None
-        known.columns, known.ranges, known.is_counted = columns, [Range()], self.is_mariadb or not self._ask_about(CASCADES, name)
+        known.is_counted = self.is_mariadb or not self._ask_about(CASCADES, name)
+        known.columns = columns
+        known.ranges = [Range()]
 
     def _ask_about(self, query: str, name: Name) -> list[tuple[Any, ...]]:
         connection = self._connections[1]

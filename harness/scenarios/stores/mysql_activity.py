@@ -62,18 +62,22 @@ def read_stamps(connection: Any) -> dict[Name, Stamp]:
 def read_activity(connection: Any, own_threads: Collection[int]) -> Activity:
     """Return the current activity, once the transactions that are just committing have stamped their tables."""
     variables = dict(map(tuple, fetch(connection, STATUS)))
-    text, counts = _read_monitor(connection), (variables.get("Com_create_view"), variables.get("Com_truncate"))
+    text = _read_monitor(connection)
+    counts = (variables.get("Com_create_view"), variables.get("Com_truncate"))
     # MariaDB makes a transaction visible first, and stamps its tables afterwards.
-    committing, deadline = re.findall(r"---TRANSACTION \d+, COMMITTED", text), time.monotonic() + MAX_COMMIT_WAIT_S
+    committing = re.findall(r"---TRANSACTION \d+, COMMITTED", text)
+    deadline = time.monotonic() + MAX_COMMIT_WAIT_S
     while any(line in text for line in committing) and time.monotonic() < deadline:
         time.sleep(0.001)
         text = _read_monitor(connection)
     position = re.findall(r"^Log sequence number +(\d+)", text, re.MULTILINE) or [v for name, v in variables.items() if "lsn" in name]
     if not text or "... truncated..." in text:
         return Activity((position, variables) if position else None, None, None, *counts)
-    writers, oldest_s = set(), 0
+    writers = set()
+    oldest_s = 0
     for entry in text.split("\n---TRANSACTION ")[1:]:
-        thread, age = re.search(r" thread id (\d+),", entry), re.match(r".*ACTIVE(?: \(PREPARED\))? (\d+) sec", entry)
+        thread = re.search(r" thread id (\d+),", entry)
+        age = re.match(r".*ACTIVE(?: \(PREPARED\))? (\d+) sec", entry)
         if age and not (thread and int(thread[1]) in own_threads):
             oldest_s = max(oldest_s, int(age[1]))
         if "undo log entries" in entry:

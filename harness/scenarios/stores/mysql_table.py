@@ -20,7 +20,9 @@ from splitbrain.harness.scenarios.queries import convert_value
 from splitbrain.harness.scenarios.stores.changes import MAX_CHANGED_ROWS
 from splitbrain.harness.scenarios.stores.ledger import MAX_VALUE_BYTES, TOO_MANY, Version
 
-RANGE_ROWS, MAX_FETCHED_ROWS, MAX_COPIED_ROWS = 2000, 500_000, 10_000
+RANGE_ROWS = 2000
+MAX_FETCHED_ROWS = 500_000
+MAX_COPIED_ROWS = 10_000
 INTEGERS = ("tinyint", "smallint", "mediumint", "int", "bigint")
 ORDERED = (*INTEGERS, "decimal", "char", "varchar", "binary", "varbinary", "uuid", "date", "datetime", "timestamp")  # sort as they compare
 NUMBERED = ("bit", "enum", "set")
@@ -62,7 +64,10 @@ class Comparison:
 
     def __init__(self, old: Any, new: Any, table: str, columns: Sequence[Column], key: Sequence[str], has_images: bool) -> None:
         self._image = select_image(columns, choose_hash(new)) if has_images else ""
-        self._old, self._new, self._table, self._columns = old, new, table, columns
+        self._old = old
+        self._new = new
+        self._table = table
+        self._columns = columns
         self._first = next((quote(column.name) for column in columns if (column.name,) == key[:1] and column.kind in ORDERED), None)
         # CRC32 is linear, so in a sum, like changes to two rows could cancel out. The outer one, of its digits, is not.
         self._hash = f"CRC32(CRC32(CONCAT_WS(',', {', '.join(map(_hash_column, columns))})))"
@@ -119,7 +124,8 @@ class Comparison:
     def _compare_buckets(self, part: Range, before: tuple[int, int], after: tuple[int, int]) -> None:
         if abs(after[0] - before[0]) > MAX_CHANGED_ROWS:
             raise Missed(TOO_MANY)
-        bucket, where = f"{self._hash} % {2 * math.isqrt(max(before[0], after[0])) + 1}", self._select(part)
+        bucket = f"{self._hash} % {2 * math.isqrt(max(before[0], after[0])) + 1}"
+        where = self._select(part)
         query = f"SELECT {bucket}, COUNT(*), SUM({self._hash}) FROM {self._table} WHERE {where} GROUP BY 1"
         old, new = set(fetch(self._old, query)), set(fetch(self._new, query))
         if (sum(row[1] for row in old), sum(row[2] for row in old)) != before:
@@ -132,7 +138,8 @@ class Comparison:
             raise Missed(TOO_MANY)
 
     def _read_rows(self, connection: Any, where: str) -> Counter[tuple[Any, ...]]:
-        values, count = ", ".join(filter(None, [*map(_shorten, self._columns), self._image])), len(self._columns)
+        values = ", ".join(filter(None, [*map(_shorten, self._columns), self._image]))
+        count = len(self._columns)
         rows = fetch(connection, f"SELECT {values} FROM {self._table} WHERE {where}")
         return Counter((*row[:count], pack_image(row[count:])) for row in rows)
 

@@ -20,7 +20,8 @@ from splitbrain.harness.scenarios.stores.postgres_database import STATEMENT_TIME
 from splitbrain.harness.scenarios.stores.postgres_wal import Unreadable, WalReader
 from splitbrain.harness.scenarios.templates import StepError
 
-WATCH_INTERVAL_S, MAX_SNAPSHOT_AGE_S = 0.2, 5.0
+WATCH_INTERVAL_S = 0.2
+MAX_SNAPSHOT_AGE_S = 5.0
 MAX_WAL_DELAY_S = 0.7  # an asynchronous commit is written within three times wal_writer_delay
 CONNECTION_SHARE = 0.25  # of max_connections
 ABOUT = """SELECT current_setting('max_connections')::int, current_setting('is_superuser')::bool, oid
@@ -37,15 +38,21 @@ class PostgresStore:
     """The `Store` for PostgreSQL 10 and newer. Raises OSError if the server is unavailable, and StepError if it cannot be observed."""
 
     def __init__(self, server: queries.Server, images: Images | None = None) -> None:
-        self.service, self.server, self._psycopg = server.service, server, queries.import_driver("postgres")
+        self.service = server.service
+        self.server = server
+        self._psycopg = queries.import_driver("postgres")
         self.ledger = Ledger(images)
-        self.unseen, self.views = self.ledger.unseen, self.ledger.views
+        self.unseen = self.ledger.unseen
+        self.views = self.ledger.views
         self._user = server.options.get("user") or "postgres"
         self._usual = server.options.get("database") or self._user  # the database whose tables are named without it
         self._databases: dict[int, Database] = {}
         self._wal: WalReader | None = None
-        self._max_databases, self._scan_s, self._renewed = 1, 0.0, time.monotonic()
-        self._lock, self._closed = threading.Lock(), threading.Event()
+        self._max_databases = 1
+        self._scan_s = 0.0
+        self._renewed = time.monotonic()
+        self._lock = threading.Lock()
+        self._closed = threading.Event()
         try:
             self._open()
         except self._psycopg.Error as error:
@@ -109,7 +116,8 @@ class PostgresStore:
             raise StepError(f"cannot observe {self.service}, which is a replica", "its changes are those of its primary") from error
         try:
             max_connections, reads_files, oid = first.spare.execute(ABOUT).fetchone()
-            self._databases, self._max_databases = {oid: first}, int(max_connections * CONNECTION_SHARE / 2)
+            self._databases = {oid: first}
+            self._max_databases = int(max_connections * CONNECTION_SHARE / 2)
             self._wal = WalReader(first.spare, first.snapshot.position, first.snapshot.next_xid) if reads_files else None
             self._open_others(is_late=False)
         except BaseException:
@@ -144,7 +152,8 @@ class PostgresStore:
                     self._wal.horizon = database.snapshot.next_xid
 
     def _disconnect(self) -> None:
-        databases, self._databases = self._databases, {}
+        databases = self._databases
+        self._databases = {}
         for database in databases.values():
             database.close()
 
@@ -158,7 +167,8 @@ class PostgresStore:
                 snapshots[database] = database.begin()
             if self._wal:
                 self._follow_wal(self._wal, snapshots)
-            started, scanned = time.monotonic(), False
+            started = time.monotonic()
+            scanned = False
             for database, new in snapshots.items():
                 scan = not self._wal or next(new.list_ended(database.snapshot), self._wal.horizon) < self._wal.horizon
                 database.advance(new, scan)
@@ -169,7 +179,8 @@ class PostgresStore:
 
     def _follow_wal(self, wal: WalReader, snapshots: dict[Database, Snapshot]) -> None:
         """Give each database the pages written by all that its new snapshot sees, or else move the horizon, which causes a scan."""
-        connection, latest = self._any.spare, list(snapshots.values())[-1]
+        connection = self._any.spare
+        latest = list(snapshots.values())[-1]
         oldest = min((database.snapshot for database in snapshots), key=lambda snapshot: snapshot.position)
         deadline = time.monotonic() + min(self._scan_s, MAX_WAL_DELAY_S)  # wait no longer than a scan would take
         wal.committed = {xid for xid in wal.committed if xid >= oldest.xmin}

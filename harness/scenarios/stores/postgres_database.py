@@ -99,7 +99,9 @@ class Database:
     """One database with its two connections. `spare` is outside a transaction, except between `begin` and `end`."""
 
     def __init__(self, server: queries.Server, name: str, prefix: str, ledger: Ledger) -> None:
-        self.name, self._prefix, self._ledger = name, prefix, ledger
+        self.name = name
+        self._prefix = prefix
+        self._ledger = ledger
         self.pages: dict[tuple[int, int], set[int]] = {}  # by (xid, filenode), until the held snapshot is certain to include it
         self.connections: list[Any] = []
         try:
@@ -171,7 +173,8 @@ class Database:
         for relation, removed, added in differences:
             self._ledger.add(relation.name, removed, added, (self.name, relation.sql))
         self.connections.reverse()
-        self.snapshot, self.catalog = new, catalog
+        self.snapshot = new
+        self.catalog = catalog
         self.pages = {key: pages for key, pages in self.pages.items() if key[0] >= new.xmin}
 
     def _miss(self, relation: Relation, reason: str) -> None:
@@ -186,7 +189,8 @@ class Database:
         )
         old, new = ({row[0]: row[1:] for row in connection.execute(query)} for connection in self.connections)
         for oid in conditions:
-            relation, is_known = catalog.relations[oid], oid in self.catalog.relations
+            relation = catalog.relations[oid]
+            is_known = oid in self.catalog.relations
             if new[oid][0] != relation.filenode:  # since the new snapshot; from now on, the locks prevent it
                 self._miss(relation, REWRITTEN)
             elif old[oid] != new[oid] or not is_known:

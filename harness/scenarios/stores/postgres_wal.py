@@ -11,13 +11,20 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 MAX_BACKLOG_BYTES = 32 << 20  # scanning the tables is quicker than parsing more
-PAGE_HEADER_BYTES, SEGMENT_HEADER_BYTES = 24, 40
+PAGE_HEADER_BYTES = 24
+SEGMENT_HEADER_BYTES = 40
 RECORD_HEADER = struct.Struct("<IIQBB6x")  # length, xid, previous record, info, resource manager
 XLOG, XACT, HEAP2, HEAP = 0, 1, 9, 10  # resource managers
-XLOG_SWITCH, XACT_OPERATION, XACT_COMMIT, XACT_HAS_INFO = 0x40, 0x70, 0x00, 0x80
-MAX_BLOCK_ID, SHORT_DATA = 32, 255
+XLOG_SWITCH = 0x40
+XACT_OPERATION = 0x70
+XACT_COMMIT = 0x00
+XACT_HAS_INFO = 0x80
+MAX_BLOCK_ID = 32
+SHORT_DATA = 255
 OTHER_HEADER_BYTES = {253: 3, 252: 5}  # replication origin, top-level xid
-FORK, HAS_IMAGE, SAME_RELATION = 0x0F, 0x10, 0x80
+FORK = 0x0F
+HAS_IMAGE = 0x10
+SAME_RELATION = 0x80
 
 
 class Unreadable(Exception):
@@ -49,19 +56,23 @@ class WalReader:
 
     def restart(self, position: int, horizon: int) -> None:
         """Continue at the start of a record, and skip what lies before it."""
-        self.position, self.horizon, self._rest = position, horizon, b""
+        self.position = position
+        self.horizon = horizon
+        self._rest = b""
 
     def read_writes(self, connection: Any, near_xid: int) -> list[Write]:
         """Return the writes that have reached the log's files since the last call. `near_xid` is any recent 64-bit transaction id."""
         end = int(connection.execute("SELECT pg_current_wal_lsn() - '0/0'").fetchone()[0])
         if end - self.position > MAX_BACKLOG_BYTES:
             raise Unreadable
-        data, position = self._rest + b"".join(self._read_pages(connection, end)), max(end, self.position)
+        data = self._rest + b"".join(self._read_pages(connection, end))
+        position = max(end, self.position)
 
         def widen(xid: int) -> int:
             return near_xid + (xid - near_xid + 2**31) % 2**32 - 2**31
 
-        writes, offset = [], 0
+        writes = []
+        offset = 0
         try:
             while offset + RECORD_HEADER.size <= len(data):
                 length, xid, previous, info, manager = RECORD_HEADER.unpack_from(data, offset)
@@ -76,14 +87,16 @@ class WalReader:
                 offset += (length + 7) & ~7
         except (struct.error, IndexError) as error:
             raise Unreadable from error
-        self.position, self._rest = position, data[offset:]
+        self.position = position
+        self._rest = data[offset:]
         return writes
 
     def _read_pages(self, connection: Any, end: int) -> Iterator[bytes]:
         """Yield the bytes from the position to `end`, without page headers."""
         position = self.position
         while position < end:
-            start, inside = position, position | 1  # at a segment's first byte, older servers name the previous file
+            start = position
+            inside = position | 1  # at a segment's first byte, older servers name the previous file
             length = min(end - start, self._segment_bytes - start % self._segment_bytes)
             name = f"'pg_wal/' || pg_walfile_name('{inside >> 32:X}/{inside & 0xFFFFFFFF:X}')"
             query = f"SELECT pg_read_binary_file({name}, {start % self._segment_bytes}, {length}, true)"
@@ -102,13 +115,18 @@ class WalReader:
 
     def _parse_blocks(self, record: bytes) -> Iterator[tuple[int, int, int]]:
         """Yield (database, filenode, page) for each block of a main fork that a record refers to."""
-        offset, payload, database, filenode = RECORD_HEADER.size, 0, 0, 0
+        offset = RECORD_HEADER.size
+        payload = 0
+        database = 0
+        filenode = 0
         while offset + payload < len(record) and record[offset] <= MAX_BLOCK_ID:  # all headers precede all payloads
             flags, length = struct.unpack_from("<xBH", record, offset)
-            offset, payload = offset + 4, payload + length
+            offset += 4
+            payload += length
             if flags & HAS_IMAGE:
                 length, image = struct.unpack_from("<H2xB", record, offset)
-                offset, payload = offset + (7 if image & 1 and image & self._compressed else 5), payload + length
+                offset += 7 if image & 1 and image & self._compressed else 5
+                payload += length
             if not flags & SAME_RELATION:
                 database, filenode = struct.unpack_from("<4xII", record, offset)
                 offset += 12

@@ -25,9 +25,15 @@ from splitbrain.harness.scenarios.stores.changes import MAX_CHANGED_ROWS, Role, 
 from splitbrain.harness.scenarios.stores.redis_keys import compare_values, name_table
 from splitbrain.harness.scenarios.templates import StepError
 
-BATCH, CLIENT_NAME = 500, "splitbrain"
-MAX_MEMBERS, MAX_KEY_BYTES = 10_000, 16 << 20  # of a key that is read whole; more would hold up the server
-MAX_COPY_S, MAX_COPY_BYTES, MAX_KEYS = 30.0, 256 << 20, 5_000_000  # after the first two, only the names of the keys are copied
+BATCH = 500
+CLIENT_NAME = "splitbrain"
+# The limits of a key that is read whole; more would hold up the server.
+MAX_MEMBERS = 10_000
+MAX_KEY_BYTES = 16 << 20
+# Beyond either of the next two, only the names of the keys are copied.
+MAX_COPY_S = 30.0
+MAX_COPY_BYTES = 256 << 20
+MAX_KEYS = 5_000_000
 MAX_UNTRACKED_KEYS = 5000  # a server without tracking is compared whole at each call
 READERS: dict[bytes, tuple[str, str, tuple[Any, ...]]] = {  # type -> the commands for its length and its value, and the latter's arguments
     b"string": ("STRLEN", "GET", ()),
@@ -58,7 +64,8 @@ class Copy(NamedTuple):
     field_deadlines: Mapping[bytes, float] = {}
 
 
-ABSENT, UNREAD = Copy(b"none", ()), Copy(b"", None)
+ABSENT = Copy(b"none", ())
+UNREAD = Copy(b"", None)
 Copies = dict[int, dict[bytes, Copy]]  # by logical database and key
 
 
@@ -105,7 +112,9 @@ class Tracker:
     """A link, and a subscription to the names of the keys that change. Its methods raise redis.RedisError."""
 
     def __init__(self, server: Server) -> None:
-        self.link, self._notices, self.is_tracking = Link(server), Link(server), False
+        self.link = Link(server)
+        self._notices = Link(server)
+        self.is_tracking = False
 
     def track(self) -> None:
         """Ask for a notice of each change. They go to a subscriber, so the server's buffer limit for subscribers protects its memory."""
@@ -170,11 +179,13 @@ class RedisStore:
     """The `Store` for one server, with all its logical databases."""
 
     def __init__(self, server: Server) -> None:
-        self.service, self._server = server.service, server
+        self.service = server.service
+        self._server = server
         self.unseen: dict[str, str] = {}
         self.views: set[str] = set()
         self._tracker = Tracker(server)
-        self._link, self._is_copied = self._tracker.link, False
+        self._link = self._tracker.link
+        self._is_copied = False
         self._copies: Copies = {}
         self._room = 0  # how many more bytes the present call may read
         try:
@@ -185,7 +196,8 @@ class RedisStore:
                 if count > (limit := MAX_KEYS if self._tracker.is_tracking else MAX_UNTRACKED_KEYS):
                     lacks = "" if self._tracker.is_tracking else " and no CLIENT TRACKING, which came with Redis 6"
                     raise StepError(f"cannot copy {self.service}, which has more than {limit} keys{lacks}", "test with fewer keys")
-                self._copies, self._is_copied = self._copy_all(), True
+                self._copies = self._copy_all()
+                self._is_copied = True
         except BaseException:
             self.close()
             raise
@@ -211,12 +223,15 @@ class RedisStore:
         """Follow the server to another address. The next call compares all keys."""
         if server != self._server:
             self.close()
-            self._server, self._tracker = server, Tracker(server)
+            self._tracker = Tracker(server)
+            self._server = server
             self._link = self._tracker.link
 
     def _take_changes(self) -> list[RowChange]:
         # Notices are sent at the end of the server's event loop, so this round trip also puts those of earlier writes before the PING.
-        earlier, counters, was_tracking = self._counters, self._tracker.read_counters(), self._tracker.is_tracking
+        earlier = self._counters
+        counters = self._tracker.read_counters()
+        was_tracking = self._tracker.is_tracking
         keys = self._tracker.read_notices() if was_tracking else None
         if keys is None or counters[b"cmdstat_swapdb"] != earlier[b"cmdstat_swapdb"]:  # SWAPDB causes no notice
             if not was_tracking:
@@ -239,11 +254,13 @@ class RedisStore:
         used = re.search(rb"used_memory:(\d+)", self._link.call("INFO", "memory"))
         is_small = used is not None and int(used[1]) <= MAX_COPY_BYTES
         copies: Copies = {}
-        end, self._room = time.monotonic() + MAX_COPY_S, MAX_COPY_BYTES
+        end = time.monotonic() + MAX_COPY_S
+        self._room = MAX_COPY_BYTES
         # The small databases come first, so that a large cache does not use up the limits.
         for database, (_, expiring) in sorted(self._tracker.list_databases().items(), key=lambda each: each[1]):
             self._link.call("SELECT", database)
-            copies[database], cursor = {}, None
+            copies[database] = {}
+            cursor = None
             while cursor != b"0":
                 cursor, keys = self._link.call("SCAN", cursor or 0, "COUNT", BATCH)
                 copies[database] |= dict.fromkeys(keys, UNREAD)
@@ -277,7 +294,8 @@ class RedisStore:
         reads: dict[bytes, tuple[Any, ...]] = {}
         floors: dict[bytes, bytes] = {}
         for key, length, size in zip(keys, sizes[::2], sizes[1::2], strict=True):
-            kind, floor = kinds[key], self._copies.get(database, {}).get(key, ABSENT).floor
+            kind = kinds[key]
+            floor = self._copies.get(database, {}).get(key, ABSENT).floor
             fits = (size or 0) <= min(MAX_KEY_BYTES, self._room) and (length or 0) <= (MAX_KEY_BYTES if kind == b"string" else MAX_MEMBERS)
             if kind == b"stream" and (floor or not fits):
                 floors[key] = floor or self._find_floor(database, key)

@@ -19,7 +19,9 @@ RowKey = tuple[Any, ...]
 MAX_PATTERN_CHARS = 200
 # These give the patterns that the relay uses in the names of messages (nemeses/intercept/protocols/names.py), which cannot be imported.
 UUID_OR_EMAIL = re.compile(r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|[\w.+-]+@[\w.-]+")
-SEGMENT, PREFIX, STARS = re.compile(r"[^:/.{}|,#]+"), re.compile(r"_*(?:[a-z]{3,20}[-_]+)*"), re.compile(r"\*(?:[-_.:/]?\*)+")
+SEGMENT = re.compile(r"[^:/.{}|,#]+")
+PREFIX = re.compile(r"_*(?:[a-z]{3,20}[-_]+)*")
+STARS = re.compile(r"\*(?:[-_.:/]?\*)+")
 WORD = re.compile(
     r"(?![a-f]{8,}$|[A-F]{8,}$|.{33})"
     r"(?:[a-z]*|[A-Z]+|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})+(?:Id|ID)?|v\d{1,2}(?:(?:alpha|beta)\d?)?|oauth2|s3|2fa|i18n)"

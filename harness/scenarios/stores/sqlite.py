@@ -22,9 +22,11 @@ class SqliteStore:
     """The `Store` for SQLite. `read_image` returns the database's committed state as the bytes of a file."""
 
     def __init__(self, service: str, read_image: Callable[[], bytes]) -> None:
-        self.service, self._read_image = service, read_image
+        self.service = service
+        self._read_image = read_image
         self._ledger = Ledger()
-        self.unseen, self.views = self._ledger.unseen, self._ledger.views
+        self.unseen = self._ledger.unseen
+        self.views = self._ledger.views
         self._image = b""  # none until `begin_at`
 
     def begin_at(self, image: bytes) -> None:
