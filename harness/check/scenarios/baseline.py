@@ -120,19 +120,32 @@ class Baseline:
 
     def list_unstable(self) -> list[Place]:
         """Return where rows or amounts cannot be compared: they vary, or both a request and background work change them."""
-        amounts = {place for place in self._masked if any(measure(place, each.facts.get(place, ())) for each in self.unmasked)}
-        unstable = {place for place in self._dropped | amounts if place.is_linked or place in self._caused}
-        messages = (message for reference in self.unmasked for message in reference.trial.messages)
-        written = {table for message in messages if "background" not in message.traits for table in message.writes}
-        changed = {place for reference in self.unmasked if reference.requests for place in reference.facts}
-        unstable |= {place for place in self.idle & changed if not place.is_linked and place.table.lower() in written}
+        unstable = self._find_varying_effects() | self._find_shared_with_background()
         whole_tables = {place for place in self._dropped | unstable if not place.column}
-        named = (place for place in unstable if not place.column or place.rows not in whole_tables)
-        return sorted(place for place in named if not place.is_temporary and not place.matches(self.scenario.ignore))
+        listed = []
+        for place in unstable:
+            if place.column and place.rows in whole_tables:
+                continue  # its table stands for it
+            if not place.is_temporary and not place.matches(self.scenario.ignore):
+                listed.append(place)
+        return sorted(listed)
 
     def list_masked(self) -> list[Place]:
         """Return the columns whose values are only counted. A bug that also occurs without a fault would hide among them."""
         return sorted(place for place in self.list_effects() if self.is_varying(place) and not place.is_temporary)
+
+    def _find_varying_effects(self) -> set[Place]:
+        """Return the effects of requests in which a number of rows, or an amount, varies between equal trials."""
+        amounts = {place for place in self._masked if any(measure(place, each.facts.get(place, ())) for each in self.unmasked)}
+        return {place for place in self._dropped | amounts if place.is_linked or place in self._caused}
+
+    def _find_shared_with_background(self) -> set[Place]:
+        """Return the places that change without any request, in tables to which the requests write too."""
+        messages = (message for reference in self.unmasked for message in reference.trial.messages)
+        written = {table for message in messages if "background" not in message.traits for table in message.writes}
+        changed = {place for reference in self.unmasked if reference.requests for place in reference.facts}
+        # A change that is linked to its trial can be told from background work.
+        return {place for place in self.idle & changed if not place.is_linked and place.table.lower() in written}
 
     def _find_caused(self) -> set[Place]:
         """A change that is not linked to its trial may be background work. It counts if requests repeat it, and idleness never does."""

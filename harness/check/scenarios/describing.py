@@ -18,15 +18,18 @@ ORDER = ("update", "add", "remove", "send")  # a stock or a balance says most
 def describe_rows(trial: Comparison, kind: str, usual: Facts, first: Sequence[Place] = ()) -> Difference:
     """Return a difference from a reference. `first` are the places that the rule has found."""
     facts = trial.facts
-    places = list(first)
-    if kind not in (REDELIVERY, REFUSED):
-        places += [place for place in trial.list_counted(usual) or trial.list_different(usual) if place not in first]
-    places = remove_implied(places)
-    named = select_named(places, facts, usual)
-    sizes = {place: (measure(place, usual.get(place, ())), measure(place, facts.get(place, ()))) for place in places}
-    places.sort(key=lambda place: (place not in named, place not in first, sizes[place][0] == sizes[place][1], ORDER.index(place.action)))
+    places = _list_described(trial, kind, usual, first)
     if not places:
         return Difference(kind, (ANSWERS,), [], is_linked=False, is_narrow=True)
+    named = select_named(places, facts, usual)
+    sizes = {place: (measure(place, usual.get(place, ())), measure(place, facts.get(place, ()))) for place in places}
+
+    def rank(place: Place) -> tuple[int, ...]:
+        """Put first what the finding is named after, then what the rule has found, then what differs in size."""
+        expected, actual = sizes[place]
+        return place not in named, place not in first, expected == actual, ORDER.index(place.action)
+
+    places.sort(key=rank)
     tables = tuple(sorted({place.table for place in named}))
     rows = [(str(place), *format_both(place, usual.get(place, ()), facts.get(place, ()))) for place in places]
     grounds = {place: trial.weigh(place, usual) for place in places}
@@ -42,6 +45,15 @@ def describe_rows(trial: Comparison, kind: str, usual: Facts, first: Sequence[Pl
         grounds=tuple(dict.fromkeys(ground.name for ground in grounds.values())),
         rests_on=LATER_ANSWERS if trial.later_mismatches else "",
     )
+
+
+def _list_described(trial: Comparison, kind: str, usual: Facts, first: Sequence[Place]) -> list[Place]:
+    """Return the places that a difference shows: those that the rule has found, and for most kinds all others that differ."""
+    places = list(first)
+    if kind not in (REDELIVERY, REFUSED):
+        different = trial.list_counted(usual) or trial.list_different(usual)
+        places += [place for place in different if place not in first]
+    return remove_implied(places)
 
 
 def describe_statuses(trial: Comparison, kind: str, amount: str = "") -> Difference:

@@ -153,8 +153,7 @@ def format_fact(place: Place, entries: Sequence[Entry]) -> str:
     if place.action == "send":
         return {0: "not sent", 1: "sent once"}.get(len(entries), f"sent {len(entries)} times")
     if not place.column:
-        sign = "+" if place.action == "add" else "-"
-        return sign + format_count(len(entries), "row") if entries else f"no row {'added' if place.action == 'add' else 'removed'}"
+        return _format_rows(place, len(entries))
     if not entries:
         return "unchanged" if place.action == "update" else "not set"
     if place.column.startswith(DISTINCT):
@@ -174,6 +173,12 @@ def format_both(place: Place, one: Sequence[Entry], other: Sequence[Entry]) -> t
         one_text, other_text = (format_fact(place, list(each.elements())) + ", …" for each in (first - second, second - first))
         return one_text, other_text
     return format_fact(place, one), format_fact(place, other)
+
+
+def _format_rows(place: Place, count: int) -> str:
+    if place.action == "add":
+        return "+" + format_count(count, "row") if count else "no row added"
+    return "-" + format_count(count, "row") if count else "no row removed"
 
 
 def _format_value(place: Place, value: Value) -> str:

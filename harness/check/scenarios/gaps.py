@@ -15,7 +15,7 @@ from splitbrain.harness.check.scenarios.weights import GUESS
 from splitbrain.harness.core.undecided import Undecided, describe_undecided
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason
-from splitbrain.harness.store.trials import Change, Message, ScenarioRecord, TrialLog, TrialRecord
+from splitbrain.harness.store.trials import Change, Message, Request, ScenarioRecord, TrialLog, TrialRecord
 
 MAX_NOT_REACHED = 0.25  # of the cases, for a valid verdict
 MAX_NAMED = 4
@@ -134,20 +134,37 @@ def _list_unchecked_rules(log: TrialLog, judge: Judge, faulted: list[TrialRecord
 def _explain_idle_steps(log: TrialLog, judge: Judge) -> Reason | None:
     """Return a reason if a scenario's rules could not fail, because its steps do nothing."""
     scenario = judge.scenario
-    if expects_no_effect(scenario) or judge.list_tables() or judge.list_unstable() or judge.outcomes.shows_effect():
+    if expects_no_effect(scenario):
+        return None  # doing nothing is what its rules demand
+    if judge.list_tables() or judge.list_unstable() or judge.outcomes.shows_effect():
         return None
-    plain = [trial for trial in judge.trials if not trial.injections]
-    requests = [request for trial in plain for request in trial.requests]
+    fault_free = [trial for trial in judge.trials if not trial.injections]
+    requests = [request for trial in fault_free for request in trial.requests]
     has_success = any(request.outcome == "ok" for request in requests)
-    # Where nothing can be observed, or the rules are about answers, a success has to do.
-    may_hide_effect = bool(log.unseen) and not any(trial.deadline and trial.deadline.seen for trial in plain)
-    may_read_answers = any(not rule or re.search(r"\banswer\b", rule) for rule in scenario.rules.values())
-    if has_success and (may_hide_effect or may_read_answers):
+    if has_success and _is_success_enough(log, scenario, fault_free):
         return None
     how = "had an effect" if has_success else "succeeded or had an effect"
-    answers = ", ".join(dict.fromkeys(request.shape.partition(" {")[0] or request.answer for request in requests))
+    answers = describe_answers(requests)
     headline = f"no `do` step of {scenario.name} ever {how} (the answers were {answers}), so its rules could not fail"
     return Reason("nothing-observed", headline, hint="is it logged in?")
+
+
+def _is_success_enough(log: TrialLog, scenario: ScenarioRecord, fault_free: list[TrialRecord]) -> bool:
+    """Return True if a successful answer has to stand for an effect: none could be observed, or the rules may be about answers."""
+    if log.unseen and not _has_seen(fault_free):
+        return True
+    # A rule without a text is a Python function, which may read anything.
+    return any(not rule or re.search(r"\banswer\b", rule) for rule in scenario.rules.values())
+
+
+def _has_seen(trials: list[TrialRecord]) -> bool:
+    """Return True if a `see` step returned something in one of these trials."""
+    return any(trial.deadline and trial.deadline.seen for trial in trials)
+
+
+def describe_answers(requests: Sequence[Request]) -> str:
+    """Return the different kinds of answers that some requests got, without their fields."""
+    return ", ".join(dict.fromkeys(request.shape.partition(" {")[0] or request.answer for request in requests))
 
 
 def _list_uncompared_effects(judge: Judge, faulted: list[TrialRecord]) -> Iterator[Reason]:
@@ -210,22 +227,34 @@ def _list_some(names: list[str]) -> str:
 
 def list_notes(log: TrialLog, findings: list[Finding], has_violations: bool) -> Iterator[str]:
     """Yield what limits the verdict without deciding it."""
+    yield from _list_undecided_notes(log, findings)
+    untested = _list_untested(log)
+    if not has_violations and not log.cut_short:
+        untested = untested[1:]  # the first is the reason of the verdict
+    yield from map(Reason.text, untested)
+    yield from log.unseen
+    for where, why in list(log.missed.items())[:MAX_NAMED]:
+        yield f"some changes in {where} were missed: {why}"
+    for scenario in log.scenarios:
+        if not scenario.problem:
+            judge = Judge(log, scenario)
+            yield from (f"{scenario.name}: {note}" for note in _list_scenario_notes(log, judge, findings))
+            yield from _explain_no_comparison(log, judge)
+    yield from _list_application_notes(log)
+
+
+def _list_undecided_notes(log: TrialLog, findings: list[Finding]) -> Iterator[str]:
+    """Yield in how many trials a rule could not be evaluated, and which rules were false only beside other trials."""
     problems = [_list_unevaluated(trial) for trial in log.trials if trial.steps]
     if undecided := [Undecided(each[0]) for each in problems if each]:
         yield describe_undecided(undecided, len(problems), "trial")
     for finding in findings:
         if _is_cleared(finding) and not finding.is_warning and not finding.is_of_effects:
             yield f'"{finding.rule}" was false at a deadline while other trials injected faults, and held when that trial ran alone'
-    untested = _list_untested(log)
-    if not has_violations and not log.cut_short:
-        untested = untested[1:]  # the first is the reason of the verdict
-    yield from map(Reason.text, untested)
-    yield from log.unseen
-    yield from (f"some changes in {where} were missed: {why}" for where, why in list(log.missed.items())[:MAX_NAMED])
-    for scenario in (each for each in log.scenarios if not each.problem):
-        judge = Judge(log, scenario)
-        yield from (f"{scenario.name}: {note}" for note in _list_scenario_notes(log, judge, findings))
-        yield from _explain_no_comparison(log, judge)
+
+
+def _list_application_notes(log: TrialLog) -> Iterator[str]:
+    """Yield what the run has noticed of the application as a whole: blocked connections, unreadable links and services that exited."""
     if log.blocked:
         yield "the block on outside connections has ended, so jobs of this run that are still queued may now reach those hosts"
     yield from _list_opaque_notes([message for trial in log.trials for message in trial.messages])
@@ -251,8 +280,7 @@ def _explain_no_comparison(log: TrialLog, judge: Judge) -> Iterator[str]:
     """Yield why the `see` steps of a scenario without other effects were not compared."""
     scenario = judge.scenario
     outcomes = judge.outcomes
-    has_seen = any(trial.deadline and trial.deadline.seen for trial in judge.trials)
-    if judge.list_tables() or (scenario.has_effects and not has_seen):
+    if judge.list_tables() or (scenario.has_effects and not _has_seen(judge.trials)):
         return
     faulted = [trial for trial in judge.trials if trial.injections]
     if faulted and outcomes.obstacle and not log.cut_short:

@@ -115,22 +115,34 @@ class Judge:
         if observation is None or not trial.steps:
             return []
         trial = replace(trial, deadline=observation)
-        rules = self.scenario.rules
-        broken = [Broken(rule, "", values) for rule, values in observation.broken.items()]
         check = select_check(trial)
-        seen = self.outcomes.find_difference(trial) if check and self.outcomes.can_compare(trial) else ""
-        broken += [Broken(words, check, seen) for words, rule in rules.items() if seen and rule == check]
+        seen = ""  # how the `see` steps differ from those of the fault-free trials
+        if check and self.outcomes.can_compare(trial):
+            seen = self.outcomes.find_difference(trial)
+        broken = [Broken(rule, "", values) for rule, values in observation.broken.items()]
+        if seen:
+            broken += [Broken(words, check, seen) for words, rule in self.scenario.rules.items() if rule == check]
         if broken:  # a warning would only repeat what a broken rule says
             return broken
         difference = self._find_difference(trial, observation)
-        if seen and not (difference and difference.kind in VIOLATIONS):
-            if rules or not self.scenario.has_effects:
-                return [Broken(CHECK_WORDS[check], check, seen)]
-            of_seen = self._classify_seen(trial)
-            # What is still queued explains why the `see` steps differ. No other warning does.
-            if of_seen and (not difference or (of_seen.kind in VIOLATIONS and difference.kind != effects.PENDING)):
-                return [Broken(of_seen.name, of_seen.kind, seen, of_seen)]
+        if seen and (of_seen := self._prefer_seen(trial, check, seen, difference)):
+            return [of_seen]
         return [self._describe(difference, check)] if difference else []
+
+    def _prefer_seen(self, trial: TrialRecord, check: str, seen: str, difference: Difference | None) -> Broken | None:
+        """Return the finding of the `see` steps, or None if the difference in the effects says more."""
+        if difference and difference.kind in VIOLATIONS:
+            return None
+        if self.scenario.rules or not self.scenario.has_effects:
+            return Broken(CHECK_WORDS[check], check, seen)
+        of_seen = self._classify_seen(trial)
+        if not of_seen:
+            return None
+        if difference and of_seen.kind not in VIOLATIONS:
+            return None  # both are warnings
+        if difference and difference.kind == effects.PENDING:
+            return None  # what is still queued explains why the `see` steps differ; no other warning does
+        return Broken(of_seen.name, of_seen.kind, seen, of_seen)
 
     def _describe(self, difference: Difference, check: str) -> Broken:
         usually = "in turn" if check == SERIAL else "without a fault"

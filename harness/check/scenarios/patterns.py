@@ -34,45 +34,114 @@ class Pattern(NamedTuple):
     consequence: str = ""
 
 
+class FaultEffects:
+    """The effects of a trial beside those of the same step without a fault. Points are compared without their numbers.
+
+    hit      the message that got the fault, and `point` its point
+    sent     the effects that the sender of that message has without a fault
+    missing  those of them that are requests, and never took place in the trial
+    """
+
+    def __init__(self, trial: TrialRecord, hit: Message, reference: Sequence[Message]) -> None:
+        self.trial = trial
+        self.hit = hit
+        self.point = _unnumber(hit.point)
+        self.done = _count_effects(trial.messages)
+        self.expected = _count_effects(reference)
+        self.work = {_unnumber(message.point) for message in reference if _has_meaning(message, *WORK)}
+        self.sent = [point for point in self.expected if point.sender == hit.point.sender]
+        self.missing = [point for point in self.sent if point.on == "request" and not self.done[point]]
+
+    def describe_missing(self, point: Point) -> str:
+        """Return a clause for an effect that never took place."""
+        if point == self.point:
+            return f"{point.name} was not sent again"
+        return f"{point.name} never reached {point.receiver}"
+
+
 def recognize_pattern(trial: TrialRecord, reference: Sequence[Message]) -> Pattern:
     """Return the pattern of a trial with a fault. `reference` has the messages of its first step without one."""
-    if not trial.injections or not (hit := next((each for each in trial.messages if each.fault), None)):
+    hit = next((message for message in trial.messages if message.fault), None)
+    if not trial.injections or hit is None:
         return Pattern()
     if hit.fault == "race":
         return _recognize_race(hit, trial)
-    done, expected = _count_effects(trial.messages), _count_effects(reference)
-    work = {_unnumber(each.point) for each in reference if _has_meaning(each, *WORK)}
-    repeated = [point for point in expected if done[point] > expected[point] and point.on == "request"]
-    own = _unnumber(hit.point)
-    if work.intersection(repeated) or (own in repeated and _has_meaning(hit, "publish")):
-        point = own if own in repeated else next(each for each in repeated if each in work)  # other repeats follow from its own
-        who = (
-            f"{point.receiver} got {point.name} twice"
-            if hit.fault == "duplicate"
-            else f"{point.sender} sent {point.name} to {point.receiver} again"
-        )
-        return Pattern("retry-without-key", who)
-    sender = hit.point.sender
-    sent = [point for point in expected if point.sender == sender]
-    missing = [point for point in sent if point.on == "request" and not done[point]]
-    if stored := _find_refused_write(trial):
-        is_dual = any(point.receiver != stored.receiver for point in missing)
-        return Pattern("dual-write" if is_dual else "", f"{stored.name} had taken effect on {stored.receiver}, but the request was refused")
-    if not missing:
-        return Pattern()
-    taken = [point for point in sent if point.on == "answer" and done[point]]
-    if taken and all(done[point] <= expected[point] for point in taken):
-        never = _describe_missing(next((point for point in missing if point in work), missing[0]), hit)
-        name = "lost-job" if hit.point.on == "answer" and not hit.fault.startswith("crash") else "early-acknowledgement"
-        later = (_unnumber(each.point) for each in trial.messages if each.at_s > hit.at_s)
-        if hit.point.on == "request" and not hit.fault.startswith("crash") and any(point in sent for point in later):
-            name = ""  # it may have acknowledged the job only after it had failed
-        return Pattern(name, f"the job that {sender} had taken was not delivered again, and {never}") if name else Pattern("", never)
-    never = _describe_missing(missing[0], hit)
-    if first := next((point for point in sent if point.on == "request" and done[point] and point.receiver != missing[0].receiver), None):
-        took_effect = "it took effect" if first == _unnumber(hit.point) else f"{first.name} had taken effect on {first.receiver}"
-        return Pattern("dual-write", f"{took_effect}, but {never}")
-    return Pattern("", never)
+    effects = FaultEffects(trial, hit, reference)
+    # The first that applies decides.
+    for recognize in (_recognize_retry, _recognize_refused_write, _recognize_abandoned_job, _recognize_partial_write):
+        pattern = recognize(effects)
+        if pattern is not None:
+            return pattern
+    return Pattern()
+
+
+def _recognize_retry(effects: FaultEffects) -> Pattern | None:
+    """Apply if work was done, or the faulted message published, more often than without a fault."""
+    repeated = [point for point, count in effects.expected.items() if point.on == "request" and effects.done[point] > count]
+    repeated_work = [point for point in repeated if point in effects.work]
+    is_hit_repeated = effects.point in repeated
+    is_published_again = is_hit_repeated and _has_meaning(effects.hit, "publish")
+    if not repeated_work and not is_published_again:
+        return None
+    # If the faulted message was repeated, the other repeats follow from it.
+    point = effects.point if is_hit_repeated else repeated_work[0]
+    if effects.hit.fault == "duplicate":
+        return Pattern("retry-without-key", f"{point.receiver} got {point.name} twice")
+    return Pattern("retry-without-key", f"{point.sender} sent {point.name} to {point.receiver} again")
+
+
+def _recognize_refused_write(effects: FaultEffects) -> Pattern | None:
+    """Apply if the request was refused although it had stored data. It is a dual write only if another server lacks its effect."""
+    stored = _find_refused_write(effects.trial)
+    if stored is None:
+        return None
+    consequence = f"{stored.name} had taken effect on {stored.receiver}, but the request was refused"
+    if any(point.receiver != stored.receiver for point in effects.missing):
+        return Pattern("dual-write", consequence)
+    return Pattern("", consequence)
+
+
+def _recognize_abandoned_job(effects: FaultEffects) -> Pattern | None:
+    """Apply if a consumer took a job, some of its work is missing, and the job was not delivered again."""
+    taken = [point for point in effects.sent if point.on == "answer" and effects.done[point]]
+    if not effects.missing or not taken:
+        return None
+    if any(effects.done[point] > effects.expected[point] for point in taken):
+        return None  # it was delivered again
+    missing_work = [point for point in effects.missing if point in effects.work]
+    never = effects.describe_missing((missing_work or effects.missing)[0])
+    name = _name_abandoned_job(effects)
+    if not name:
+        return Pattern("", never)
+    return Pattern(name, f"the job that {effects.point.sender} had taken was not delivered again, and {never}")
+
+
+def _name_abandoned_job(effects: FaultEffects) -> str:
+    """Return the mistake by which a job was given up, or "" if the messages do not show it."""
+    hit = effects.hit
+    if hit.fault.startswith("crash"):
+        return "early-acknowledgement"
+    if hit.point.on == "answer":
+        return "lost-job"  # the fault hit the delivery itself
+    later = (_unnumber(message.point) for message in effects.trial.messages if message.at_s > hit.at_s)
+    if any(point in effects.sent for point in later):
+        return ""  # it may have acknowledged the job only after it had failed
+    return "early-acknowledgement"
+
+
+def _recognize_partial_write(effects: FaultEffects) -> Pattern | None:
+    """Apply if an effect is missing. It is a dual write only if the same sender had an effect on another server."""
+    if not effects.missing:
+        return None
+    missing = effects.missing[0]
+    never = effects.describe_missing(missing)
+    done = [point for point in effects.sent if point.on == "request" and effects.done[point]]
+    elsewhere = next((point for point in done if point.receiver != missing.receiver), None)
+    if elsewhere is None:
+        return Pattern("", never)
+    if elsewhere == effects.point:
+        return Pattern("dual-write", f"it took effect, but {never}")
+    return Pattern("dual-write", f"{elsewhere.name} had taken effect on {elsewhere.receiver}, but {never}")
 
 
 def _find_refused_write(trial: TrialRecord) -> Point | None:
@@ -82,28 +151,54 @@ def _find_refused_write(trial: TrialRecord) -> Point | None:
     return next(own, None) if [each.outcome for each in trial.requests] == ["refused"] else None
 
 
-def _describe_missing(point: Point, hit: Message) -> str:
-    return f"{point.name} was not sent again" if point == _unnumber(hit.point) else f"{point.name} never reached {point.receiver}"
-
-
 def _recognize_race(held: Message, trial: TrialRecord) -> Pattern:
-    point = held.point
-    messages = trial.messages
-    earlier = (each for each in messages if each.at_s < held.at_s and each.point.sender == point.sender)
-    reads = [each for each in earlier if _has_meaning(each, "read") and not takes_lock(each)]
-    meanwhile = [each for each in messages if each.at_s > held.at_s and each.point.receiver == point.receiver and _is_write(each)]
-    changed = next((each.point for each in meanwhile if _has_meaning(each, *CACHE_CHANGES)), None)
-    fills_cache = _has_meaning(held, "set") and set(held.list_meanings()) <= {*CACHE_CHANGES, "read"}  # a queue's batch has more in it
-    if fills_cache and changed and any(each.point.receiver != point.receiver for each in reads):
-        return Pattern("cache-aside-race", f"{point.sender} filled the cache after another request's {changed.name}")
-    if trial.injections[0].released_s is not None:
-        # If the rival had to wait for a lock, its own copy of the held request's read is the stale one.
-        own = {each.point.name for each in reads}
-        has_stale_read = any(each.staleness.is_held or each.read.point.name in own for each in list_stale_reads(trial))
-    else:  # earlier releases marked no reads, and the first ones stored no tables
-        same = [each for each in reads if each.point.receiver == point.receiver]
-        has_stale_read = any(share_table(read.reads or ["*"], write.writes or ["*"]) for read in same for write in meanwhile)
-    return Pattern("read-modify-write") if (_is_write(held) or takes_lock(held)) and has_stale_read else Pattern()
+    """Return the pattern of a race, from what the held request had read and what the others wrote while it was held."""
+    reads = _list_earlier_reads(held, trial)
+    writes = _list_overtaking_writes(held, trial)
+    cache_change = next((write.point for write in writes if _has_meaning(write, *CACHE_CHANGES)), None)
+    if cache_change and _fills_cache(held, reads):
+        return Pattern("cache-aside-race", f"{held.point.sender} filled the cache after another request's {cache_change.name}")
+    if not _is_write(held) and not takes_lock(held):
+        return Pattern()
+    if trial.injections[0].released_s is None:  # earlier releases marked no reads
+        has_stale_read = _has_overwritten_read(held, reads, writes)
+    else:
+        has_stale_read = _has_marked_stale_read(trial, reads)
+    return Pattern("read-modify-write") if has_stale_read else Pattern()
+
+
+def _list_earlier_reads(held: Message, trial: TrialRecord) -> list[Message]:
+    """Return the reads without a lock that the held message's sender made before it."""
+    earlier = (message for message in trial.messages if message.at_s < held.at_s and message.point.sender == held.point.sender)
+    return [message for message in earlier if _has_meaning(message, "read") and not takes_lock(message)]
+
+
+def _list_overtaking_writes(held: Message, trial: TrialRecord) -> list[Message]:
+    """Return the writes that were sent to the held message's server after it."""
+    later = (message for message in trial.messages if message.at_s > held.at_s)
+    return [message for message in later if message.point.receiver == held.point.receiver and _is_write(message)]
+
+
+def _fills_cache(held: Message, reads: Sequence[Message]) -> bool:
+    """Return True if a message only sets a cached value, after a read from another server."""
+    if not _has_meaning(held, "set"):
+        return False
+    if not set(held.list_meanings()) <= {*CACHE_CHANGES, "read"}:
+        return False  # a queue's batch has more in it
+    return any(read.point.receiver != held.point.receiver for read in reads)
+
+
+def _has_marked_stale_read(trial: TrialRecord, reads: Sequence[Message]) -> bool:
+    """Return True if the run has marked one of the held request's reads as stale."""
+    # If the rival had to wait for a lock, its own copy of the held request's read is the stale one.
+    names = {read.point.name for read in reads}
+    return any(stale.staleness.is_held or stale.read.point.name in names for stale in list_stale_reads(trial))
+
+
+def _has_overwritten_read(held: Message, reads: Sequence[Message], writes: Sequence[Message]) -> bool:
+    """Return True if a write went to a table that had been read. The first releases stored no tables, so then any table matches."""
+    on_same_server = [read for read in reads if read.point.receiver == held.point.receiver]
+    return any(share_table(read.reads or ["*"], write.writes or ["*"]) for read in on_same_server for write in writes)
 
 
 def _is_write(message: Message) -> bool:

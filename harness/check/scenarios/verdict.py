@@ -12,7 +12,7 @@ import re
 import shlex
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -61,14 +61,19 @@ FAULT_CLAUSES = {
 }
 
 
+class Triage(NamedTuple):
+    """The findings that make a run INVALID, why others that stand do not, and those that are only reported."""
+
+    violations: list[Finding]
+    doubts: list[Reason]
+    warnings: list[Finding]
+
+
 def check_trials(log: TrialLog, path: str) -> Results:
     """Return the results of a run of scenarios."""
     findings = group_findings(log)
-    doubts = {finding: doubt for finding in findings if finding.stands and (doubt := _find_doubt(finding, findings, log))}
-    violations = [finding for finding in findings if finding.stands and not finding.is_warning and finding not in doubts]
-    violations.sort(key=lambda finding: not finding.is_confirmed)  # the verdict leads with the first
-    warnings = [finding for finding in findings if finding not in violations and _is_worth_a_warning(finding, log)]
-    reasons = [] if violations else [*doubts.values(), *_list_gaps(log, findings)]
+    violations, doubts, warnings = _triage_findings(findings, log)
+    reasons = [] if violations else [*doubts, *_list_gaps(log, findings)]
     if log.unrestored_run:  # the application may be right, but a script must not go on as if all were well
         reasons.insert(0, Reason("data-not-restored", describe_unrestored(log.unrestored_run)))
 
@@ -81,12 +86,28 @@ def check_trials(log: TrialLog, path: str) -> Results:
     results.tested = {"target": log.source or "scenarios", "workload": "scenarios", "nodes": sum(log.services.values()), "options": {}}
     results.notes = list(log.notes)
     if violations:  # otherwise a doubt is the reason
-        results.notes += [doubt.text() for doubt in doubts.values()]
+        results.notes += [doubt.text() for doubt in doubts]
     results.notes += recorded.list_notes(log, findings) if log.recorded else list_notes(log, findings, has_violations=bool(violations))
     results.warnings = [_describe_warning(finding) for finding in warnings]
     results.warnings += [f"a connection from {service} to {host}:{port} was blocked" for service, host, port in log.blocked]
     results.checkers = {CHECKER: {"valid": results.valid, "counts": results.counts, "facts": _collect_facts(log, warnings)}}
     return results
+
+
+def _triage_findings(findings: list[Finding], log: TrialLog) -> Triage:
+    """Decide what each finding means for the verdict. One that is in doubt may also be a warning."""
+    triage = Triage([], [], [])
+    for finding in findings:
+        if finding.stands and not finding.is_warning:
+            doubt = _find_doubt(finding, findings, log)
+            if doubt is None:
+                triage.violations.append(finding)
+                continue
+            triage.doubts.append(doubt)
+        if _is_worth_a_warning(finding, log):
+            triage.warnings.append(finding)
+    triage.violations.sort(key=lambda finding: not finding.is_confirmed)  # the verdict leads with the first
+    return triage
 
 
 def _list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[Reason]:
@@ -107,11 +128,10 @@ def _describe_warning(finding: Finding) -> str:
 
 def _collect_facts(log: TrialLog, warnings: list[Finding]) -> dict[str, Any]:
     """Return what the report shows besides the findings."""
-    first_faults = [trial.injections[0] for trial in log.trials if len(trial.injections) == 1 and trial.repeats is None]
     tried = {trial.scenario for trial in log.trials}
     facts: dict[str, Any] = {
         "coverage": msgspec.to_builtins(log.coverage),
-        "faults": dict(Counter(injection.fault for injection in first_faults if injection.evidence)),
+        "faults": _count_faults(log),
         "scenarios": [scenario.name for scenario in log.scenarios],
         "untested": [scenario.name for scenario in log.scenarios if scenario.problem and scenario.name not in tried],
         "without_rules": [scenario.name for scenario in log.scenarios if scenario.has_effects and not scenario.rules],
@@ -127,6 +147,12 @@ def _collect_facts(log: TrialLog, warnings: list[Finding]) -> dict[str, Any]:
     if log.unrestored_run:
         facts["unrestored_run"] = log.unrestored_run
     return facts
+
+
+def _count_faults(log: TrialLog) -> dict[str, int]:
+    """Return how many faults of each kind were verified, without repeats and trials with a second fault."""
+    injections = [trial.injections[0] for trial in log.trials if len(trial.injections) == 1 and trial.repeats is None]
+    return dict(Counter(injection.fault for injection in injections if injection.evidence))
 
 
 def _is_worth_a_warning(finding: Finding, log: TrialLog) -> bool:
@@ -279,8 +305,6 @@ def _format_command(log: TrialLog, trial: str) -> str:
 
 def _find_doubt(finding: Finding, findings: list[Finding], log: TrialLog) -> Reason | None:
     """Return why a broken rule may be no mistake of the application's, or none of its own, or else None."""
-    if finding.is_warning:
-        return None
     if finding.is_of_effects:
         return _doubt_effects(finding)
     confirmed = [each for each in findings if each.scenario is finding.scenario and each.rule == finding.rule and each.is_confirmed]
