@@ -36,28 +36,44 @@ def build_body(template: HttpTemplate, path: str, lookup: Lookup, find_page: Loo
     """Fill the body of a request to `path`. `find_page` looks up `STEP.form`, and files are relative to `folder`."""
     text = template.body
     kind = template.headers.get("Content-Type", "")
-    form = None
-    page = None
-    if (start := FORM_START.match(text)) and isinstance(found := find_page(start[1]), Page):
+    if (start := FORM_START.match(text)) and isinstance(page := find_page(start[1]), Page):
         text = text[start.end() :]
-        page = found
-        form = _choose_form(page, start[1], path.partition("?")[0], {name for name, _ in _split_fields(text)})
-    elif kind != MULTIPART:
-        is_raw = kind and "json" not in kind and "urlencoded" not in kind
-        fill = templates.fill_text if is_raw else templates.fill_json if template.is_json else templates.fill_url
-        return Body(fill(text, lookup).encode(), "application/json" if template.is_json else URLENCODED)
-    own = list(_split_fields(text))
-    kept = [each for each in (form.fields if form else ()) if each[0] not in dict(own)]
-    if kind == MULTIPART or (not kind and form and form.is_multipart):
-        parts = [(name, "", value.encode()) for name, value in kept] + [(name, *_fill_part(value, lookup, folder)) for name, value in own]
-        return Body(*_encode_multipart(parts), form, page)
-    return Body("&".join(filter(None, [urlencode(kept), templates.fill_url(text, lookup)])).encode(), URLENCODED, form, page)
+        names = {name for name, _ in _split_fields(text)}
+        form = _choose_form(page, start[1], path.partition("?")[0], names)
+        kept = [(name, value) for name, value in form.fields if name not in names]  # the step's own fields replace the form's
+        if kind == MULTIPART or (not kind and form.is_multipart):
+            return Body(*_fill_multipart(kept, text, lookup, folder), form, page)
+        content = "&".join(filter(None, [urlencode(kept), templates.fill_url(text, lookup)]))
+        return Body(content.encode(), URLENCODED, form, page)
+    if kind == MULTIPART:
+        return Body(*_fill_multipart([], text, lookup, folder))
+    return _fill_plain(template, lookup)
+
+
+def _fill_plain(template: HttpTemplate, lookup: Lookup) -> Body:
+    """Fill a body that is sent as it is written, with the values escaped as its format requires."""
+    kind = template.headers.get("Content-Type", "")
+    if kind and "json" not in kind and "urlencoded" not in kind:
+        text = templates.fill_text(template.body, lookup)
+    elif template.is_json:
+        text = templates.fill_json(template.body, lookup)
+    else:
+        text = templates.fill_url(template.body, lookup)
+    return Body(text.encode(), "application/json" if template.is_json else URLENCODED)
+
+
+def _fill_multipart(kept: list[tuple[str, str]], text: str, lookup: Lookup, folder: Path) -> tuple[bytes, str]:
+    """Return the content and type of a body with the `kept` fields of a form, and then those that a step writes as `text`."""
+    parts = [(name, "", value.encode()) for name, value in kept]
+    parts += [(name, *_fill_part(value, lookup, folder)) for name, value in _split_fields(text)]
+    return _encode_multipart(parts)
 
 
 def check_files(template: HttpTemplate, folder: Path) -> None:
     """Raise StepError if a multipart body names a file that cannot be read."""
-    for _, value in _split_fields(template.body) if template.headers.get("Content-Type") == MULTIPART else ():
-        _fill_part(value, lambda _: "", folder)
+    if template.headers.get("Content-Type") == MULTIPART:
+        for _, value in _split_fields(template.body):
+            _fill_part(value, lambda _: "", folder)
 
 
 def _split_fields(text: str) -> Iterator[tuple[str, str]]:

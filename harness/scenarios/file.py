@@ -121,15 +121,19 @@ def validate_suite(suite: Suite) -> None:
                 f"{suite.locate(scenario.name)} cannot name a scenario", way_out="use letters, digits, - and _, and each name once"
             )
         _check_scenario(suite, scenario)
-    for key, headers, known in (
-        ("headers", suite.headers, [*suite.given, *(name for each in suite.scenarios for name in each.given)]),
-        *((f"{each.name}.headers", each.headers, [*suite.given, *each.given]) for each in suite.scenarios),
-    ):
-        for name, value in headers.items():
-            with report_at(suite, f"{key}.{name}"):
-                if not isinstance(value, str) or not NAME.fullmatch(name):
-                    raise StepError("is not a header", 'write headers.Authorization = "Bearer {session.token}"')
-                _check_placeholders(value, known)
+    # The file's headers may use the `given` steps of any scenario.
+    all_given = [*suite.given, *(name for scenario in suite.scenarios for name in scenario.given)]
+    _check_headers(suite, "headers", suite.headers, all_given)
+    for scenario in suite.scenarios:
+        _check_headers(suite, f"{scenario.name}.headers", scenario.headers, [*suite.given, *scenario.given])
+
+
+def _check_headers(suite: Suite, key: str, headers: Mapping[str, str], known: list[str]) -> None:
+    for name, value in headers.items():
+        with report_at(suite, f"{key}.{name}"):
+            if not isinstance(value, str) or not NAME.fullmatch(name):
+                raise StepError("is not a header", 'write headers.Authorization = "Bearer {session.token}"')
+            _check_placeholders(value, known)
 
 
 def _check_host(host: Any) -> None:
@@ -201,7 +205,8 @@ def _check_steps(suite: Suite, key: str, steps: Mapping[str, Step], known: list[
             if not NAME.fullmatch(name) or (named and (name in RESERVED - FUNCTIONS.keys() or name in known)):
                 raise StepError("has a name that is taken or not a word", "choose another name, of letters, digits and _")
             _check_step(suite, step, known, reads=not key.endswith(".do"))
-        known += [name] if grows else []
+        if grows:
+            known.append(name)
 
 
 def _check_step(suite: Suite, step: Any, known: Collection[str], reads: bool = False) -> None:

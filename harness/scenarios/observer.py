@@ -164,17 +164,23 @@ class Observer:
         with contextlib.suppress(ValueError, TypeError, RecursionError):  # rules can use values that cannot be stored
             if len(encoded := msgspec.json.encode(seen, enc_hook=str)) <= MAX_STORED_BYTES:
                 observation.seen = mask_value(json.loads(encoded))
-        for words, rule in scenario.rule.items() if trial.record.steps else ():
+        if trial.record.steps:
+            await self._apply_rules(trial, observation)
+        return observation
+
+    async def _apply_rules(self, trial: OpenTrial, observation: Observation) -> None:
+        """Add to an observation the rules that are broken, and those that could not be evaluated."""
+        scenario = trial.scenario
+        for words, rule in scenario.rule.items():
+            if rule in (SERIAL, ALL_OR_NOTHING):
+                continue  # the judge checks these, by comparing trials
             try:
-                if rule not in (SERIAL, ALL_OR_NOTHING) and (
-                    values := await call_in_thread(apply_rule, scenario, trial.session.trial, rule)
-                ):
+                if values := await call_in_thread(apply_rule, scenario, trial.session.trial, rule):
                     observation.broken[words] = mask(values)
             except StepError as problem:
                 key = f'{scenario.name}.rule."{words}"'
                 observation.undecided[key] = str(problem)
                 self.hints[key] = problem.hint
-        return observation
 
     async def _create_data(
         self, key: str, steps: Mapping[str, Step], headers: Mapping[str, str], after_step: AfterStep | None = None

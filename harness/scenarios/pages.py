@@ -69,7 +69,8 @@ class Page(HTMLParser):
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         attributes = {name: value or "" for name, value in reversed(attrs)}
-        self._templates += tag == "template"
+        if tag == "template":
+            self._templates += 1
         if self._templates:
             return
         is_error = ERROR_CLASS.search(f"{attributes.get('class')} {attributes.get('id')}") and "hidden" not in attributes
@@ -92,7 +93,8 @@ class Page(HTMLParser):
 
     def handle_endtag(self, tag: str) -> None:
         if self._templates:
-            self._templates -= tag == "template"
+            if tag == "template":
+                self._templates -= 1
             return
         while tag in self._error_tags and self._error_tags.pop() != tag:
             pass
@@ -100,12 +102,10 @@ class Page(HTMLParser):
             self._form = None
         elif tag == "select" and self._controls:
             _, attributes, values = self._controls[-1]
-            chosen = [each for each in self._options if "selected" in each]
-            if "multiple" not in attributes:
-                chosen = chosen[-1:] or [each for each in self._options if "disabled" not in each][:1]
-            values += [each.get("value", " ".join(each["text"].split())) for each in chosen if "disabled" not in each]
+            values += _list_selected(self._options, is_multiple="multiple" in attributes)
         elif tag == self._inside == "textarea":
-            self._controls[-1][2][0] = re.sub(r"^\r?\n", "", self._controls[-1][2][0])
+            _, _, values = self._controls[-1]
+            values[0] = re.sub(r"^\r?\n", "", values[0])  # HTML ignores a line break right after the start tag
         if tag in ("select", "option", "textarea"):
             self._inside = ""
 
@@ -134,3 +134,11 @@ def resolve_path(base: str, url: str) -> str:
     except ValueError:
         return ""
     return "/" + parts.path.lstrip("/") + (f"?{parts.query}" if parts.query else "")
+
+
+def _list_selected(options: list[dict[str, str]], is_multiple: bool) -> list[str]:
+    """Return the values that a browser submits for a `select` that nobody has touched."""
+    chosen = [option for option in options if "selected" in option]
+    if not is_multiple:  # the last selected option counts, or else the first that is enabled
+        chosen = chosen[-1:] or [option for option in options if "disabled" not in option][:1]
+    return [option.get("value", " ".join(option["text"].split())) for option in chosen if "disabled" not in option]

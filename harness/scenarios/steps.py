@@ -35,6 +35,7 @@ MAX_SEARCHED_BYTES = 1 << 16
 BROWSER_ACCEPT = "text/html,application/xhtml+xml,*/*;q=0.8"
 SECRET_HEADER = re.compile(r"(?i)auth|cookie|token|api-?key|secret")
 PERSON_FIELD = re.compile(r'(?i)(?:user|login|name|nick|owner|author|customer)[\w\]%]*(?:=|":\s*")([\w.-]+)')  # in a form or in JSON
+KINDS_OUTSIDE_JSON = ("id", "location", "csrf", "form", "input", "meta")  # as in {STEP.csrf}
 MAX_IDS = 20
 MAX_ID_LENGTH = 100
 MIN_SECRET_COOKIE = 16
@@ -79,69 +80,93 @@ class Session:
     def _look_up_any(self, placeholder: str) -> Any:
         """Like look_up, but `STEP.form` is the step's page."""
         root, *fields = placeholder.split(".")
-        if root in ("unique", "env"):
-            return self._unique[placeholder] if root == "unique" else os.environ[".".join(fields)]
+        if root == "unique":
+            return self._unique[placeholder]
+        if root == "env":
+            return os.environ[".".join(fields)]
         if root in ("cookie", "header"):
-            answer = self._given[fields[0]]
-            if root == "cookie" and len(fields) == 1:
-                return _format_cookies(answer.cookies)
-            found, name = (answer.cookies, ".".join(fields[1:])) if root == "cookie" else (answer.headers, ".".join(fields[1:]).title())
-            return templates.get_field(found, name, f"{root}.{fields[0]}")
-        answer = self._given[root]
+            return self._look_up_header(root, fields[0], fields[1:])
+        return self._look_up_in_answer(root, fields)
+
+    def _look_up_header(self, kind: str, step: str, fields: list[str]) -> Any:
+        """Return `header.STEP.NAME`, `cookie.STEP.NAME`, or all cookies for `cookie.STEP`."""
+        answer = self._given[step]
+        name = ".".join(fields)
+        if kind == "header":
+            return templates.get_field(answer.headers, name.title(), f"header.{step}")
+        if not fields:
+            return _format_cookies(answer.cookies)
+        return templates.get_field(answer.cookies, name, f"cookie.{step}")
+
+    def _look_up_in_answer(self, step: str, fields: list[str]) -> Any:
+        """Return `STEP.FIELD`, which may be nested."""
+        answer = self._given[step]
         value = answer.value
-        is_field = not answer.status or (isinstance(value, dict) and fields[0] in value)  # a field of the JSON answer comes first
-        if not is_field and (found := self._find_outside_json(root, fields[0], ".".join(fields[1:]))) is not None:
-            return found
+        is_json_field = isinstance(value, dict) and bool(fields) and fields[0] in value
+        # Only an HTTP answer has a redirect, a page or cookies. A field of its JSON comes before those.
+        if answer.status and not is_json_field:
+            found = self._find_outside_json(step, fields[0], ".".join(fields[1:]))
+            if found is not None:
+                return found
         if answer.method == "SQL":
-            if not value or (len(value) > 1 and not fields[0].isdecimal()):
-                hint = (
-                    f"select one row, or choose one as in {{{root}.0.{fields[-1]}}}" if value else "run the query by hand, and correct it"
-                )
-                raise StepError(f"needs {placeholder}, but {root} returned {len(value)} rows", hint)
-            value = value if fields[0].isdecimal() else value[0]
+            value = _select_rows(value, step, fields)
         for number, name in enumerate(fields):
-            is_own_object = not isinstance(value, dict | list | str) and not name.startswith("_") and hasattr(value, name)  # from Python
-            value = getattr(value, name) if is_own_object else templates.get_field(value, name, ".".join([root, *fields[:number]]))
+            if _has_attribute(value, name):
+                value = getattr(value, name)
+            else:
+                value = templates.get_field(value, name, ".".join([step, *fields[:number]]))
         return value
 
     def _find_outside_json(self, step: str, kind: str, name: str) -> Any:
         """Return a value from an answer's redirect, page or cookies. Return None if the placeholder is an ordinary field's."""
+        if kind not in KINDS_OUTSIDE_JSON:
+            return None
+        found = self._read_outside_json(step, kind, name)
+        if found is not None:
+            return found
         answer = self._given[step]
-        found: Any = None
-        hint = "send that request by hand, and compare its answer with the scenario"
-        if kind == "id" and not name:
-            found = answer.find_id()
-            hint = "find the id with a query: given.NAME = 'SQL SERVICE: SELECT id FROM ...'"
-        elif kind == "location" and answer.location:
+        is_json = isinstance(answer.value, dict | list)
+        if is_json and kind not in ("csrf", "form"):
+            return None  # the caller says which fields the JSON has instead
+        raise StepError(f"needs {step}.{kind}, but {step} got {answer.describe()}, which has none", _suggest_source(answer, kind, name))
+
+    def _read_outside_json(self, step: str, kind: str, name: str) -> Any:
+        """Return `STEP.KIND` or `STEP.KIND.NAME`, or None if the answer has no such part."""
+        answer = self._given[step]
+        if kind == "location" and answer.location:
+            if not name:
+                return answer.location
             query = dict(parse_qsl(answer.location.partition("?")[2]))
-            found = templates.get_field(query, name, f"{step}.location") if name else answer.location
-        elif kind == "csrf" and not name:  # a login renews the token, but most answers do not repeat it
-            earlier = list(self._given.values())[: list(self._given).index(step) + 1]
-            found = next(filter(None, (each.find_csrf_token() for each in reversed(earlier) if each.user == answer.user)), None)
-            hint = "name a `given` step that gets a page with a form"
-        elif kind == "form" and not name and answer.page.forms:
-            found = answer.page
-        elif kind in ("input", "meta") and not answer.is_data:
-            found = templates.get_field(answer.page.inputs if kind == "input" else answer.page.meta, name, f"{step}.{kind}")
-        is_json = isinstance(answer.value, dict | list) and kind not in ("csrf", "form")
-        if found is None and not is_json and kind in ("id", "location", "csrf", "form", "input", "meta"):
-            hint = hint if answer.location or kind == "csrf" else "send that request by hand, and compare its answer with the scenario"
-            raise StepError(f"needs {step}.{kind}, but {step} got {answer.describe()}, which has none", hint)
-        return found
+            return templates.get_field(query, name, f"{step}.location")
+        if kind in ("input", "meta") and not answer.is_data:
+            return templates.get_field(answer.page.inputs if kind == "input" else answer.page.meta, name, f"{step}.{kind}")
+        if name:
+            return None  # the other kinds have no fields
+        if kind == "id":
+            return answer.find_id()
+        if kind == "csrf":
+            return self._find_csrf_token(step)
+        if kind == "form" and answer.page.forms:
+            return answer.page
+        return None
+
+    def _find_csrf_token(self, step: str) -> str | None:
+        """Return the latest token that a step's user had got by then. A login renews the token, but most answers do not repeat it."""
+        user = self._given[step].user
+        so_far = list(self._given.values())[: list(self._given).index(step) + 1]
+        for answer in reversed(so_far):
+            if answer.user == user and (token := answer.find_csrf_token()):
+                return token
+        return None
 
     def list_values(self, steps: list[Step]) -> list[str]:
         """Return the values by which this trial's messages can be told from others: its unique values, and the ids of its data."""
         found: list[Any] = list(self._unique.values())
         own = [name for name in self._given if name not in self.shared_names]
         for step in steps:
-            if isinstance(step, str) and isinstance(template := templates.parse_step(step), HttpTemplate):
-                used = templates.list_placeholders(template.path[template.path.startswith("{") :])  # a whole URL is no id
-                found += [self.look_up(each) for each in used if each.partition(".")[0] in own]
+            found += [self.look_up(placeholder) for placeholder in _list_path_placeholders(step) if placeholder.partition(".")[0] in own]
         for name in own:
-            answer = self._given[name]
-            value = answer.value[0] if answer.method == "SQL" and len(answer.value) == 1 else answer.value
-            found.append(answer.find_id())
-            found += [value] if isinstance(value, str | int | uuid.UUID) else [*_find_ids(value)][:MAX_IDS]
+            found += _list_answer_ids(self._given[name])
         texts = (str(value) for value in found if isinstance(value, str | int | uuid.UUID) and not isinstance(value, bool))
         return list(dict.fromkeys(text for text in texts if 0 < len(text) <= MAX_ID_LENGTH))
 
@@ -178,28 +203,31 @@ class Session:
         assert service is not None
         path = templates.fill_path(template.path, self.look_up, lambda url: resolve_path("/", url))
         body = build_body(template, path, self.look_up, self._look_up_any, self._suite.folder) if template.body else Body(b"", "")
-        is_browser = body.form or (template.user and not wants_data and "json" not in body.content_type)
-        headers = {"Accept": BROWSER_ACCEPT if is_browser else "application/json"} | (
-            {"Content-Type": body.content_type} if template.body else {}
-        )
+        is_browser = _is_from_browser(template, body, wants_data)
         # A login is for the application's own entrance, and is not shown to other services.
-        own = dict(self._list_login_headers(template.user)) if default is None or service.name == default.name else {}
-        headers |= own | {name: self._fill_header(name, value) for name, value in template.headers.items()}
-        if body.form or body.content_type.startswith(MULTIPART):  # it has the boundary
-            headers["Content-Type"] = body.content_type
+        with_login = default is None or service.name == default.name
+        headers = self._build_headers(template, body, is_browser, with_login)
 
         def send(host: str) -> Answer:
             referer = {"Referer": f"https://{host}/"} if service.tls and is_browser else {}  # Django requires it
             return self._exchange(service, template.method, path, body.content or None, {"Host": host, **referer, **headers})
 
         answer = send(headers["Host"]) if "Host" in headers else self._send_with_accepted_host(service, template, path, send)
-        answer.method = template.method
-        answer.path = path
-        answer.user = template.user
-        answer.names = {name.lower() for name in PERSON_FIELD.findall(body.content[:MAX_SEARCHED_BYTES].decode(errors="replace"))}
-        if body.form and body.page and any(each.path == body.form.path for each in answer.page.forms):
-            answer.form_errors = mask(answer.page.describe_errors(body.page))
+        _note_request(answer, template, path, body)
         return answer
+
+    def _build_headers(self, template: HttpTemplate, body: Body, is_browser: bool, with_login: bool) -> dict[str, str]:
+        """Return a request's headers. The step's own replace those of the login, and both replace the defaults."""
+        headers = {"Accept": BROWSER_ACCEPT if is_browser else "application/json"}
+        if template.body:
+            headers["Content-Type"] = body.content_type
+        if with_login:
+            headers.update(self._list_login_headers(template.user))
+        for name, value in template.headers.items():
+            headers[name] = self._fill_header(name, value)
+        if body.form or body.content_type.startswith(MULTIPART):  # it has the boundary
+            headers["Content-Type"] = body.content_type
+        return headers
 
     def _send_with_accepted_host(self, service: Service, template: HttpTemplate, path: str, send: Callable[[str], Answer]) -> Answer:
         """Send a request. If its first answer in the run shows that an allow-list rejected the host, send it again with another.
@@ -272,6 +300,69 @@ def _call_function(step: Callable[[Trial], Any], trial: Trial) -> Answer:
         raise
     except Exception as error:  # the user's client may raise anything
         return Answer("refused" if isinstance(error, Definite) else "unsure", summarize_error(error))
+
+
+def _is_from_browser(template: HttpTemplate, body: Body, wants_data: bool) -> bool:
+    """Return True for a request that a browser would send: a form, or a user's request that neither sends JSON nor asks for data."""
+    if body.form:
+        return True
+    return bool(template.user) and not wants_data and "json" not in body.content_type
+
+
+def _note_request(answer: Answer, template: HttpTemplate, path: str, body: Body) -> None:
+    """Add to an answer what later steps and the report need to know of its request."""
+    answer.method = template.method
+    answer.path = path
+    answer.user = template.user
+    answer.names = {name.lower() for name in PERSON_FIELD.findall(body.content[:MAX_SEARCHED_BYTES].decode(errors="replace"))}
+    # A form that is shown again may have been rejected.
+    if body.form and body.page and any(form.path == body.form.path for form in answer.page.forms):
+        answer.form_errors = mask(answer.page.describe_errors(body.page))
+
+
+def _select_rows(rows: Any, step: str, fields: list[str]) -> Any:
+    """Return what a placeholder's fields refer to: all rows of a query if they begin with a row's number, or else its only row."""
+    if not rows:
+        hint = "run the query by hand, and correct it"
+    elif fields[0].isdecimal():
+        return rows
+    elif len(rows) == 1:
+        return rows[0]
+    else:
+        hint = f"select one row, or choose one as in {{{step}.0.{fields[-1]}}}"
+    raise StepError(f"needs {'.'.join([step, *fields])}, but {step} returned {len(rows)} rows", hint)
+
+
+def _has_attribute(value: Any, name: str) -> bool:
+    """Return True if a name is a public attribute of an object that a Python step has returned."""
+    return not isinstance(value, dict | list | str) and not name.startswith("_") and hasattr(value, name)
+
+
+def _suggest_source(answer: Answer, kind: str, name: str) -> str:
+    """Return the hint for a value that an answer's redirect, page and cookies do not have."""
+    if kind == "csrf" and not name:
+        return "name a `given` step that gets a page with a form"
+    if kind == "id" and not name and answer.location:
+        return "find the id with a query: given.NAME = 'SQL SERVICE: SELECT id FROM ...'"
+    return "send that request by hand, and compare its answer with the scenario"
+
+
+def _list_path_placeholders(step: Step) -> list[str]:
+    """Return the placeholders in the path of an HTTP step, which may stand for ids."""
+    if not isinstance(step, str) or not isinstance(template := templates.parse_step(step), HttpTemplate):
+        return []
+    # A placeholder at the beginning is a whole URL, and no id. Without its brace, it is not listed.
+    return list(templates.list_placeholders(template.path.removeprefix("{")))
+
+
+def _list_answer_ids(answer: Answer) -> list[Any]:
+    """Return the values of an answer that may identify the trial's data."""
+    value = answer.value
+    if answer.method == "SQL" and len(value) == 1:
+        value = value[0]
+    if isinstance(value, str | int | uuid.UUID):
+        return [answer.find_id(), value]
+    return [answer.find_id(), *list(_find_ids(value))[:MAX_IDS]]
 
 
 def _format_cookies(cookies: Mapping[str, str]) -> str:
