@@ -30,7 +30,7 @@ from splitbrain.harness.scenarios.scenario import Scenario, Suite
 from splitbrain.harness.scenarios.stores.discovery import Opened, open_stores
 from splitbrain.harness.scenarios.tracker import ChangeTracker
 from splitbrain.harness.scenarios.trials import TrialRunner
-from splitbrain.harness.store.trials import ScenarioRecord, TrialLog
+from splitbrain.harness.store.trials import Injection, ScenarioRecord, TrialLog
 
 PAIRS_UNTIL_S = 60.0  # without a time limit, pairs are tried only this early in the run
 READY_STREAK = 10  # the relay's start resets pooled connections, and each may fail one request
@@ -141,7 +141,10 @@ class Campaign:
         self._sweep.equivalent += len(planned) - len(cases)
         points = format_count(len({case.point for case in cases}), "point")
         rest = len(planned) - len(cases)
-        self._say(f"{scenario.name}: {points}, {format_count(len(cases), 'fault')} to try" + f", {rest} more are equivalent" * bool(rest))
+        line = f"{scenario.name}: {points}, {format_count(len(cases), 'fault')} to try"
+        if rest:
+            line += f", {rest} more are equivalent"
+        self._say(line)
 
     def _may_crash(self, service: str) -> bool:
         why = self._application.explain_no_crash(service)
@@ -180,23 +183,36 @@ class Campaign:
     async def _try_plan(self, plan: Plan, attempt: int) -> str:
         trial = await self._runner.run(plan, attempt)
         injections = trial.record.injections
-        why = next(
-            ("it did not occur" if each.at_s is None else "the fault could not be verified" for each in injections if not each.evidence), ""
-        )
-        faults = ", then ".join(f"{each.fault} at {each.point}" for each in injections)
-        tried = self.names.mask_sentence(f"{plan.scenario.name}.{plan.steps[0]}: {faults}")
-        self._say(f"  [{self._describe_progress()}] {tried}" + f": {why}" * bool(why))
+        why = _explain_unverified(injections)
+        self._report_trial(plan, injections, why)
         if injections[0].at_s is None:
             return why
         self._confirmer.keep(plan, trial)  # whatever was done to the application, its rules must hold
         is_confirmed = await self._confirmer.examine(plan, trial)
         if is_confirmed and plan.transaction is not None and not self._settings.exhaustive:
             self._sweep.drop(lambda case: _is_in_same_transaction(case.plan, plan) and not _may_show_more(case.plan))
-        if trial.has_blocked_rival and not why and not self._settings.exhaustive:
+        if why:
+            return why  # without its fault, a trial says nothing about other cases
+        if trial.has_blocked_rival and not self._settings.exhaustive:
             self._sweep.skip_equivalent(lambda case: _is_under_same_lock(case.plan, plan))
-        if not why and not self._confirmer.list_broken(trial):
+        if not self._confirmer.list_broken(trial):
             self._sweep.add(pair for pair in plan_pairs(plan, trial.record) if self._is_wanted(pair))
-        return why
+        return ""
+
+    def _report_trial(self, plan: Plan, injections: list[Injection], why: str) -> None:
+        """Print the line of progress for a trial. `why` says why a fault was not verified, if one was not."""
+        faults = ", then ".join(f"{injection.fault} at {injection.point}" for injection in injections)
+        tried = self.names.mask_sentence(f"{plan.scenario.name}.{plan.steps[0]}: {faults}")
+        line = f"  [{self._describe_progress()}] {tried}"
+        self._say(f"{line}: {why}" if why else line)
+
+
+def _explain_unverified(injections: list[Injection]) -> str:
+    """Return why the first fault without evidence has none, or "" if all have."""
+    for injection in injections:
+        if not injection.evidence:
+            return "it did not occur" if injection.at_s is None else "the fault could not be verified"
+    return ""
 
 
 def _is_in_same_transaction(one: Plan, other: Plan) -> bool:

@@ -176,7 +176,10 @@ class ContainerApplication(Application):
 
         try:
             with self._engine.translate_errors(f"halting {name}"):
-                self._engine.api.pause(name) if keep_mounted else kill()
+                if keep_mounted:
+                    self._engine.api.pause(name)
+                else:
+                    kill()
             yield
         finally:
             kill()

@@ -8,7 +8,7 @@ from itertools import permutations
 
 from splitbrain.harness.check.scenarios.baseline import Baseline
 from splitbrain.harness.check.scenarios.facts import REPEATED, collect_facts
-from splitbrain.harness.check.scenarios.gaps import expects_no_effect
+from splitbrain.harness.check.scenarios.gaps import describe_answers, expects_no_effect
 from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.check.scenarios.roles import is_queue_table, is_side_table
 from splitbrain.harness.core.errors import UsageError
@@ -69,20 +69,16 @@ class Learner:
         await self._run(())
         messages = await self._learn_steps()
         if self._holds and not all(self._list_unlearned(messages, survey.record).values()):
-            last_s = max((each.at_s for each in survey.record.messages if "effect" in each.traits), default=0.0)
-            self._linger_s = min(self._within_s, max(LINGER_S, min(last_s + 1, 2 * LINGER_S)))
+            # Some effect may begin only after a step's trial has ended, so learn the steps again and watch them for longer.
+            self._linger_s = self._choose_linger_s(survey.record)
             messages = await self._learn_steps()
-        orders = [order for size in range(2, len(steps) + 1) for order in permutations(steps, size)]
-        for order in orders if len(steps) <= MAX_PERMUTED_STEPS else [steps[:size] for size in range(2, len(steps) + 1)]:
+        for order in _list_orders(steps):
             if self._holds:
                 await self._run(order, watch=False)
         if not self._holds:
             return None
         self._check_usable(unseen)
-        for point, is_second in list(self._list_unlearned(messages, survey.record).items())[:MAX_NOTED]:
-            why = "no step causes it every time that it runs alone"
-            why = "a step sends it only after another one; to test it, put that one into `given`" if is_second else why
-            self._notes.append(f"{self._scenario.name}: {point} got no fault, because {why}")
+        self._note_unlearned(messages, survey.record)
         self.has_late_work |= any({"late", "effect"} <= set(each.traits) for trace in messages.values() for each in trace)
         request_s = max(each.answered_s - each.at_s for trial in self._trials for each in trial.requests)
         return Learned(messages, request_s, self._list_changed_tables())
@@ -97,9 +93,14 @@ class Learner:
             self._has_idled = True
             await self._run((), min(self._within_s, LONG_LINGER_S))
         is_symmetric = len({self._scenario.do[step] for step in steps}) == 1
-        for order in (
-            [steps] * 4 if len(steps) == 1 else [steps] if is_symmetric or len(steps) > MAX_PERMUTED_STEPS else permutations(steps)
-        ):
+        orders: list[tuple[str, ...]]
+        if len(steps) == 1:
+            orders = [steps] * 4
+        elif is_symmetric or len(steps) > MAX_PERMUTED_STEPS:
+            orders = [steps]
+        else:
+            orders = list(permutations(steps))
+        for order in orders:
             await self._run(order, watch=False)
 
     async def _survey(self, steps: tuple[str, ...]) -> TrackedTrial:
@@ -192,35 +193,61 @@ class Learner:
         for trial in (each for each in (survey, *self._trials) if each.steps):
             for each in find_stable_messages(trial, trial, self._is_foreign):
                 point = str(each.point)
-                if "effect" in each.traits and "opaque" not in each.traits and each.point.occurrence == 1 and point not in learned:
+                if _is_first_named_effect(each) and point not in learned:
                     is_second = any(one.at_s <= each.at_s <= one.answered_s for one in trial.requests[1:])
                     unlearned[point] = unlearned.get(point, True) and is_second and each.point.sender in answering
         return unlearned
 
+    def _note_unlearned(self, messages: dict[str, list[Message]], survey: TrialRecord) -> None:
+        """Tell the user which effects will get no fault, and why."""
+        for point, is_second in list(self._list_unlearned(messages, survey).items())[:MAX_NOTED]:
+            if is_second:
+                why = "a step sends it only after another one; to test it, put that one into `given`"
+            else:
+                why = "no step causes it every time that it runs alone"
+            self._notes.append(f"{self._scenario.name}: {point} got no fault, because {why}")
+
+    def _choose_linger_s(self, survey: TrialRecord) -> float:
+        """Return how long to watch a trial: a second past the survey's last effect, within limits."""
+        last_s = max((message.at_s for message in survey.messages if "effect" in message.traits), default=0.0)
+        return min(self._within_s, max(LINGER_S, min(last_s + 1, 2 * LINGER_S)))
+
     def _check_usable(self, unseen: Mapping[str, Unseen]) -> None:
         """Raise UsageError if a step never works, or if nothing could show what the steps do."""
-        scenario = self._scenario
         requests = [request for trial in self._trials for request in trial.requests]
-        for step in () if expects_no_effect(self._record) else scenario.do:
-            own = [each for each in requests if each.step == step]
-            if all(each.outcome == "refused" for each in own):
-                raise self._explain_failure(own[0], "is always refused")
-        if scenario.rule or scenario.see:
-            return
+        if not expects_no_effect(self._record):
+            self._check_accepted(requests)
+        if self._scenario.rule or self._scenario.see:
+            return  # the scenario reads its result itself
+        where = self._suite.locate(f"{self._scenario.name}.do")
+        for service, gap in unseen.items():
+            if self._may_hide_effects(service):
+                problem = f"{where} has effects that cannot be observed, and no `see` step or rule: {gap.reason}"
+                raise UsageError(problem, way_out=gap.hint or "add see.NAME = 'GET /path', which reads the result")
         judge = Judge(self._log, self._record)
-        where = self._suite.locate(f"{scenario.name}.do")
-        messages = [each for trial in self._trials for each in trial.messages if each.point.sender not in self._runner.proxies]
-        written = {each.point.receiver for each in messages if "opaque" in each.traits or any(map(_is_own_table, each.writes))}
-        has_rows = any(each.action != "send" for trial in self._trials for each in (trial.quiet and trial.quiet.changes) or ())
-        # A mock that keeps its calls in SQLite does not matter, since the calls are seen.
-        mocks = {each.point.receiver for each in messages if "effect" in each.traits} - {each.point.sender for each in messages}
-        for service in (each for each in unseen if each in written or not (has_rows or each in mocks)):
-            problem = f"{where} has effects that cannot be observed, and no `see` step or rule: {unseen[service].reason}"
-            raise UsageError(problem, way_out=unseen[service].hint or "add see.NAME = 'GET /path', which reads the result")
         if not judge.list_tables() and not judge.list_unstable():
-            answers = ", ".join(dict.fromkeys(each.shape.partition(" {")[0] or each.answer for each in requests))
             hint = "check that the requests are logged in and accepted; if their effects are elsewhere, add see.NAME = 'GET /path'"
-            raise UsageError(f"{where} got {answers} and had no effect that could be observed", way_out=hint)
+            raise UsageError(f"{where} got {describe_answers(requests)} and had no effect that could be observed", way_out=hint)
+
+    def _check_accepted(self, requests: list[Request]) -> None:
+        """Raise UsageError for a step that was refused in every trial."""
+        for step in self._scenario.do:
+            own = [request for request in requests if request.step == step]
+            if all(request.outcome == "refused" for request in own):
+                raise self._explain_failure(own[0], "is always refused")
+
+    def _may_hide_effects(self, service: str) -> bool:
+        """Return True if the steps may have effects in a service whose data is not observed."""
+        messages = [message for trial in self._trials for message in trial.messages if message.point.sender not in self._runner.proxies]
+        received = [message for message in messages if message.point.receiver == service]
+        if any(map(_may_write_own_table, received)):
+            return True
+        if any(map(_has_changed_rows, self._trials)):
+            return False  # the application keeps its data where it is observed
+        # A mock gets calls and makes none. It does not matter if it keeps them in SQLite, since the calls are seen.
+        is_called = any("effect" in message.traits for message in received)
+        is_mock = is_called and not any(message.point.sender == service for message in messages)
+        return not is_mock
 
     async def _run(self, steps: tuple[str, ...], linger_s: float = 0.0, watch: bool = True) -> TrackedTrial:
         """Run these steps in order, and keep the trial."""
@@ -236,7 +263,8 @@ class Learner:
             self._holds = False
         if len(steps) == 1:
             self._learn_redirect(trial)
-        for key, problem in trial.latest.undecided.items() if steps else ():
+        if steps and trial.latest.undecided:
+            key, problem = next(iter(trial.latest.undecided.items()))
             raise UsageError(f"{self._suite.locate(key)} {problem}", way_out=self._observer.hints[key])
         self._keep(plan, trial)
         self._trials.append(trial.record)
@@ -257,6 +285,27 @@ class Learner:
         if request.answer.startswith(("401", "403")):
             hint = "log in with a `given` step, and send its token with `headers`"
         return UsageError(f"{key} {verb} without any fault: {request.answer}", way_out=hint)
+
+
+def _list_orders(steps: tuple[str, ...]) -> list[tuple[str, ...]]:
+    """Return the serial orders to learn: every order of two or more steps, or of many steps only the beginnings of the given one."""
+    sizes = range(2, len(steps) + 1)
+    if len(steps) > MAX_PERMUTED_STEPS:
+        return [steps[:size] for size in sizes]
+    return [order for size in sizes for order in permutations(steps, size)]
+
+
+def _is_first_named_effect(message: Message) -> bool:
+    return "effect" in message.traits and "opaque" not in message.traits and message.point.occurrence == 1
+
+
+def _has_changed_rows(trial: TrialRecord) -> bool:
+    changes = (trial.quiet and trial.quiet.changes) or ()
+    return any(change.action != "send" for change in changes)
+
+
+def _may_write_own_table(message: Message) -> bool:
+    return "opaque" in message.traits or any(map(_is_own_table, message.writes))
 
 
 def _is_own_table(table: str) -> bool:

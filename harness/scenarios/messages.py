@@ -14,7 +14,11 @@ def append_message(messages: list[Message], entry: Mapping[str, Any], origin: fl
     key = (entry["sender"], entry["receiver"], entry["name"], entry["on"])
     earlier = (each.point for each in reversed(messages))
     occurrence = next((each.occurrence for each in earlier if (each.sender, each.receiver, each.name, each.on) == key), 0) + 1
-    traits = [*entry["traits"], *["by_value"] * bool(entry["values"]), *["background"] * entry["background"]]
+    traits = list(entry["traits"])
+    if entry["values"]:
+        traits.append("by_value")
+    if entry["background"]:
+        traits.append("background")
     answered_s = entry["answered"] and round(entry["answered"] - origin, 4)
     message = Message(Point(*key, occurrence), round(entry["at"] - origin, 4), answered_s, entry["answer"], traits)
     message.fault = entry.get("fault", "")

@@ -66,10 +66,11 @@ async def withhold_tls(application: Application, say: Say) -> None:
 async def note_needed_tls(application: Application) -> None:
     """Add a note for each client whose login failed without TLS, and which has therefore got it back."""
     with contextlib.suppress(SplitbrainError):  # the relay may have ended
-        for client, server in (await application.call("needed_tls"))["routes"] if application.withholds_tls else ():
-            note = f"{client} could not log in to {server} without TLS, and got it back; see its connection settings and its account"
-            if note not in application.notes:
-                application.notes.append(note)
+        if application.withholds_tls:
+            for client, server in (await application.call("needed_tls"))["routes"]:
+                note = f"{client} could not log in to {server} without TLS, and got it back; see its connection settings and its account"
+                if note not in application.notes:
+                    application.notes.append(note)
 
 
 def find_client_setting(env: Mapping[str, str]) -> str:
@@ -77,9 +78,10 @@ def find_client_setting(env: Mapping[str, str]) -> str:
     for variable, value in env.items():
         if TLS_VARIABLE.fullmatch(variable) and value.lower() not in NOT_REQUIRED:
             return variable
-        for parameter, choice in TLS_PARAMETER.findall(value) if CONNECTION_STRING.match(value) else ():
-            if choice.lower() not in NOT_REQUIRED:
-                return f"{parameter} in {variable}"
+        if CONNECTION_STRING.match(value):
+            for parameter, choice in TLS_PARAMETER.findall(value):
+                if choice.lower() not in NOT_REQUIRED:
+                    return f"{parameter} in {variable}"
     return ""
 
 
@@ -87,10 +89,11 @@ def _list_offers(application: Application) -> list[Offer]:
     """Return the servers that offer TLS. One that does not answer is left as it is; opening its store explains that."""
     offers: dict[str, Offer] = {}
     for system in detect_systems(application.containers):
-        for name, instance in system.instances.items() if name_target(system) == "mariadb" else ():
-            with contextlib.suppress(OSError, queries.import_driver("mariadb").Error):
-                if instance.serves and (offer := _read_offer(application, name, locate_server(application, system, name))):
-                    offers[offer.service] = offer
+        if name_target(system) == "mariadb":
+            for name, instance in system.instances.items():
+                with contextlib.suppress(OSError, queries.import_driver("mariadb").Error):
+                    if instance.serves and (offer := _read_offer(application, name, locate_server(application, system, name))):
+                        offers[offer.service] = offer
     return list(offers.values())
 
 

@@ -175,7 +175,10 @@ class PodApplication(Application):
         if deleted:  # while it is held down, so that the kubelet does not start it once more
             await self._delete(old)
         await self._machines[old.machine].call("release", killed)
-        deadline = Deadline(START_TIMEOUT_S + MAX_BACK_OFF_S * bool(why_wait))
+        limit_s = START_TIMEOUT_S
+        if why_wait:  # the pod is not deleted, so the kubelet may back off
+            limit_s += MAX_BACK_OFF_S
+        deadline = Deadline(limit_s)
         announced = False
         while deadline.left():
             pod = self._find_successor(name, await asyncio.to_thread(self._list_pods))

@@ -12,11 +12,11 @@ and the two crashes. Most of these cases are equivalent to another one, and are 
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -35,7 +35,7 @@ TURN_COST = 10
 CHAINED_S = 0.25  # a message that follows another within this time may be caused by it
 
 
-@dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True)
 class Plan:
     """A trial to run: its steps in order, and each fault with the message that it waits for, as an earlier trial had it.
 
@@ -80,6 +80,14 @@ class Planned(NamedTuple):
     is_equivalent: bool
 
 
+class Candidate(NamedTuple):
+    """A plan before it has a cost. One with a lower `rank` is tried sooner."""
+
+    plan: Plan
+    is_equivalent: bool
+    rank: int
+
+
 def find_stable_messages(first: TrialRecord, second: TrialRecord, is_foreign: Callable[[Message], bool] = lambda _: False) -> list[Message]:
     """Return the messages that two fault-free trials have in common, with their common traits, and "late" if they follow the answer.
 
@@ -90,24 +98,38 @@ def find_stable_messages(first: TrialRecord, second: TrialRecord, is_foreign: Ca
     delivery of a job.
     """
     earlier = {message.point: message for message in first.messages}
+    answered_s = max((request.answered_s for request in second.requests), default=0.0)
+    last_s = answered_s  # of the latest message or answer that belongs to the trial
     stable: list[Message] = []
-    answered_s = last_s = max((each.answered_s for each in second.requests), default=0.0)
-    for each in second.messages:
-        if not (twin := earlier.get(each.point)) or each.point.occurrence > MAX_OCCURRENCES:
+    for message in second.messages:
+        twin = earlier.get(message.point)
+        if twin is None or message.point.occurrence > MAX_OCCURRENCES:
             continue
-        traits = [trait for trait in each.traits if trait in twin.traits]
-        is_query = each.point.on == "answer" and "effect" not in traits and each.list_meanings() == ["read"]
-        is_busy = any(one.point.sender == each.point.sender and one.point.on == "request" for one in stable)
-        if is_query and is_busy and each.at_s <= answered_s:
+        traits = [trait for trait in message.traits if trait in twin.traits]
+        is_late = message.at_s > answered_s
+        if not is_late and _is_query_taken_for_poll(message, traits, stable):
             continue
-        if each.at_s > answered_s and "by_value" not in traits:
-            is_poll = each.point.on == "request" and not _is_write(each) and "opaque" not in traits
-            if is_foreign(each) or (is_poll and each.at_s > last_s + CHAINED_S):
-                continue
-        last_s = max(last_s, each.at_s, each.answered_s or 0.0)
-        late = ["late"] * (each.at_s > answered_s or all(twin.at_s > one.answered_s for one in first.requests))
-        stable.append(replace(each, at_s=max(each.at_s, twin.at_s), traits=traits + late))
+        may_be_periodic = is_late and "by_value" not in traits
+        if may_be_periodic and (is_foreign(message) or _is_lone_poll(message, traits, last_s)):
+            continue
+        last_s = max(last_s, message.at_s, message.answered_s or 0.0)
+        if is_late or all(twin.at_s > request.answered_s for request in first.requests):
+            traits.append("late")
+        stable.append(replace(message, at_s=max(message.at_s, twin.at_s), traits=traits))
     return list(_renumber(stable))
+
+
+def _is_query_taken_for_poll(message: Message, traits: Collection[str], earlier: Sequence[Message]) -> bool:
+    """Return True for the answer to a plain read, if its sender is already at work on the request and so is not waiting for a job."""
+    if message.point.on != "answer" or "effect" in traits or message.list_meanings() != ["read"]:
+        return False
+    return any(other.point.sender == message.point.sender and other.point.on == "request" for other in earlier)
+
+
+def _is_lone_poll(message: Message, traits: Collection[str], last_s: float) -> bool:
+    """Return True for a request that is known to write nothing, and comes too long after `last_s` to be caused by the trial."""
+    is_poll = message.point.on == "request" and not _is_write(message) and "opaque" not in traits
+    return is_poll and message.at_s > last_s + CHAINED_S
 
 
 def list_faults(message: Message) -> Iterator[FaultName]:
@@ -128,30 +150,44 @@ def list_faults(message: Message) -> Iterator[FaultName]:
 
 def plan_cases(scenario: Scenario, learned: Learned, may_crash: Callable[[str], bool], proxies: Collection[str]) -> Iterator[Planned]:
     """Yield a scenario's cases from each step's messages. Of steps that are the same operation, only the first gets more than races."""
-    messages, request_s, _ = learned
-    span_s = max((message.at_s for trace in messages.values() for message in trace), default=0.0)
+    span_s = max((message.at_s for trace in learned.messages.values() for message in trace), default=0.0)
     operations: list[object] = []
-    found: list[tuple[bool, int, Plan]] = []  # with whether it is equivalent, and its rank
-    for step, trace in messages.items():
+    candidates: list[Candidate] = []
+    for step, trace in learned.messages.items():
         operation = _describe_shape(scenario.do[step]), {message.point for message in trace}
-        races = _plan_races(scenario, step, learned, proxies, span_s) if len(scenario.do) > 1 else []
-        found += [(plan.hold is Hold.EQUIVALENT or operation in operations, plan.hold or 0, plan) for plan in races]
-        for position, message in enumerate(trace):
-            for fault in list_faults(message) if operation not in operations else ():
-                if not fault.startswith("crash") or may_crash(message.point.sender):
-                    rank = 0 if "effect" in message.traits and message.point.sender not in proxies else 1
-                    found.append(
-                        (_is_equivalent(fault, trace, position), rank, Plan(scenario, (step,), ((fault, message),), request_s, span_s))
-                    )
+        is_repeat = operation in operations
         operations.append(operation)
-    # The steps take turns too: the n-th case of each step and kind comes before any (n+1)-th.
+        if len(scenario.do) > 1:
+            for race in _plan_races(scenario, step, learned, proxies, span_s):
+                candidates.append(Candidate(race, is_repeat or race.hold is Hold.EQUIVALENT, rank=race.hold or 0))
+        if not is_repeat:
+            alone = Plan(scenario, (step,), request_s=learned.request_s, span_s=span_s)
+            candidates += _plan_faults(alone, trace, may_crash, proxies)
+    candidates.sort(key=lambda candidate: (candidate.is_equivalent, candidate.rank))
+    yield from _assign_costs(candidates)
+
+
+def _plan_faults(alone: Plan, trace: Sequence[Message], may_crash: Callable[[str], bool], proxies: Collection[str]) -> Iterator[Candidate]:
+    """Yield the plan of a single step with each fault, except the race, at each of its messages."""
+    for position, message in enumerate(trace):
+        # The effects of the application's own services come before reads, and before what a proxy only passes on.
+        is_own_effect = "effect" in message.traits and message.point.sender not in proxies
+        for fault in list_faults(message):
+            if fault.startswith("crash") and not may_crash(message.point.sender):
+                continue
+            plan = dataclasses.replace(alone, faults=((fault, message),))
+            yield Candidate(plan, _is_equivalent(fault, trace, position), rank=0 if is_own_effect else 1)
+
+
+def _assign_costs(candidates: Sequence[Candidate]) -> Iterator[Planned]:
+    """Yield the cases with costs by which the steps take turns: the n-th case of each step and kind comes before any (n+1)-th."""
     counts: Counter[tuple[str, str]] = Counter()
-    for is_equivalent, _, plan in sorted(found, key=lambda each: each[:2]):
+    for plan, is_equivalent, _ in candidates:
         fault, message = plan.faults[0]
         step = plan.steps[0]
         turn = counts[step, fault] // (RACES_PER_TURN if fault == "race" else 1)
         counts[step, fault] += 1
-        yield Planned(Case(f"{scenario.name}: {message.point}", fault, TURN_COST * turn + COSTS[fault], plan), is_equivalent)
+        yield Planned(Case(f"{plan.scenario.name}: {message.point}", fault, TURN_COST * turn + COSTS[fault], plan), is_equivalent)
 
 
 def _is_write(message: Message) -> bool:
@@ -213,7 +249,9 @@ def plan_pairs(plan: Plan, trial: TrialRecord) -> Iterator[Case[Plan]]:
     if second or fault == "race" or injected_s is None:
         return
     for message in _renumber([each for each in trial.messages if each.at_s > injected_s and not each.fault]):
-        for later in list_faults(message) if "effect" in message.traits else ():
+        if "effect" not in message.traits:
+            continue
+        for later in list_faults(message):
             if later in ("lost-answer", "lost-request"):
                 pair = Plan(plan.scenario, plan.steps, (*plan.faults, (later, message)), plan.request_s, plan.span_s)
                 yield Case(f"{plan.scenario.name}: {message.point}", later, COSTS[fault], pair, optional=True)
@@ -228,9 +266,12 @@ def _renumber(messages: Sequence[Message]) -> Iterator[Message]:
     by_name: dict[Point, list[set[str]]] = {}
     involved: set[str] = set()
     for message in messages:
-        involved |= {message.point.sender} if "by_value" in message.traits else set()
+        if "by_value" in message.traits:
+            involved.add(message.point.sender)
         first = replace(message.point, occurrence=1)
-        traits = {*message.traits, *["after_value"] * (message.point.sender in involved)}
+        traits = set(message.traits)
+        if message.point.sender in involved:
+            traits.add("after_value")
         same = by_name[first] = [*by_name.get(first, ()), traits]
         lacking = {trait for trait in ("by_value", "after_value") if not all(trait in each for each in same)}
         yield replace(message, point=replace(first, occurrence=len(same)), traits=sorted(traits - lacking))

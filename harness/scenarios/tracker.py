@@ -170,18 +170,25 @@ class ChangeTracker:
             if len(unlinked) == len(rows):
                 break
             rows = unlinked
-        for row in rows if current is not None else ():
-            assert current is not None
+        if current is None:
+            return
+        for row in rows:
             is_given = current.given is not None and row.before is None
             self._record(store, row, current, is_linked=is_given)
 
     def _remove_rewrites(self, store: Store, rows: list[RowChange], current: Ledger | None) -> list[RowChange]:
         """Return a batch without what the running trial did to the rows of earlier ones."""
-        owners = [next((each for each in self._find_owners(store, row, row.after or {}) if each is not SHARED), None) for row in rows]
-        written = {row.table for row, owner in zip(rows, owners, strict=True) if owner is current or not (owner or row.before)}
+        if current is None:
+            return rows
+        owners = [next(self._find_trials(store, row, row.after or {}), None) for row in rows]
+        written = set()  # the tables in which the running trial has changed its own rows, or added some that are not linked yet
+        for row, owner in zip(rows, owners, strict=True):
+            if owner is current or (owner is None and not row.before):
+                written.add(row.table)
         rest = []
         for row, owner in zip(rows, owners, strict=True):
-            if current and owner and owner is not current and row.before and row.table in written:
+            if owner and owner is not current and row.before and row.table in written:
+                # What steps usually change in their own rows is still the earlier trial's effect, even if it comes late.
                 columns = [column for column in _list_changed(row) if (store.service, row.table, column) not in self._usual]
                 if columns == [REMOVED]:
                     continue
@@ -191,16 +198,29 @@ class ChangeTracker:
         return rest
 
     def _link(self, store: Store, row: RowChange, current: Ledger | None) -> bool:
-        owners = [owner for owner in self._find_owners(store, row, row.after or row.before or {}) if owner is not SHARED]
+        """Record a row for the trial to which it belongs. Return False if there is none."""
+        owner = self._choose_owner(store, row, current)
+        if owner is None:
+            return False
+        if owner is current and owner.given is None:
+            self._usual.update((store.service, row.table, column) for column in _list_changed(row))
+        self._record(store, row, owner, is_linked=True)
+        return True
+
+    def _choose_owner(self, store: Store, row: RowChange, current: Ledger | None) -> Ledger | None:
+        """Return the running trial if a row refers to it, or else the first other trial to which it refers."""
+        owners = list(self._find_trials(store, row, row.after or row.before or {}))
         if row.before and row.after and current is not None and current not in owners:
             # A shared row goes on referring to an earlier trial, as with `last_order_id`. Only what has changed says whose update it is.
             changed = {column: value for column, value in row.after.items() if value != row.before.get(column)}
-            owners = [owner for owner in self._find_owners(store, row, changed) if owner is not SHARED]
-        if current is not None and current in owners and current.given is None:
-            self._usual.update((store.service, row.table, column) for column in _list_changed(row))
-        if owners:
-            self._record(store, row, current if current is not None and current in owners else owners[0], is_linked=True)
-        return bool(owners)
+            owners = list(self._find_trials(store, row, changed))
+        if current in owners:
+            return current
+        return owners[0] if owners else None
+
+    def _find_trials(self, store: Store, row: RowChange, values: Row) -> Iterator[Ledger]:
+        """Yield the owners of a row and of what its values refer to, without that of the data which all trials share."""
+        return (owner for owner in self._find_owners(store, row, values) if owner is not SHARED)
 
     def _find_owners(self, store: Store, row: RowChange, values: Row) -> Iterator[Ledger]:
         if owner := self._owners.get(_identify(store, row)):
@@ -240,7 +260,8 @@ class ChangeTracker:
             if len(row.key) == 1 and not is_time("", row.key[0]) and not str(row.key[0]).isdecimal():
                 self.claim(ledger, [str(row.key[0])])
         if ledger.given is not None:
-            ledger.prepared |= {row_id} if is_linked and row.before is None else set()
+            if is_linked and row.before is None:
+                ledger.prepared.add(row_id)
             return
         table = store.describe_table(row.table)
         if table.kind == "table" and not table.key:
@@ -264,23 +285,35 @@ class ChangeTracker:
             name = self.masker.mask_field(column)
             referrers = _find_referrers(store.service, table, column, new, ledger, new_ids)
             # A race may swap two ids, but the rows of two requests must not get the same one.
-            if referrers is not None and row.before is None and (column,) != table.key and row.table not in referrers:
+            is_new_reference = row.before is None and (column,) != table.key
+            if is_new_reference and referrers is not None and row.table not in referrers:
                 referrers.add(row.table)
                 change.values[DISTINCT + name] = ANY
             if name in change.values:  # two fields may have the same pattern
                 name = f"{name} #{len(change.values)}"
-            owner, label = self._find_referenced(store, row.table, column, new) or (None, "")
-            is_new_key = referrers is not None or (column,) == table.key or owner is ledger or self._values.get(str(new)) is ledger
-            if owner is ledger and label:
-                change.values[name] = f"the row of given.{label}"
-            elif new is not None and is_new_key:
-                change.values[name] = ANY
-            elif new is not None and column in table.references:
-                change.values[name] = self.masker.mask_reference(column, new)
+            key = self._describe_key(store, row, column, new, ledger, refers_to_new_row=referrers is not None)
+            if key is not None:
+                change.values[name] = key
             elif (value := self._describe_value(row, column, old, new)) != "":
                 change.values[name] = value
                 if value != ANY and not is_time(column, new) and (without_ids := self.masker.hide_keys(new, new_keys)):
                     change.without_ids[name] = without_ids
+
+    def _describe_key(self, store: Store, row: RowChange, column: str, value: Any, ledger: Ledger, refers_to_new_row: bool) -> Value | None:
+        """Return what stands for a value that identifies a row, and so may differ between trials. Return None for any other value."""
+        if value is None:
+            return None
+        table = store.describe_table(row.table)
+        owner, label = self._find_referenced(store, row.table, column, value) or (None, "")
+        if owner is ledger:
+            return f"the row of given.{label}" if label else ANY
+        is_own_key = (column,) == table.key
+        is_unique_to_trial = self._values.get(str(value)) is ledger
+        if refers_to_new_row or is_own_key or is_unique_to_trial:
+            return ANY
+        if column in table.references:  # the row is older than the trial, so it matters which one it is
+            return self.masker.mask_reference(column, value)
+        return None
 
     def _describe_value(self, row: RowChange, column: str, old: Any, new: Any) -> Value:
         """Return a masked value, or for an update by how much a number or a date has changed. "" is no change."""
@@ -331,8 +364,10 @@ def _hide_values(change: Change) -> Change:
 
 def _list_changed(row: RowChange) -> list[str]:
     """Return the columns that an update has changed, or REMOVED."""
-    if row.before is None or row.after is None:
-        return [REMOVED] * (row.after is None)
+    if row.after is None:
+        return [REMOVED]
+    if row.before is None:
+        return []
     return [column for column in row.before | row.after if row.before.get(column) != row.after.get(column)]
 
 
