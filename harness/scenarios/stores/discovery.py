@@ -7,6 +7,7 @@ import importlib
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from types import ModuleType
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
@@ -94,6 +95,15 @@ class Opened(NamedTuple):
     unseen: dict[str, Unseen]
 
 
+class OpenServer(NamedTuple):
+    """A server's store and address, and how to find and open the server again."""
+
+    store: Store
+    server: Server
+    locate: Callable[[], Server]
+    open_store: Callable[[Server], Store]
+
+
 class ServiceStore:
     """The `Store` of a service: that of each of its primaries, which is opened again if a restart has changed its address."""
 
@@ -101,13 +111,14 @@ class ServiceStore:
         self.service = service
         self.unseen: dict[str, str] = {}
         self.views: set[str] = set()
-        self._parts: list[tuple[Store, Server, Callable[[], Server], Callable[[Server], Store]]] = []
+        self._parts: list[OpenServer] = []
         self._taken: list[RowChange] = []  # kept while another part is unavailable
 
     def add(self, locate: Callable[[], Server], open_store: Callable[[Server], Store]) -> None:
         """Open one more server."""
         server = locate()
-        self._parts.append((store := open_store(server), server, locate, open_store))
+        store = open_store(server)
+        self._parts.append(OpenServer(store, server, locate, open_store))
         self.unseen |= store.unseen
         self.views.update(store.views)
 
@@ -117,17 +128,18 @@ class ServiceStore:
 
     def take_changes(self) -> list[RowChange]:
         """Return the changes of all servers."""
-        for index, (store, server, locate, open_store) in enumerate(self._parts):
-            if (moved := locate()) != server:
+        for index, part in enumerate(self._parts):
+            if (moved := part.locate()) != part.server:
                 try:
-                    self._parts[index] = open_store(moved), moved, locate, open_store
+                    self._parts[index] = part._replace(store=part.open_store(moved), server=moved)
                 except StepError as error:
                     raise ConnectionError(str(error)) from error
-                store.close()
+                part.store.close()
                 self.unseen.setdefault("", "it came back from a restart at another address, so what changed meanwhile is not known")
-            self._taken += self._parts[index][0].take_changes()
-            self.unseen |= self._parts[index][0].unseen
-            self.views.update(self._parts[index][0].views)
+            store = self._parts[index].store
+            self._taken += store.take_changes()
+            self.unseen |= store.unseen
+            self.views.update(store.views)
         changes = self._taken
         self._taken = []
         return changes
@@ -227,33 +239,54 @@ def _open_system(application: Application, system: DetectedSystem, opened: Opene
         return
     module = importlib.import_module(f"{__package__}.{observer.module}")
 
-    locate = partial(locate_server, application, system)
-    groups: set[str] = set()
+    groups: set[str] = set()  # of the primaries that are observed; "" stands for those that are in none
     replicas: list[str] = []
     for name in names:
         service = application.get_service(name)
-        store = next((each for each in opened.stores if isinstance(each, ServiceStore) and each.service == service), ServiceStore(service))
-        try:
-            role = Role(True)
-            if len(names) > 1 and target in SQL_TARGETS:
-                role = _read_sql_role(locate(name), application.containers[name])
-            elif len(names) > 1:
-                role = module.read_role(locate(name))
+        locate = partial(locate_server, application, system, name)
+        with _report_unobservable(application, opened, service):
+            role = Role(True) if len(names) == 1 else _read_role(module, locate(), application.containers[name])
             if not role.is_primary:
                 replicas.append(service)
-            elif not role.group or role.group not in groups:
-                if open_own and (own := open_own(target, name, partial(locate, name))):
-                    store.adopt(own, locate(name))
-                else:
-                    store.add(partial(locate, name), getattr(module, observer.store))
-                opened.stores.extend([] if store in opened.stores else [store])
-                groups.add(role.group)
-        except StepError as error:
-            _add_unseen(opened, service, f"cannot be observed: Splitbrain {error}", error.hint or SEE_HINT)
-        except OSError as error:
-            _add_unseen(opened, service, f"cannot be observed: {error}", f"read `{application.describe_logs(service)}`")
-    for service in () if groups else replicas:
-        _add_unseen(opened, service, "is a replica whose primary is not observed", "run the primary in the project")
+                continue
+            if role.group and role.group in groups:
+                continue  # another member shows the same changes
+            store = _find_service_store(opened, service)
+            if open_own and (own := open_own(target, name, locate)):
+                store.adopt(own, locate())
+            else:
+                store.add(locate, getattr(module, observer.store))
+            if store not in opened.stores:
+                opened.stores.append(store)
+            groups.add(role.group)
+    if not groups:
+        for service in replicas:
+            _add_unseen(opened, service, "is a replica whose primary is not observed", "run the primary in the project")
+
+
+@contextlib.contextmanager
+def _report_unobservable(application: Application, opened: Opened, service: str) -> Iterator[None]:
+    """Record why a server could not be opened, and go on without it."""
+    try:
+        yield
+    except StepError as error:
+        _add_unseen(opened, service, f"cannot be observed: Splitbrain {error}", error.hint or SEE_HINT)
+    except OSError as error:
+        _add_unseen(opened, service, f"cannot be observed: {error}", f"read `{application.describe_logs(service)}`")
+
+
+def _find_service_store(opened: Opened, service: str) -> ServiceStore:
+    """Return the store that a service has already, or a new one without servers."""
+    known = (store for store in opened.stores if isinstance(store, ServiceStore) and store.service == service)
+    return next(known, ServiceStore(service))
+
+
+def _read_role(module: ModuleType, server: Server, container: Container) -> Role:
+    """Ask one of several servers whether it is a primary. `module` has the store of its system."""
+    if server.target in SQL_TARGETS:
+        return _read_sql_role(server, container)
+    role: Role = module.read_role(server)
+    return role
 
 
 def _read_sql_role(server: Server, container: Container) -> Role:

@@ -48,6 +48,15 @@ class Copy:
     is_whole: bool = True
     removed: set[bytes] = field(default_factory=set)
 
+    def replace(self, key: bytes, document: bytes | None) -> bytes | None:
+        """Store a document, or remove it for None. Return the earlier one."""
+        earlier = self.documents.pop(key, None)
+        if document is not None:
+            self.documents[key] = document
+        elif not self.is_whole:  # a partial copy cannot otherwise tell a removed document from one that it never had
+            self.removed.add(key)
+        return earlier
+
 
 @dataclass
 class Update:
@@ -195,29 +204,39 @@ class MongoStore:
         return copy
 
     def _read_updates(self, writes: Writes, catalog: dict[str, dict[str, Any]]) -> dict[str, Update]:
+        """Read each collection that may have changed. `catalog` has the present collections."""
         updates = {}
         for name in {*catalog, *self._catalog}:
-            old = self._catalog.get(name)
-            new = catalog.get(name)
-            copy = self._copies.get(name) or Copy()
-            if (new or old or {})["type"] == "timeseries":
-                buckets = name.replace(".", ".system.buckets.", 1)
-                if writes.is_all or {name, buckets} & {*writes.documents, *writes.appended, *writes.rewritten}:
-                    updates[name] = Update({}, True, unseen="it is a time series collection")
+            update = self._read_update(name, writes, self._catalog.get(name), catalog.get(name))
+            if update is None:
                 continue
-            is_replaced = not old or not new or old["info"].get("uuid") != new["info"].get("uuid")
-            # A capped collection also loses documents by an insert, and a clustered one is not in the order of insertion.
-            is_plain = new is not None and not {"capped", "clusteredIndex"} & new["options"].keys()
-            if writes.is_all or is_replaced or name in writes.rewritten or (name in writes.appended and not is_plain):
-                updates[name] = self._compare_all(name, copy)
-            elif name in writes.appended:
-                updates[name] = self._find_appended(name, copy)
-            elif name in writes.documents:
-                updates[name] = self._read_written(name, copy, writes.documents[name])
-            if name in updates and updates[name].documents:
-                indexes = [each for each in self._get_collection(name).list_indexes() if "expireAfterSeconds" in each]
-                updates[name].lifetimes = {next(iter(each["key"])): each["expireAfterSeconds"] for each in indexes}
+            if update.documents:
+                update.lifetimes = self._read_lifetimes(name)
+            updates[name] = update
         return updates
+
+    def _read_update(self, name: str, writes: Writes, old: dict[str, Any] | None, new: dict[str, Any] | None) -> Update | None:
+        """Read as little of a collection as shows its changes, or return None if it has none. `old` and `new` are its descriptions."""
+        if (new or old or {})["type"] == "timeseries":
+            return Update({}, True, unseen="it is a time series collection") if _has_written_series(name, writes) else None
+        copy = self._copies.get(name) or Copy()
+        if not old or not new or old["info"].get("uuid") != new["info"].get("uuid"):  # it was created, dropped or replaced
+            return self._compare_all(name, copy)
+        if writes.is_all or name in writes.rewritten:
+            return self._compare_all(name, copy)
+        if name in writes.appended:
+            # A capped collection also loses documents by an insert, and a clustered one is not in the order of insertion.
+            if {"capped", "clusteredIndex"} & new["options"].keys():
+                return self._compare_all(name, copy)
+            return self._find_appended(name, copy)
+        if name in writes.documents:
+            return self._read_written(name, copy, writes.documents[name])
+        return None
+
+    def _read_lifetimes(self, name: str) -> dict[str, float]:
+        """Return the field and the seconds of each TTL index of a collection."""
+        indexes = [index for index in self._get_collection(name).list_indexes() if "expireAfterSeconds" in index]
+        return {next(iter(index["key"])): index["expireAfterSeconds"] for index in indexes}
 
     def _compare_all(self, name: str, copy: Copy) -> Update:
         current = self._scan(name, time.monotonic() + MAX_COPY_S, MAX_COPY_BYTES if copy.is_whole else 0)
@@ -259,20 +278,11 @@ class MongoStore:
         copy.is_whole = update.is_whole
         why = update.unseen
         for key, new in update.documents.items():
-            old = copy.documents.pop(key, None)
-            if new is not None:
-                copy.documents[key] = new
-            elif not copy.is_whole:
-                copy.removed.add(key)
-            if old == new or why:
+            old = copy.replace(key, new)
+            if old == new or why:  # once changes are missed, only the copy is kept up to date
                 continue
-            before, after = (bson.decode(each, CODEC) if each else None for each in (old, new))
-            expiry = _find_expiry(after or before or {}, update.lifetimes)
-            rows = [dict(_flatten(each)) if each else None for each in (before, after)]
-            if rows[0] != rows[1] and not (after is None and expiry is not None and expiry <= now.replace(tzinfo=datetime.UTC).timestamp()):
-                identity = _convert(decode_id(key))
-                identity = str(identity) if isinstance(identity, dict) else identity
-                changes.append(RowChange(table, (identity,), rows[0], rows[1], expires=expiry is not None))
+            if change := _compare_document(table, key, old, new, update.lifetimes, now):
+                changes.append(change)
             if len(changes) > MAX_CHANGED_ROWS:
                 why = f"more than {MAX_CHANGED_ROWS} of its documents changed at once"
         if why:
@@ -301,6 +311,30 @@ def split_batch(batch: bytes) -> Documents:
 def decode_id(key: bytes) -> Any:
     """Return the `_id` that `encode_id` was given."""
     return bson.decode(struct.pack("<i", len(key) + 5) + key + b"\0", CODEC)["_id"]
+
+
+def _has_written_series(name: str, writes: Writes) -> bool:
+    """Return True if a time series collection may have changed. Its documents are stored in another collection, its buckets."""
+    buckets = name.replace(".", ".system.buckets.", 1)
+    return writes.is_all or not {name, buckets}.isdisjoint({*writes.documents, *writes.appended, *writes.rewritten})
+
+
+def _compare_document(
+    table: str, key: bytes, old: bytes | None, new: bytes | None, lifetimes: Mapping[str, float], now: datetime.datetime
+) -> RowChange | None:
+    """Return the change between two versions of a document, or None if their values are equal or it has only expired."""
+    before, after = (bson.decode(version, CODEC) if version else None for version in (old, new))
+    old_row, new_row = (dict(_flatten(document)) if document else None for document in (before, after))
+    if old_row == new_row:
+        return None
+    expiry = _find_expiry(after or before or {}, lifetimes)
+    is_due = expiry is not None and expiry <= now.replace(tzinfo=datetime.UTC).timestamp()
+    if after is None and is_due:
+        return None
+    identity = _convert(decode_id(key))
+    if isinstance(identity, dict):
+        identity = str(identity)
+    return RowChange(table, (identity,), old_row, new_row, expires=expiry is not None)
 
 
 def _find_expiry(document: Mapping[str, Any], lifetimes: Mapping[str, float]) -> float | None:

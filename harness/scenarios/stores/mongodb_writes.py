@@ -95,11 +95,14 @@ class Top:
         totals = self._admin.command("top")["totals"]
         counts = {name: (each["writeLock"]["count"], each["insert"]["count"]) for name, each in totals.items() if name != "note"}
         writes = Writes(is_all=position is None)
-        for name in {*counts, *(position or ())} if position is not None else ():
-            written, inserted = counts.get(name, (0, 0))
-            were_written, were_inserted = position.get(name, (0, 0))
-            if written != were_written:
-                (writes.appended if written - were_written == inserted - were_inserted > 0 else writes.rewritten).add(name)
+        if position is not None:
+            for name in {*counts, *position}:
+                written, inserted = counts.get(name, (0, 0))
+                were_written, were_inserted = position.get(name, (0, 0))
+                if written - were_written == inserted - were_inserted > 0:  # every write was an insert
+                    writes.appended.add(name)
+                elif written != were_written:
+                    writes.rewritten.add(name)
         return writes, counts
 
 

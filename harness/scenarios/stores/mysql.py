@@ -11,7 +11,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores import mysql_activity
@@ -52,6 +52,24 @@ class Known:
     settled: Writes | None = None
     is_counted: bool = False
     copy: Counter[tuple[Any, ...]] | None = None
+
+
+class Snapshot(NamedTuple):
+    """What the server reported around the start of a snapshot.
+
+    started_at      its time before that, in Unix seconds
+    activity        also from before, with `oldest_s`, the age of the oldest open transaction if it is known
+    is_still        nothing commits after the snapshot for as long as the activity stays the same
+    counted_before  the writes to each large table that it had counted before the snapshot, and `counted_after` those after it
+    """
+
+    started_at: int
+    activity: Activity
+    oldest_s: int | None
+    is_still: bool
+    stamps: dict[Name, Stamp]
+    counted_before: dict[Name, Writes]
+    counted_after: dict[Name, Writes]
 
 
 class MysqlStore:
@@ -178,56 +196,64 @@ class MysqlStore:
     def _renew(self) -> None:
         """Record how a new snapshot differs, and hold it instead of the old one. After an error, nothing has been recorded."""
         old, new = self._connections
-        large = [name for name, known in self._tables.items() if known.stamp.rows > RANGE_ROWS]
-        # The order matters. With no writer left after counting, the new snapshot has all that was counted.
-        now = int(fetch(new, "SELECT UNIX_TIMESTAMP()")[0][0])
-        counted_before = mysql_activity.count_writes(new, large)
-        activity = self._read_activity()
-        oldest_s = self._oldest_s
-        new.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
-        new.query("SAVEPOINT unlocked")
-        is_still = self._read_activity() == activity and activity.position and (activity.writers is not None or activity == self._last)
-        stamps = mysql_activity.read_stamps(new)
-        counted = mysql_activity.count_writes(new, large)
-        if not self._last or activity.views != self._last.views:
+        snapshot = self._begin_snapshot(new)
+        if not self._last or snapshot.activity.views != self._last.views:
             self.views.update(name.lower() for (name,) in fetch(new, mysql_activity.VIEWS))
-        tables = {}
-        comparisons = []
-        was_truncated = not self._last or activity.truncates != self._last.truncates
-        for name, stamp in stamps.items():
-            known = tables[name] = replace(self._tables.get(name) or Known(stamp))
-            if comparison := self._compare_table(name, known, stamp, counted.get(name), was_truncated):
-                comparisons.append((self._name_table(name), comparison.removed, comparison.added, name))
-            known.stamp = stamp
-            if activity.writers == frozenset():
-                known.settled = counted_before.get(name)
+        tables, comparisons = self._compare_tables(snapshot)
         new.query("ROLLBACK TO SAVEPOINT unlocked")
         old.query("ROLLBACK")
-        for name in self._tables.keys() - stamps.keys():
+        for name in self._tables.keys() - tables.keys():
             self.ledger.miss(self._name_table(name), DROPPED, name)
-        for difference in comparisons:
-            self.ledger.add(*difference)
+        for name, comparison in comparisons.items():
+            self.ledger.add(self._name_table(name), comparison.removed, comparison.added, name)
         # Where the start of open transactions matters and is unknown, every table written since the first snapshot stays suspect.
-        if oldest_s is not None or not self.is_mariadb or not self._last:
-            self._since = now - (oldest_s or 0) - CLOCK_SLACK_S
+        if snapshot.oldest_s is not None or not self.is_mariadb or not self._last:
+            self._since = snapshot.started_at - (snapshot.oldest_s or 0) - CLOCK_SLACK_S
         self._connections = [new, old]
         self._tables = tables
-        self._last = activity
-        self._is_still = bool(is_still) and all(known.copy is None for known in tables.values())
+        self._last = snapshot.activity
+        self._is_still = snapshot.is_still and all(known.copy is None for known in tables.values())
+
+    def _begin_snapshot(self, connection: Any) -> Snapshot:
+        """Start a snapshot on the spare connection."""
+        large = [name for name, known in self._tables.items() if known.stamp.rows > RANGE_ROWS]
+        # The order matters. With no writer left after counting, the new snapshot has all that was counted.
+        started_at = int(fetch(connection, "SELECT UNIX_TIMESTAMP()")[0][0])
+        counted_before = mysql_activity.count_writes(connection, large)
+        activity = self._read_activity()
+        oldest_s = self._oldest_s
+        connection.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+        connection.query("SAVEPOINT unlocked")
+        is_still = self._read_activity() == activity and activity.position and (activity.writers is not None or activity == self._last)
+        stamps = mysql_activity.read_stamps(connection)
+        counted_after = mysql_activity.count_writes(connection, large)
+        return Snapshot(started_at, activity, oldest_s, bool(is_still), stamps, counted_before, counted_after)
+
+    def _compare_tables(self, snapshot: Snapshot) -> tuple[dict[Name, Known], dict[Name, Comparison]]:
+        """Return what is known of each table as of a new snapshot, and how those differ that may have changed."""
+        was_truncated = not self._last or snapshot.activity.truncates != self._last.truncates
+        tables = {}
+        comparisons = {}
+        for name, stamp in snapshot.stamps.items():
+            known = replace(self._tables.get(name) or Known(stamp))  # a copy, since the old one must still hold after an error
+            if comparison := self._compare_table(name, known, stamp, snapshot.counted_after.get(name), was_truncated):
+                comparisons[name] = comparison
+            known.stamp = stamp
+            if snapshot.activity.writers == frozenset():
+                known.settled = snapshot.counted_before.get(name)
+            tables[name] = known
+        return tables, comparisons
 
     def _compare_table(self, name: Name, known: Known, stamp: Stamp, counted: Writes | None, was_truncated: bool) -> Comparison | None:
         """Return how a table differs, if it may. Update `known`, and report what cannot be read."""
-        is_new = name not in self._tables
         title = self._name_table(name)
-        is_restamped = stamp._replace(rows=bool(stamp.rows)) != known.stamp._replace(rows=bool(known.stamp.rows))
-        if stamp.engine not in ("InnoDB", *COPIED_ENGINES):
+        if stamp.engine == "InnoDB":
+            if not self._may_have_changed(name, known, stamp, was_truncated):
+                return None
+        elif stamp.engine not in COPIED_ENGINES:
             self.unseen.setdefault(title, f"its storage engine, {stamp.engine or 'which is unknown'}, is not read")
             return None
-        # A rebuild or TRUNCATE clears the update time, which may have been unset before, and the number of rows is an estimate.
-        is_recent = max(stamp.updated or -1, stamp.created or -1) >= self._since or (was_truncated and not stamp.rows)
-        if stamp.engine == "InnoDB" and not (self._last and (is_new or is_restamped or is_recent)):
-            return None
-        if stamp.engine != "InnoDB" and known.copy is None and title in self.unseen:
+        elif known.copy is None and title in self.unseen:  # it could not be copied before
             self.ledger.doubt(name)
             return None
         try:
@@ -236,7 +262,7 @@ class MysqlStore:
                 return self._compare_copy(name, known)
             if known.stamp.engine != "InnoDB":
                 raise Missed(REWRITTEN)
-            return self._compare_snapshots(name, known, counted, is_restamped)
+            return self._compare_snapshots(name, known, counted, _is_restamped(known.stamp, stamp))
         except Missed as missed:
             reason = str(missed)
         except self._pymysql.Error as error:
@@ -252,6 +278,16 @@ class MysqlStore:
         known.settled = None
         known.copy = None
         return None
+
+    def _may_have_changed(self, name: Name, known: Known, stamp: Stamp, was_truncated: bool) -> bool:
+        """Return True if an InnoDB table may differ between the two snapshots."""
+        if not self._last:
+            return False  # there is no old snapshot yet
+        if name not in self._tables or _is_restamped(known.stamp, stamp):
+            return True
+        if was_truncated and not stamp.rows:
+            return True  # a rebuild or TRUNCATE clears the update time, which may have been unset before
+        return max(stamp.updated or -1, stamp.created or -1) >= self._since
 
     def _compare_copy(self, name: Name, known: Known) -> Comparison | None:
         comparison = self._start_comparison(None, name, known)
@@ -312,3 +348,8 @@ class MysqlStore:
 
     def _name_table(self, name: Name) -> str:
         return name[1] if name[0] == self._usual else ".".join(name)
+
+
+def _is_restamped(old: Stamp, new: Stamp) -> bool:
+    """Return True if a table's stamp has changed. The number of rows is an estimate, so it only counts whether there are any."""
+    return old._replace(rows=bool(old.rows)) != new._replace(rows=bool(new.rows))

@@ -204,7 +204,11 @@ def _select_bytes(column: Column) -> str:
 
 def _hash_column(column: Column) -> str:
     """Return SQL for a short text that stands for a column's value, in any character set."""
-    value = quote(column.name) if column.kind in INTEGERS else f"CRC32({quote(column.name)}{' + 0e0' * (column.kind == 'float')})"
+    value = quote(column.name)
+    if column.kind == "float":
+        value += " + 0e0"  # a float's own text has six digits
+    if column.kind not in INTEGERS:
+        value = f"CRC32({value})"
     return f"IFNULL({value}, 'null')" if column.is_nullable else value
 
 

@@ -95,6 +95,14 @@ class Catalog(NamedTuple):
     filenodes: set[int]
 
 
+class Difference(NamedTuple):
+    """The versions of a table's rows that only the old snapshot sees, and those that only the new one does."""
+
+    relation: Relation
+    removed: list[Version]
+    added: list[Version]
+
+
 class Database:
     """One database with its two connections. `spare` is outside a transaction, except between `begin` and `end`."""
 
@@ -141,47 +149,72 @@ class Database:
 
     def advance(self, new: Snapshot, scan: bool) -> None:
         """Record how the new snapshot differs, and hold it instead of the old one. After an error, nothing has been recorded."""
-        written: dict[int, set[int]] = {}
-        for (xid, filenode), pages in self.pages.items():
-            if xid < new.xmax and xid not in new.running:
-                written.setdefault(filenode, set()).update(pages)
-        # DDL writes to the system's tables.
-        catalog = self._read_catalog() if scan or written.keys() - self.catalog.filenodes else self.catalog
-        for oid in self.catalog.relations.keys() - catalog.relations.keys():
-            self._miss(self.catalog.relations[oid], DROPPED)
+        written = self._collect_written_pages(new)
+        catalog = self.catalog
+        if scan or written.keys() - catalog.filenodes:  # DDL writes to the system's tables
+            catalog = self._read_catalog()
+        self._note_schema_changes(catalog)
         conditions = {}
         for oid, relation in catalog.relations.items():
-            pages = written.get(relation.filenode, set())
-            if (earlier := self.catalog.relations.get(oid, relation)) != relation:
-                for each in (earlier, relation):
-                    self._ledger.doubt((self.name, each.sql))
-            if oid not in self.catalog.relations:
-                conditions[oid] = "true"
-            elif relation.filenode != self.catalog.relations[oid].filenode:
+            if condition := self._build_condition(oid, relation, written.get(relation.filenode, set()), scan):
+                conditions[oid] = condition
+        for relation, removed, added in self._compare_in_batches(conditions, catalog):
+            self._ledger.add(relation.name, removed, added, (self.name, relation.sql))
+        self.connections.reverse()
+        self.snapshot = new
+        self.catalog = catalog
+        self.pages = {(xid, filenode): pages for (xid, filenode), pages in self.pages.items() if xid >= new.xmin}
+
+    def _collect_written_pages(self, snapshot: Snapshot) -> dict[int, set[int]]:
+        """Return, by filenode, the pages of the transactions that had ended when a snapshot was taken."""
+        written: dict[int, set[int]] = {}
+        for (xid, filenode), pages in self.pages.items():
+            if xid < snapshot.xmax and xid not in snapshot.running:
+                written.setdefault(filenode, set()).update(pages)
+        return written
+
+    def _note_schema_changes(self, catalog: Catalog) -> None:
+        """Tell the ledger which tables were dropped, altered or rewritten."""
+        for oid in self.catalog.relations.keys() - catalog.relations.keys():
+            self._miss(self.catalog.relations[oid], DROPPED)
+        for oid, relation in catalog.relations.items():
+            earlier = self.catalog.relations.get(oid, relation)
+            if earlier != relation:
+                self._ledger.doubt((self.name, earlier.sql))
+                self._ledger.doubt((self.name, relation.sql))
+            if earlier.filenode != relation.filenode:
                 self._miss(relation, REWRITTEN)
-            elif scan or not relation.is_logged or len(pages) > MAX_LISTED_PAGES:
-                conditions[oid] = f"NOT xmax = '0' OR age(xmin) <= (SELECT age('{self.snapshot.xmin % 2**32}'::xid))"
-            elif pages:
-                slots = f"unnest(ARRAY{sorted(pages)}) page, generate_series(1, {self._slots}) slot"
-                conditions[oid] = f"ctid = ANY (ARRAY(SELECT format('(%s,%s)', page, slot)::tid FROM {slots}))"
-        differences: list[tuple[Relation, list[Version], list[Version]]] = []
+
+    def _build_condition(self, oid: int, relation: Relation, pages: set[int], scan: bool) -> str:
+        """Return the SQL condition for the rows of a table that may have changed, or "" if there are none to compare."""
+        earlier = self.catalog.relations.get(oid)
+        if earlier is None:
+            return "true"  # the table is new, and so are all its rows
+        if earlier.filenode != relation.filenode:
+            return ""  # it was rewritten, so the old snapshot has lost its rows
+        if scan or not relation.is_logged or len(pages) > MAX_LISTED_PAGES:
+            # Without a short list of pages, take each row that was deleted or locked, or is younger than the old snapshot.
+            return f"NOT xmax = '0' OR age(xmin) <= (SELECT age('{self.snapshot.xmin % 2**32}'::xid))"
+        if not pages:
+            return ""
+        slots = f"unnest(ARRAY{sorted(pages)}) page, generate_series(1, {self._slots}) slot"
+        return f"ctid = ANY (ARRAY(SELECT format('(%s,%s)', page, slot)::tid FROM {slots}))"
+
+    def _compare_in_batches(self, conditions: dict[int, str], catalog: Catalog) -> list[Difference]:
+        """Compare some tables at a time, and release their locks in between. The result is whole, or there is an error."""
+        differences: list[Difference] = []
         oids = list(conditions)
         for start in range(0, len(oids), MAX_LOCKED_TABLES):
             differences += self._compare({oid: conditions[oid] for oid in oids[start : start + MAX_LOCKED_TABLES]}, catalog)
             for connection in self.connections:
                 connection.execute("ROLLBACK TO unlocked")
-        for relation, removed, added in differences:
-            self._ledger.add(relation.name, removed, added, (self.name, relation.sql))
-        self.connections.reverse()
-        self.snapshot = new
-        self.catalog = catalog
-        self.pages = {key: pages for key, pages in self.pages.items() if key[0] >= new.xmin}
+        return differences
 
     def _miss(self, relation: Relation, reason: str) -> None:
         self._ledger.miss(relation.name, reason, (self.name, relation.sql))
 
-    def _compare(self, conditions: dict[int, str], catalog: Catalog) -> Iterator[tuple[Relation, list[Version], list[Version]]]:
-        """Yield (relation, removed, added) for the rows that meet their relation's condition."""
+    def _compare(self, conditions: dict[int, str], catalog: Catalog) -> Iterator[Difference]:
+        """Yield the differences among the rows that meet their relation's condition."""
         query = " UNION ALL ".join(
             f"SELECT {oid}, pg_relation_filenode({oid}), array_to_string(ARRAY(SELECT ctid FROM ONLY {catalog.relations[oid].sql} "
             f"WHERE {condition}), ' ')"
@@ -200,7 +233,7 @@ class Database:
                     self._miss(relation, TOO_MANY)
                 elif addresses:
                     removed = self._read_rows(self.connections[0], relation, addresses) if is_known else []
-                    yield relation, removed, self._read_rows(self.spare, relation, addresses)
+                    yield Difference(relation, removed, self._read_rows(self.spare, relation, addresses))
 
     def _read_rows(self, connection: Any, relation: Relation, addresses: set[str]) -> list[Version]:
         psycopg = queries.import_driver("postgres")

@@ -35,17 +35,35 @@ MAX_COPY_S = 30.0
 MAX_COPY_BYTES = 256 << 20
 MAX_KEYS = 5_000_000
 MAX_UNTRACKED_KEYS = 5000  # a server without tracking is compared whole at each call
-READERS: dict[bytes, tuple[str, str, tuple[Any, ...]]] = {  # type -> the commands for its length and its value, and the latter's arguments
-    b"string": ("STRLEN", "GET", ()),
-    b"hash": ("HLEN", "HGETALL", ()),
-    b"list": ("LLEN", "LRANGE", (0, -1)),
-    b"set": ("SCARD", "SMEMBERS", ()),
-    b"zset": ("ZCARD", "ZRANGE", (0, -1, "WITHSCORES")),
-    b"stream": ("XLEN", "XRANGE", ("-", "+")),
-}
 COUNTERS = re.compile(rb"^(expired_keys|evicted_keys|cmdstat_[^:]+):(?:calls=)?(\d+)", re.MULTILINE)
 EXPIRING_FIELDS = re.compile(rb"(?:subexpiry|keys_with_volatile_items)=[1-9]")  # in INFO of Redis 7.4 and of Valkey 9
 SEE_HINT = "read it in a Python `see` function, and write a `rule` for it"
+
+
+class Reader(NamedTuple):
+    """The commands for the length and the value of one type of key, and the latter's arguments after the key."""
+
+    length: str
+    value: str
+    arguments: tuple[Any, ...] = ()
+
+
+READERS = {
+    b"string": Reader("STRLEN", "GET"),
+    b"hash": Reader("HLEN", "HGETALL"),
+    b"list": Reader("LLEN", "LRANGE", (0, -1)),
+    b"set": Reader("SCARD", "SMEMBERS"),
+    b"zset": Reader("ZCARD", "ZRANGE", (0, -1, "WITHSCORES")),
+    b"stream": Reader("XLEN", "XRANGE", ("-", "+")),
+}
+
+
+class Read(NamedTuple):
+    """The command that reads a key of the type `kind`. A long stream is read only from the id `floor`."""
+
+    kind: bytes
+    command: tuple[Any, ...]
+    floor: bytes = b""
 
 
 class Copy(NamedTuple):
@@ -133,8 +151,10 @@ class Tracker:
         was_flushed = False
         reply = self._notices.call("PING")
         while reply[0] == b"message":
-            was_flushed |= not isinstance(reply[2], list)
-            keys.update(reply[2] if isinstance(reply[2], list) else ())
+            if isinstance(reply[2], list):
+                keys.update(reply[2])
+            else:  # the notice of a flush has no keys
+                was_flushed = True
             reply = self._notices.connection.read_response()
         return None if was_flushed else keys
 
@@ -289,30 +309,49 @@ class RedisStore:
         """Read some keys of the selected database: their types, then their sizes, and then the values that are small enough."""
         kinds = dict(zip(keys, self._link.call_all([("TYPE", key) for key in keys]), strict=True))
         copies = {key: ABSENT if kind == b"none" else UNREAD for key, kind in kinds.items()}
-        keys = [key for key in keys if kinds[key] in READERS]
-        sizes = self._link.call_all([each for key in keys for each in ((READERS[kinds[key]][0], key), ("MEMORY", "USAGE", key))])
-        reads: dict[bytes, tuple[Any, ...]] = {}
-        floors: dict[bytes, bytes] = {}
+        reads = self._plan_reads(database, [key for key in keys if kinds[key] in READERS], kinds)
+        copies |= self._read_values(database, reads)
+        return copies | self._read_field_deadlines(database, copies)
+
+    def _plan_reads(self, database: int, keys: list[bytes], kinds: Mapping[bytes, bytes]) -> dict[bytes, Read]:
+        """Ask for the sizes of some keys, and return how to read those that will not hold up the server."""
+        commands = [command for key in keys for command in ((READERS[kinds[key]].length, key), ("MEMORY", "USAGE", key))]
+        sizes = self._link.call_all(commands)
+        reads = {}
         for key, length, size in zip(keys, sizes[::2], sizes[1::2], strict=True):
             kind = kinds[key]
-            floor = self._copies.get(database, {}).get(key, ABSENT).floor
-            fits = (size or 0) <= min(MAX_KEY_BYTES, self._room) and (length or 0) <= (MAX_KEY_BYTES if kind == b"string" else MAX_MEMBERS)
+            fits = self._fits(kind, length or 0, size or 0)
+            floor = self._get_known(database, key).floor
             if kind == b"stream" and (floor or not fits):
-                floors[key] = floor or self._find_floor(database, key)
-                reads[key] = ("XRANGE", key, floors[key], "+", "COUNT", MAX_MEMBERS + 1)
+                floor = floor or self._find_floor(database, key)
+                reads[key] = Read(kind, ("XRANGE", key, floor, "+", "COUNT", MAX_MEMBERS + 1), floor)
             elif fits:
-                reads[key] = (READERS[kind][1], key, *READERS[kind][2])
+                reads[key] = Read(kind, (READERS[kind].value, key, *READERS[kind].arguments))
                 self._room -= size or 0
+        return reads
+
+    def _fits(self, kind: bytes, length: int, size: int) -> bool:
+        """Return True if a key may be read whole. The `length` of a string is in bytes, and that of any other type in members."""
+        max_length = MAX_KEY_BYTES if kind == b"string" else MAX_MEMBERS
+        return length <= max_length and size <= min(MAX_KEY_BYTES, self._room)
+
+    def _read_values(self, database: int, reads: Mapping[bytes, Read]) -> dict[bytes, Copy]:
+        """Carry out some reads. A stream that has too many entries even from its floor on is left out."""
         now = time.monotonic()
-        commands = [each for key, read in reads.items() for each in (read, ("PTTL", key), ("TYPE", key))]
+        commands = [command for key, read in reads.items() for command in (read.command, ("PTTL", key), ("TYPE", key))]
         replies = self._link.call_all(commands, may_refuse=False)
-        for key, value, ms, kind in zip(reads, replies[::3], replies[1::3], replies[2::3], strict=True):
-            if kind != kinds[key] or ms == -2 or value is None or (value == [] and kind != b"stream"):
-                # It was removed or replaced while we read it, so it has a new notice. Until then it counts as unchanged.
-                copies[key] = self._copies.get(database, {}).get(key, ABSENT)
-            elif key not in floors or len(value) <= MAX_MEMBERS:
-                copies[key] = Copy(kind, value, _find_deadline(now, ms), floors.get(key, b""))
-        return copies | self._read_field_deadlines(database, copies)
+        copies = {}
+        for (key, read), value, ms, kind in zip(reads.items(), replies[::3], replies[1::3], replies[2::3], strict=True):
+            if kind != read.kind or _was_removed(kind, value, ms):
+                # It was replaced or removed while we read it, so it has a new notice. Until then it counts as unchanged.
+                copies[key] = self._get_known(database, key)
+            elif not read.floor or len(value) <= MAX_MEMBERS:
+                copies[key] = Copy(kind, value, _find_deadline(now, ms), read.floor)
+        return copies
+
+    def _get_known(self, database: int, key: bytes) -> Copy:
+        """Return a key as the last call has left it."""
+        return self._copies.get(database, {}).get(key, ABSENT)
 
     def _read_field_deadlines(self, database: int, copies: Mapping[bytes, Copy]) -> dict[bytes, Copy]:
         """Return the hashes among some copies with the deadlines of their fields, if the server has any such deadline."""
@@ -323,7 +362,7 @@ class RedisStore:
         replies = self._link.call_all([("HPTTL", key, "FIELDS", len(fields), *fields) for key, fields in hashes.items()])
         found = {}
         for (key, fields), lives in zip(hashes.items(), replies, strict=True):
-            known = self._copies.get(database, {}).get(key, ABSENT).field_deadlines
+            known = self._get_known(database, key).field_deadlines
             deadlines = {}
             for field, ms in zip(fields, lives or (), strict=False):
                 if ms >= 0:
@@ -335,7 +374,7 @@ class RedisStore:
 
     def _find_floor(self, database: int, key: bytes) -> bytes:
         """Return the id from which a long stream is observed: that of the last entry that was seen, or else of its last one."""
-        known = self._copies.get(database, {}).get(key, ABSENT)
+        known = self._get_known(database, key)
         if known.kind == b"stream" and known.value:
             return bytes(known.value[-1][0])
         if self._is_copied and known.value is not None:  # all its entries are new
@@ -372,6 +411,11 @@ class RedisStore:
                     expires = bool((old if new is ABSENT else new).deadline)
                     changes.append(RowChange(table, (convert_value(key), *place), first, second, expires))
         return changes
+
+
+def _was_removed(kind: bytes, value: Any, ms: int | None) -> bool:
+    """Return True if a key did not exist when its value or its PTTL was read. Only a stream can exist without members."""
+    return ms == -2 or value is None or (value == [] and kind != b"stream")
 
 
 def _find_deadline(now: float, ms: int | None) -> float:
