@@ -87,14 +87,19 @@ def find_sightings(messages: Sequence[Message], rows: Sequence[WrittenRow]) -> d
     sightings = {}
     for (service, table), written in by_table.items():
         reading = [message for message in messages if message.point.receiver == service and _reads_table(message, table)]
-        if len(written) > MAX_MATCHED_ROWS:
-            sighting = Sighting(reading, written)
-        else:
-            seeing = [message for message in reading if any(_can_see(message, row, learned) for row in written)]
-            sighting = Sighting(seeing, [row for row in written if any(_can_see(message, row, learned) for message in seeing)])
+        sighting = _match_rows(reading, written, learned)
         if sighting.messages:
             sightings[service, table] = sighting
     return sightings
+
+
+def _match_rows(reading: list[Message], written: list[WrittenRow], learned: list[WrittenRow]) -> Sighting:
+    """Return those reads of a table that can see a written row, and those rows that one of them can see."""
+    if len(written) > MAX_MATCHED_ROWS:
+        return Sighting(reading, written)  # too many to match one by one, so all count
+    seeing = [message for message in reading if any(_can_see(message, row, learned) for row in written)]
+    seen = [row for row in written if any(_can_see(message, row, learned) for message in seeing)]
+    return Sighting(seeing, seen)
 
 
 def _reads_table(message: Message, table: str) -> bool:

@@ -31,9 +31,10 @@ def _list_server_limits(application: Application) -> Iterator[str]:
     for system in detect_systems(application.containers):
         if system.target in BROKERS:
             brokers.update(system.instances)
-        for name in system.instances if system.target == "postgres" else ():
-            with contextlib.suppress(OSError, queries.import_driver("postgres").Error):  # opening its store has explained that
-                yield from _explain_postgres_tls(application, locate_server(application, system, name))
+        if system.target == "postgres":
+            for name in system.instances:
+                with contextlib.suppress(OSError, queries.import_driver("postgres").Error):  # opening its store has explained that
+                    yield from _explain_postgres_tls(application, locate_server(application, system, name))
     for service in sorted(set(map(application.get_service, brokers))):
         yield f"what {service} holds is not restored between trials, so a late retry can disturb a later trial"
 

@@ -84,12 +84,20 @@ def _classify_graphql(result: Any) -> Outcome:
     if not isinstance(result, dict) or not isinstance(errors := result.get("errors"), list) or not errors:
         return "ok"
     data = result.get("data")
-    has_done_something = isinstance(data, dict) and any(value is not None for value in data.values())
-    extensions = (error.get("extensions") if isinstance(error, dict) else None for error in errors)
-    is_declined = all(isinstance(extension, dict) and extension.get("code") in GRAPHQL_REFUSALS for extension in extensions)
-    # Below a mutation's own field, an error comes from reading its result, after it has written.
-    is_below = any(isinstance(error, dict) and isinstance(error.get("path"), list) and len(error["path"]) > 1 for error in errors)
-    return "refused" if is_declined and not has_done_something and not is_below else "unsure"
+    if isinstance(data, dict) and any(value is not None for value in data.values()):
+        return "unsure"  # a part of the operation has succeeded
+    return "refused" if all(map(_is_graphql_refusal, errors)) else "unsure"
+
+
+def _is_graphql_refusal(error: Any) -> bool:
+    """Return True if an error says that the operation was declined before it wrote anything."""
+    if not isinstance(error, dict):
+        return False
+    path = error.get("path")
+    if isinstance(path, list) and len(path) > 1:
+        return False  # below a mutation's own field, an error comes from reading its result, after it has written
+    extensions = error.get("extensions")
+    return isinstance(extensions, dict) and extensions.get("code") in GRAPHQL_REFUSALS
 
 
 def _classify_json_rpc(result: Any) -> Outcome:

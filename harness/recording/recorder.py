@@ -91,7 +91,10 @@ class Recorder:
         self._repeats_left = MAX_REPEATS if was_connected or application.withholds_tls else 0
         await self._watcher.listen()
         await application.call("record", direct=list(self._tracker.stores), proxies=list(self._watcher.proxies), end_visits=self._is_live)
-        self._say("recording" + ": use the application at its usual address, then close its tabs and press Enter" * self._is_live)
+        if self._is_live:
+            self._say("recording: use the application at its usual address, then close its tabs and press Enter")
+        else:
+            self._say("recording")
         user = asyncio.ensure_future(read_line() if command is None else run_command(command))
         try:
             await self._serve(user)
@@ -140,19 +143,31 @@ class Recorder:
             self._checkpoint = None
         has_writes = self._watcher.has_writes(request)
         is_repeated = self._should_repeat(turn, has_writes)
-        is_alone = all(each.point.sender in self._watcher.proxies for each in request.messages) and not request.ledger.rows
-        is_static = head["is_static"] and is_alone and turn["ending"] == "answered"
+        is_static = head["is_static"] and turn["ending"] == "answered" and self._is_served_alone(request)
         await self._application.call("deliver", is_static=is_static and turn["status"] < 400, is_repeated=is_repeated)
         if is_repeated:
             return
         self._number += 1
         self._passwords |= fields.list_passwords(request)
-        if is_static or is_mixed:
-            self._recording.others["static" if is_static else "repeated"] += 1
+        if is_static:
+            self._recording.others["static"] += 1
+        elif is_mixed:  # its effects cannot be told from those of earlier requests
+            self._recording.others["repeated"] += 1
         elif not is_safe or has_writes or turn["status"] >= 400:
             await self._keep(request, turn, has_writes)
-        elif turn["ending"] in ("stream", "upgrade", "overtaken"):
-            self._recording.others["WebSocket" if turn["ending"] == "upgrade" else "stream"] += 1
+        else:
+            self._note_read(request, turn)
+
+    def _is_served_alone(self, request: RecordedRequest) -> bool:
+        """Return True if a request changed no row, and caused no message except those with which a proxy passes it on."""
+        return not request.ledger.rows and all(message.point.sender in self._watcher.proxies for message in request.messages)
+
+    def _note_read(self, request: RecordedRequest, turn: dict[str, Any]) -> None:
+        """Keep a read that has a whole answer, and only count any other."""
+        if turn["ending"] == "upgrade":
+            self._recording.others["WebSocket"] += 1
+        elif turn["ending"] in ("stream", "overtaken"):
+            self._recording.others["stream"] += 1
         else:
             self._keep_read(request, turn)
 

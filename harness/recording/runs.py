@@ -99,8 +99,9 @@ class RecordedRun(ScenarioRun):
             raise UsageError(problem, UNTOUCHED, hint)
         lines = ["Before each trial, this data is overwritten with an earlier state, and at the end with its present one:"]
         lines += [*(f"  {each}" for each in overwritten), "What anybody else writes to it meanwhile is lost."]
-        kept = "This is not restored between trials; unless it is named above, it keeps what the tests and their replays write:"
-        lines += [kept, *(f"  {each}" for each in unrestored)] if unrestored else []
+        if unrestored:
+            lines.append("This is not restored between trials; unless it is named above, it keeps what the tests and their replays write:")
+            lines += [f"  {each}" for each in unrestored]
         for line in [*lines, *ending]:
             print(escape_line(line), file=sys.stderr, flush=True)
         if not (self._wishes.may_restore or await _is_agreed("Overwrite it?")):

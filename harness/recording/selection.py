@@ -45,7 +45,8 @@ def select_requests(recording: Recording, observed: list[Observed], routes: Rout
             recording.others["read"] += 1
         else:
             recording.others["without an effect"] += 1
-            idle |= {} if request.answer.outcome == "refused" else {request.route: None}
+            if request.answer.outcome != "refused":
+                idle[request.route] = None
     recording.others = +recording.others
     recording.notes += _list_notes(recording, list(idle), missed)
 
@@ -57,8 +58,10 @@ def _list_notes(recording: Recording, idle: list[str], missed: Mapping[str, Any]
     if not recording.requests:
         yield f"{format_count(others.total(), 'request')} arrived, and none changed the application's data"
     if idle:
-        more = f" and {len(idle) - MAX_LISTED_ROUTES} more" * (len(idle) > MAX_LISTED_ROUTES)
-        yield f"these routes changed nothing in an observed database, and are not tested: {', '.join(idle[:MAX_LISTED_ROUTES])}{more}"
+        listed = ", ".join(idle[:MAX_LISTED_ROUTES])
+        if len(idle) > MAX_LISTED_ROUTES:
+            listed += f" and {len(idle) - MAX_LISTED_ROUTES} more"
+        yield f"these routes changed nothing in an observed database, and are not tested: {listed}"
     if count := others["WebSocket"]:
         yield f"the messages of {format_count(count, 'WebSocket')} were passed on, but not recorded"
     if count := others["repeated"]:

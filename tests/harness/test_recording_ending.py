@@ -95,3 +95,14 @@ def test_heal_fails_if_a_part_is_not_back(monkeypatch, tmp_path):
     recovery = MagicMock(**{"describe_changes.return_value": ["orders"], "restore.side_effect": RestoreError("orders is gone")})
     with pytest.raises(RestoreError, match="orders is gone"):
         healing._offer({"db": recovery}, MagicMock(problems=[]), "a1b2c3", 0, [], True, print)
+
+
+@pytest.mark.parametrize(("count", "last"), [(healing.MAX_SHOWN_LINES, "  a row"), (healing.MAX_SHOWN_LINES + 2, "  and 2 more")])
+def test_heal_shortens_a_long_list_of_changes(monkeypatch, tmp_path, count, last):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    recovery = MagicMock(**{"describe_changes.return_value": ["a row"] * count, "restore.return_value": []})
+    said = []
+    healing._offer({"db": recovery}, MagicMock(problems=[]), "a1b2c3", 0, [], True, said.append)
+    listed = [line for line in said if line.startswith("  ")]
+    assert listed.count("  a row") == healing.MAX_SHOWN_LINES
+    assert listed[-1] == last

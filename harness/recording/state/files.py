@@ -151,7 +151,8 @@ class FilesState:
                 problem, UNTOUCHED, f"test with at most {MAX_PATHS} files and {MAX_BYTES >> 30} GB, or mount the rest read-only"
             )
         self._named_logs = set(tree.logs)
-        self.notes += [f"these logs are open, and are not restored: {', '.join(sorted(tree.logs))}"] if tree.logs else []
+        if tree.logs:
+            self.notes.append(f"these logs are open, and are not restored: {', '.join(sorted(tree.logs))}")
         for hold in tree.held.values():
             if why := explain_no_halt(tree, hold):
                 raise SetupError(why, UNTOUCHED, "end that process, or run it as a service that can be restarted")

@@ -185,9 +185,14 @@ class Scanner:
             for key in tops:
                 self._examine_key(key)
             self._group_links()
-        for key in {*self.entries, *self._before} if request["all"] else self._before:
-            if request["all"] or self.entries.get(key) != self._before[key]:
-                send({"key": key, "entry": self.entries.get(key)})
+        for key in self._list_reported():
+            send({"key": key, "entry": self.entries.get(key)})
+
+    def _list_reported(self) -> list[str]:
+        """Return the keys whose entries the present look sends."""
+        if self._request["all"]:
+            return list({*self.entries, *self._before})
+        return [key for key, before in self._before.items() if self.entries.get(key) != before]
 
     def _read_events(self) -> tuple[set[str], bool]:
         keys = set()
@@ -313,19 +318,43 @@ def list_holders(scanner: Scanner, containers: list[str], is_everyone: bool) -> 
     """Yield each key that a process has locked or has open for writing, with the id of its container or ""."""
     keys = {signature[:2]: key for key, signature in scanner.signatures.items()}
     names = {key.rpartition("/")[2] for key in keys.values()}
+    for pid, container in _list_processes(containers, is_everyone):
+        for number, target in _list_open_files(pid):
+            if not container and target.rpartition("/")[2] not in names:
+                continue  # the status of a stranger's file may be on a server that hangs
+            link = f"/proc/{pid}/fd/{number}"
+            with contextlib.suppress(OSError):  # it was closed
+                if key := keys.get(_sign(os.stat(link))[:2]):
+                    is_locked = "lock:" in read_text(f"/proc/{pid}/fdinfo/{number}")
+                    if is_locked or os.lstat(link).st_mode & stat.S_IWUSR:
+                        yield {"key": key, "container": container, "is_locked": is_locked, "is_sqlite": _is_sqlite(scanner, key)}
+
+
+def _list_processes(containers: list[str], is_everyone: bool) -> Iterator[tuple[str, str]]:
+    """Yield the id and the container of each process in these containers. With `is_everyone`, also yield all others, with ""."""
     for pid in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError):  # it has exited
+        try:
             groups = read_text(f"/proc/{pid}/cgroup")
-            container = next((each for each in containers if each in groups), "")
-            for number in os.listdir(f"/proc/{pid}/fd") if (container or is_everyone) and int(pid) != os.getpid() else ():
-                with contextlib.suppress(OSError):
-                    target = os.readlink(link := f"/proc/{pid}/fd/{number}")
-                    if not target.startswith("/") or not (container or target.rpartition("/")[2] in names):
-                        continue  # the status of a stranger's file may be on a server that hangs
-                    if key := keys.get(_sign(os.stat(link))[:2]):
-                        is_locked = "lock:" in read_text(f"/proc/{pid}/fdinfo/{number}")
-                        if is_locked or os.lstat(link).st_mode & stat.S_IWUSR:
-                            yield {"key": key, "container": container, "is_locked": is_locked, "is_sqlite": _is_sqlite(scanner, key)}
+        except OSError:  # it has exited
+            continue
+        container = next((each for each in containers if each in groups), "")
+        if (container or is_everyone) and int(pid) != os.getpid():
+            yield pid, container
+
+
+def _list_open_files(pid: str) -> Iterator[tuple[str, str]]:
+    """Yield the number and the path of each descriptor of a process, except those without a path, such as sockets."""
+    try:
+        numbers = os.listdir(f"/proc/{pid}/fd")
+    except OSError:  # it has exited
+        return
+    for number in numbers:
+        try:
+            target = os.readlink(f"/proc/{pid}/fd/{number}")
+        except OSError:  # it was closed
+            continue
+        if target.startswith("/"):
+            yield number, target
 
 
 def _is_sqlite(scanner: Scanner, key: str) -> bool:
@@ -430,8 +459,9 @@ def serve() -> None:
                     send({"end": True})  # the bases are open, so the steps may come
                     sys.stdout.flush()
                     write_all(folders, request["steps"])
-                    for base in folders.bases.values() if request["is_lasting"] else ():
-                        scanner.libc.syncfs(base)
+                    if request["is_lasting"]:
+                        for base in folders.bases.values():
+                            scanner.libc.syncfs(base)
             send({"end": True})
         except ConnectionError as error:
             send({"end": True, "down": str(error)})

@@ -70,8 +70,9 @@ def _write_tar(path: Path, tree: Tree, entries: Mapping[str, Entry], names: Mapp
                 member.type = tarfile.LNKTYPE
                 member.linkname = names[entry.same_as]
             with tempfile.SpooledTemporaryFile(CHUNK_BYTES, dir=str(path.parent)) as content:
-                for digest in entry.content if member.isreg() else ():
-                    member.size += content.write(tree.read_chunk(digest))
+                if member.isreg():
+                    for digest in entry.content:
+                        member.size += content.write(tree.read_chunk(digest))
                 content.seek(0)
                 tar.addfile(member, content)
 

@@ -91,8 +91,9 @@ def _write_what_is_intact(tree: Tree, plan: Plan) -> str:
     damaged = {}
     for key, entry in plan.items():
         try:
-            for digest in entry.content if entry and entry.kind == FILE else ():
-                tree.read_chunk(digest)
+            if entry and entry.kind == FILE:
+                for digest in entry.content:
+                    tree.read_chunk(digest)
         except RestoreError as error:
             damaged[key] = error.seen
     if damaged:

@@ -77,9 +77,7 @@ def choose_roots(project: Project, changes: dict[str, dict[str, int]]) -> list[R
     ]
     found += _list_named(project, changes)
     for name, paths in changes.items():
-        tops = [path for path, kind in paths.items() if kind == ADDED and paths.get(posixpath.dirname(path)) != ADDED]
-        created = [path for path in tops if _is_folder(project, name, path)] if len(tops) <= MAX_CREATED else []
-        found += [Root("container", name, path[1:], _name(project, name, path), container=name) for path in created]
+        found += _list_created(project, name, paths)
     of_servers = _locate_server_data(project, project.mounts.keys() - changes.keys())
     roots: list[Root] = []
     for root in sorted(found, key=_locate):  # so a root comes after those that contain it
@@ -168,6 +166,15 @@ def _refuse_protected(project: Project, root: Root) -> None:
                 raise SetupError(f"{place} contains {folder}, where Splitbrain keeps its own files", UNTOUCHED, hint)
 
 
+def _list_created(project: Project, name: str, changes: dict[str, int]) -> list[Root]:
+    """Return the topmost folders that a container has added to its image, or none if it has added too many paths."""
+    tops = [path for path, kind in changes.items() if kind == ADDED and changes.get(posixpath.dirname(path)) != ADDED]
+    if len(tops) > MAX_CREATED:
+        return []
+    folders = [path for path in tops if _is_folder(project, name, path)]
+    return [Root("container", name, path[1:], _name(project, name, path), container=name) for path in folders]
+
+
 def _list_named(project: Project, containers: Iterable[str]) -> Iterator[Root]:
     """Yield the folders that were named as SERVICE:/PATH."""
     for service, path in project.folders:
@@ -176,15 +183,21 @@ def _list_named(project: Project, containers: Iterable[str]) -> Iterator[Root]:
             services = ", ".join(sorted({project.application.get_service(name) for name in containers})) or "none"
             raise SetupError(f"{service} is no service whose files can be restored", UNTOUCHED, f"those that are: {services}")
         for name in names:
-            with project.engine.translate_errors(f"inspecting {name}"):
-                mounted = [each["Destination"] for each in project.engine.api.inspect_container(name).get("Mounts") or ()]
-            above = max((each for each in mounted if _is_within(path, each)), key=len, default="/")
-            mount = next((each for each in project.mounts[name] if each.path == above), Mount("/", "container", name, ""))
-            if path == "/" or mount.path != above or mount.kind == "tmpfs" or not _is_folder(project, name, path):
-                hint = "name a writable folder below / that is not on a tmpfs, by its path in the container and without links"
-                raise SetupError(f"{service}:{path} is not a folder that can be restored", UNTOUCHED, hint)
-            top = posixpath.join(mount.subpath, path.removeprefix(above).strip("/")).rstrip("/")
-            yield Root(mount.kind, mount.source, top, f"{service}:{path}", container=name)
+            yield _build_named_root(project, name, service, path)
+
+
+def _build_named_root(project: Project, name: str, service: str, path: str) -> Root:
+    """Return the root for a folder of one container, on the innermost mount that contains it. Raise SetupError if it cannot be one."""
+    with project.engine.translate_errors(f"inspecting {name}"):
+        mounted = [each["Destination"] for each in project.engine.api.inspect_container(name).get("Mounts") or ()]
+    above = max((each for each in mounted if _is_within(path, each)), key=len, default="/")
+    mount = next((each for each in project.mounts[name] if each.path == above), Mount("/", "container", name, ""))
+    is_read_only = mount.path != above  # the project lists only writable mounts
+    if path == "/" or is_read_only or mount.kind == "tmpfs" or not _is_folder(project, name, path):
+        hint = "name a writable folder below / that is not on a tmpfs, by its path in the container and without links"
+        raise SetupError(f"{service}:{path} is not a folder that can be restored", UNTOUCHED, hint)
+    top = posixpath.join(mount.subpath, path.removeprefix(above).strip("/")).rstrip("/")
+    return Root(mount.kind, mount.source, top, f"{service}:{path}", container=name)
 
 
 def _is_folder(project: Project, container: str, path: str) -> bool:

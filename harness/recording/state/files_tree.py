@@ -80,38 +80,53 @@ class Tree:
 
     def note_holders(self, is_everyone: bool = False) -> None:
         """Add to `held` and `ignored`. Processes outside the project are examined only if asked."""
+        holders = self._list_lasting_holders(is_everyone)
+        self._forget_former_holders(is_everyone)
+        self._note_server_folders(holder["key"] for holder in holders)
+        # Locks come first, since a locked folder covers the other files that are open in it.
+        for holder in sorted(holders, key=lambda holder: not holder["is_locked"]):
+            self._note_holder(holder)
+
+    def _list_lasting_holders(self, is_everyone: bool) -> list[Message]:
+        """Return who has a file open or locked. If a file is new among them, look again, since it may have been open only briefly."""
         request = {"do": "holders", "containers": list(self.helper.containers), "all": is_everyone}
         with self._connect() as channel:
             holders = [message for message, _ in self._call(channel, request)]
-            if any(not (self.find_hold(each["key"]) or self.is_ignored(each["key"])) for each in holders):
-                time.sleep(BRIEF_S)
-                keys = {each["key"] for each in holders}
-                holders = [message for message, _ in self._call(channel, request) if message["key"] in keys]
-        self._forget_former_holders(is_everyone)
-        self._note_server_folders(holder["key"] for holder in holders)
-        for holder in sorted(holders, key=lambda each: not each["is_locked"]):
-            key = holder["key"]
-            hold = self.find_hold(holder["key"])
-            if hold:
-                pattern, title = next((pattern, hold.title) for pattern, each in self.held.items() if each is hold)
-            elif holder["is_sqlite"]:
-                key = re.sub("-(wal|shm|journal)$", "", key)
-                pattern = re.escape(key) + SQLITE_JOURNALS
-                title = f"the SQLite file {self.name(key)}"
-            elif LOG.fullmatch(key):
-                self.logs.add(self.name(key))
-                self.ignored.add(re.escape(key) + r"([.-][\d.-]+(\.gz)?)?")  # with its rotations
-                continue
-            elif holder["is_locked"]:
-                key = key if (entry := self.versions.present.get(key)) and entry.kind == FOLDER else key.rpartition("/")[0]
-                pattern = re.escape(key) + "/.*"
-                title = f"the locked folder {self.name(key)}"
-            else:
-                pattern = re.escape(key)
-                title = f"the file {self.name(key)}"
-            self.held[pattern] = Hold(title, tuple(sorted({holder["container"], *(hold.containers if hold else ())})))
-            if not holder["is_sqlite"]:
-                self.open_files.setdefault(holder["container"], set()).add(holder["key"])
+            keys = {holder["key"] for holder in holders}
+            if all(self.find_hold(key) or self.is_ignored(key) for key in keys):
+                return holders
+            time.sleep(BRIEF_S)
+            return [message for message, _ in self._call(channel, request) if message["key"] in keys]
+
+    def _note_holder(self, holder: Message) -> None:
+        """Add a container to the hold on its file, which may be a new one. An open log is ignored instead."""
+        key = holder["key"]
+        containers = {holder["container"]}
+        if hold := self.find_hold(key):
+            pattern = next(pattern for pattern, other in self.held.items() if other is hold)
+            title = hold.title
+            containers.update(hold.containers)
+        elif LOG.fullmatch(key) and not holder["is_sqlite"]:
+            self.logs.add(self.name(key))
+            self.ignored.add(re.escape(key) + r"([.-][\d.-]+(\.gz)?)?")  # with its rotations
+            return
+        else:
+            pattern, title = self._outline_hold(holder)
+        self.held[pattern] = Hold(title, tuple(sorted(containers)))
+        if not holder["is_sqlite"]:
+            self.open_files.setdefault(holder["container"], set()).add(key)
+
+    def _outline_hold(self, holder: Message) -> tuple[str, str]:
+        """Return the pattern of the files that belong together with a held one, and their name for the user."""
+        key = holder["key"]
+        if holder["is_sqlite"]:
+            database = re.sub("-(wal|shm|journal)$", "", key)
+            return re.escape(database) + SQLITE_JOURNALS, f"the SQLite file {self.name(database)}"
+        if holder["is_locked"]:
+            entry = self.versions.present.get(key)
+            folder = key if entry and entry.kind == FOLDER else key.rpartition("/")[0]
+            return re.escape(folder) + "/.*", f"the locked folder {self.name(folder)}"
+        return re.escape(key), f"the file {self.name(key)}"
 
     def leave_to_sqlite(self, key: str) -> None:
         """Hold a database, whether it is open or not, since SQLite restores it between trials."""

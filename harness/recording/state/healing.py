@@ -136,38 +136,57 @@ def _open_recoveries(
 def _offer(
     recoveries: dict[str, Recovery], halt: ApplicationHalt, run_id: str, started: float, anew: list[str], is_confirmed: bool, say: Say
 ) -> None:
+    """Show what has changed since a run, and put its data back if the user agrees. `anew` are the containers that were replaced."""
     changes = {name: call_patiently(name, recovery.describe_changes) for name, recovery in recoveries.items()}
     if not (lines := [line for each in changes.values() for line in each]):
         say(f"the data is as it was before run {run_id}")
         return
-    say(f"run {run_id} has not put back the data of {time.strftime('%Y-%m-%d %H:%M', time.localtime(started))}. This has changed since:")
-    for line in lines[:MAX_SHOWN_LINES] + [f"and {len(lines) - MAX_SHOWN_LINES} more"] * (len(lines) > MAX_SHOWN_LINES):
-        say(f"  {line}")
-    if anew := [name for name in anew if name in recoveries or changes.get(FILES)]:
-        say(f"  {anew[0]} was created anew since, and may hold other data")
+    _show_changes(lines, run_id, started, say)
+    # A replaced container matters only if something would be written to it. `--yes` was not given with that in mind.
+    at_risk = [name for name in anew if name in recoveries or changes.get(FILES)]
+    if at_risk:
+        say(f"  {at_risk[0]} was created anew since, and may hold other data")
         if is_confirmed and not can_ask():
-            raise SetupError(f"--yes does not cover the new container {anew[0]}", way_out="use a terminal")
+            raise SetupError(f"--yes does not cover the new container {at_risk[0]}", way_out="use a terminal")
     for line in halt.describe():
         say(line)
     if not (is_confirmed or can_ask()):
         raise SetupError("there is no terminal to ask at")
+    _save_and_ask(recoveries, run_id, say, must_ask=bool(at_risk) or not is_confirmed)
+    _restore(recoveries, halt, say)
+    say(f"put back the data as it was before run {run_id}")
+
+
+def _show_changes(lines: list[str], run_id: str, started: float, say: Say) -> None:
+    say(f"run {run_id} has not put back the data of {time.strftime('%Y-%m-%d %H:%M', time.localtime(started))}. This has changed since:")
+    for line in lines[:MAX_SHOWN_LINES]:
+        say(f"  {line}")
+    if len(lines) > MAX_SHOWN_LINES:
+        say(f"  and {len(lines) - MAX_SHOWN_LINES} more")
+
+
+def _save_and_ask(recoveries: dict[str, Recovery], run_id: str, say: Say, must_ask: bool) -> None:
+    """Save the present state. Raise SetupError, and delete it again, if the user does not agree that it is overwritten."""
     saved = journal.create_folder(SAVED, f"{run_id}-{time.strftime('%Y%m%d-%H%M%S')}")
     try:
         _save_present(recoveries, saved)
         say(f"saved the present state in {saved}; it is not masked, so delete it when you no longer need it")
-        if anew or not is_confirmed:
+        if must_ask:
             if not is_agreed("Put back the data of that time?"):
                 raise SetupError("you have not agreed, so the saved state was deleted again")
             _save_present(recoveries, saved)  # with what was written while the question waited
     except BaseException:  # nothing has been overwritten
         shutil.rmtree(saved, ignore_errors=True)
         raise
+
+
+def _restore(recoveries: dict[str, Recovery], halt: ApplicationHalt, say: Say) -> None:
+    """Overwrite the present data. Raise RestoreError if some of the old data could not be put back."""
     ending = restore_and_restart(halt, [LastRestore(name, recovery.restore, recovery.is_erased) for name, recovery in recoveries.items()])
     for clause in ending.remarks:
         say(f"  {clause}")
     if ending.losses:
         raise RestoreError("; ".join(ending.losses))
-    say(f"put back the data as it was before run {run_id}")
 
 
 def _save_present(recoveries: dict[str, Recovery], folder: Path) -> None:

@@ -28,7 +28,7 @@ from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreErro
 from splitbrain.harness.recording.state.versions import Archive, Versions
 from splitbrain.harness.scenarios.stores import mongodb
 from splitbrain.harness.scenarios.stores.mongodb import BATCH, INTERNAL_DATABASES, MongoStore, decode_id, identify_process, split_batch
-from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, Oplog, Top
+from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, Oplog, Top, Writes
 
 MAX_DOCUMENTS = 2_000_000
 WRITE_BATCH = 200
@@ -80,7 +80,10 @@ class Collections:
         """Record a present value."""
         self.versions.put(key, digest)
         parts = self._parts.setdefault(key[0], set())
-        (parts.add if digest else parts.discard)(key[1])
+        if digest:
+            parts.add(key[1])
+        else:
+            parts.discard(key[1])
 
     def list_collections(self) -> dict[str, dict[str, Any]]:
         """Return name -> description for the application's collections and views."""
@@ -106,23 +109,11 @@ class Collections:
         is_listed = writes.has_renamed or writes.is_all or any(name.endswith(".system.views") for name in writes.documents)
         catalog = self.list_collections() if is_listed else self._catalog
         for name in {*catalog, *self._parts}:
-            old, new = self._catalog.get(name), catalog.get(name)
-            found: dict[bytes, bytes | None] = {}
-            is_capped = bool(new and new["options"].get("capped"))
-            is_written = name in writes.rewritten or name in writes.appended or (is_capped and name in writes.documents)
-            if writes.is_all or old != new or is_written:
-                found = dict.fromkeys(self._parts.get(name, ()))
-                if is_capped:
-                    found[WHOLE] = self.archive.add(b"".join(self.get_collection(name).find_raw_batches()))
-                elif new and new["type"] == "collection":
-                    found |= self._read(name, {})
-            elif new:
-                for ids in _split(writes.documents.get(name, ())):
-                    found |= dict.fromkeys(ids) | self._read(name, {"_id": {"$in": list(map(decode_id, ids))}})
-            if new and new["name"] != FUNCTIONS and (is_listed or OPTIONS in found):
-                indexes = self.get_collection(name).list_indexes() if new["type"] == "collection" else ()
-                by_name = {each["name"]: each for each in sorted(indexes, key=lambda each: each["name"])}
-                found |= {OPTIONS: self._add(new["options"]), INDEXES: self._add(by_name)}
+            description = catalog.get(name)
+            found = self._read_changed_parts(name, description, writes)
+            # `found` has OPTIONS, as gone, if the whole collection was read again.
+            if description and description["name"] != FUNCTIONS and (is_listed or OPTIONS in found):
+                found |= self._read_definition(name, description)
             for part, digest in found.items():
                 self.put((name, part), digest)
         self._process = identify_process(hello)
@@ -176,6 +167,30 @@ class Collections:
 
     def _decode(self, digest: bytes | None) -> dict[str, Any]:
         return bson.decode(self.archive.read(digest), CODEC) if digest else {}
+
+    def _read_changed_parts(self, name: str, description: dict[str, Any] | None, writes: Writes) -> dict[bytes, bytes | None]:
+        """Return the digest of each document of a collection that may have changed, and None for each part that may be gone."""
+        if description != self._catalog.get(name) or _needs_whole_read(name, description, writes):
+            return dict.fromkeys(self._parts.get(name, ())) | self._read_whole(name, description)
+        found: dict[bytes, bytes | None] = {}
+        if description:
+            for ids in _split(writes.documents.get(name, ())):
+                found |= dict.fromkeys(ids) | self._read(name, {"_id": {"$in": list(map(decode_id, ids))}})
+        return found
+
+    def _read_whole(self, name: str, description: dict[str, Any] | None) -> dict[bytes, bytes | None]:
+        """Return all documents of a collection. Those of a capped one are a single part, since their order matters."""
+        if _is_capped(description):
+            return {WHOLE: self.archive.add(b"".join(self.get_collection(name).find_raw_batches()))}
+        if description and description["type"] == "collection":
+            return self._read(name, {})
+        return {}  # it was dropped, or has no documents of its own
+
+    def _read_definition(self, name: str, description: dict[str, Any]) -> dict[bytes, bytes | None]:
+        """Return the options and the indexes of a collection or a view."""
+        indexes = self.get_collection(name).list_indexes() if description["type"] == "collection" else ()
+        by_name = {index["name"]: index for index in sorted(indexes, key=lambda index: index["name"])}
+        return {OPTIONS: self._add(description["options"]), INDEXES: self._add(by_name)}
 
     def _read(self, name: str, query: dict[str, Any]) -> dict[bytes, bytes | None]:
         with self.get_collection(name).find_raw_batches(query, batch_size=BATCH) as batches:
@@ -419,6 +434,17 @@ def _name_error(error: OperationFailure) -> str:
     details = error.details or {}
     [first, *_] = details.get("writeErrors") or [details]
     return str(details.get("codeName") or f"error {first.get('code')}")
+
+
+def _is_capped(description: dict[str, Any] | None) -> bool:
+    return bool(description and description["options"].get("capped"))
+
+
+def _needs_whole_read(name: str, description: dict[str, Any] | None, writes: Writes) -> bool:
+    """Return True if the log of writes does not name all the documents of a collection that have changed."""
+    if writes.is_all or name in writes.rewritten or name in writes.appended:
+        return True
+    return _is_capped(description) and name in writes.documents  # an insert also removes the oldest
 
 
 def _is_same_index(first: Mapping[str, Any], second: Mapping[str, Any] | None) -> bool:

@@ -221,7 +221,8 @@ class MysqlServer:
         yield b"-- Puts back what `splitbrain heal` has overwritten. As root, with the application stopped: mysql --comments < THIS_FILE"
         yield from (f"{statement};".encode() for statement in (*WRITING, *(each.removal for each in triggers)))
         for is_atomic, part in self._split_by_engine(surplus):
-            yield from [b"START TRANSACTION;"] * is_atomic
+            if is_atomic:
+                yield b"START TRANSACTION;"
             for sign, (table, counts) in itertools.product((1, -1), part.items()):
                 layout = self._layouts[table[:2]]
                 for batch in split_batches(list_images(counts, sign), BATCH_BYTES):

@@ -45,6 +45,17 @@ def read_schema(connection: Any, stamps: dict[Name, Stamp]) -> tuple[Schema, dic
     hashed = choose_hash(connection)
     engines = {name: stamp.engine for name, stamp in stamps.items() if stamp.engine in ENGINES}
     layouts = {name: Layout(".".join(map(quote, name)), [], [], [], engine, hashed) for name, engine in engines.items()}
+    tables = _read_columns(connection, layouts)
+    # The rows of a table with another engine are not copied, so only its existence is compared.
+    objects = {(database, f"the table {table}"): "" for database, table in stamps.keys() - layouts.keys()}
+    objects |= _read_indexes(connection, layouts)
+    objects |= _read_objects(connection, hashed)
+    rows = fetch(connection, f"SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN {SYSTEM_DATABASES}")
+    return Schema(frozenset(name for (name,) in rows), tables, objects), layouts
+
+
+def _read_columns(connection: Any, layouts: dict[Name, Layout]) -> dict[Name, TableId]:
+    """Add the columns that can be written to each layout. Return each table's id, which has the definitions of all its columns."""
     definitions: dict[Name, list[str]] = {}
     for database, table, column, kind, is_nullable, is_generated, full_type, charset, collation in fetch(connection, COLUMNS):
         if layout := layouts.get((database, table)):
@@ -52,19 +63,28 @@ def read_schema(connection: Any, stamps: dict[Name, Stamp]) -> tuple[Schema, dic
             if not is_generated:
                 layout.columns.append(Column(column, kind, bool(is_nullable)))
                 layout.charsets.append((charset, collation) if charset else None)
-    objects = {(name[0], f"the table {name[1]}"): "" for name in stamps.keys() - layouts.keys()}
+    return {name: TableId(*name, ", ".join(columns)) for name, columns in definitions.items()}
+
+
+def _read_indexes(connection: Any, layouts: dict[Name, Layout]) -> dict[Name, str]:
+    """Add the primary key to each layout, which must have its columns. Return the definition of each index."""
+    indexes: dict[Name, str] = {}
     for database, table, index, column, is_plain in fetch(connection, INDEXES):
         name = database, f"the index {index} of {table}"
-        objects[name] = f"{objects.get(name, is_plain)} {column}"
+        indexes[name] = f"{indexes.get(name, is_plain)} {column}"
         if index == "PRIMARY" and (layout := layouts.get((database, table))):
             layout.key.extend(place for place, each in enumerate(layout.columns) if each.name == column)
+    return indexes
+
+
+def _read_objects(connection: Any, hashed: str) -> dict[Name, str]:
+    """Return a digest of the definition of each object other than tables and indexes. `hashed` is the SQL of the hash."""
+    objects: dict[Name, str] = {}
     for kind, database, name_column, text, view in OBJECTS:
         digest = text if kind == "foreign key" else f"IFNULL({hashed.format(text)}, '')"
         query = f"SELECT {database}, {name_column}, {digest} FROM information_schema.{view} WHERE {database} NOT IN {SYSTEM_DATABASES}"
         objects |= {(row[0], f"the {kind} {row[1]}"): row[2] for row in fetch(connection, query)}
-    rows = fetch(connection, f"SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN {SYSTEM_DATABASES}")
-    tables = {name: TableId(*name, ", ".join(columns)) for name, columns in definitions.items()}
-    return Schema(frozenset(name for (name,) in rows), tables, objects), layouts
+    return objects
 
 
 def read_counters(connection: Any) -> Counters:

@@ -199,22 +199,23 @@ class PostgresServer:
             identities = postgres_catalog.list_undeletable(connection, [table.name for table in tables])
             for name in identities:
                 connection.execute(f"ALTER TABLE ONLY {name} REPLICA IDENTITY FULL")
-            for table in tables:
-                for batch in split_batches(list_images(surplus[table], 1)):
-                    if connection.execute(_build_delete(self._layouts[table[:2]], batch)).rowcount != len(batch):
-                        raise Conflict(table)
-            for table in tables:
-                for batch in split_batches(list_images(surplus[table], -1)):
-                    self._insert(connection, table, batch)
+            self._replace_rows(connection, {table: surplus[table] for table in tables})
             for name, identity in identities.items():
                 connection.execute(f"ALTER TABLE ONLY {name} REPLICA IDENTITY {identity}")
             # setval is not transactional. In one message with the commit, it cannot take effect alone if this process dies.
             ending = [*self._switch_triggers(tables, is_on=True), *self._set_sequences(database, counters), "COMMIT"]
             connection.execute(";\n".join(ending))
-            position = connection.execute("SELECT pg_current_wal_lsn()::text").fetchone()
-            deadline = time.monotonic() + MAX_REPLICA_WAIT_S
-            while connection.execute(LAGGING, position).rowcount and time.monotonic() < deadline:
-                time.sleep(0.005)
+            _wait_for_replicas(connection)
+
+    def _replace_rows(self, connection: Any, surplus: Difference) -> None:
+        """Delete the surplus rows of all tables, and then insert the missing ones. Raise Conflict if a row to delete has changed."""
+        for table, counts in surplus.items():
+            for batch in split_batches(list_images(counts, 1)):
+                if connection.execute(_build_delete(self._layouts[table[:2]], batch)).rowcount != len(batch):
+                    raise Conflict(table)
+        for table, counts in surplus.items():
+            for batch in split_batches(list_images(counts, -1)):
+                self._insert(connection, table, batch)
 
     def write_script(self, database: str, surplus: Difference, counters: Mapping[Name, tuple[int, bool]]) -> Iterator[bytes]:
         yield b"-- Puts back what `splitbrain heal` has overwritten. As a superuser: psql -v ON_ERROR_STOP=1 -d DATABASE -f THIS_FILE"
@@ -357,6 +358,14 @@ def _select_rows(layout: Layout, images: list[bytes]) -> str:
     """Return a subquery s with each image i, its row r, and how often it is listed, n. OFFSET keeps the cast from being repeated."""
     values = ", ".join(f"(decode('{image.hex()}', 'hex'), {count})" for image, count in Counter(images).items())
     return f"(SELECT i, n, convert_from(i, getdatabaseencoding())::{layout.name} AS r FROM (VALUES {values}) v(i, n) OFFSET 0) s"
+
+
+def _wait_for_replicas(connection: Any) -> None:
+    """Wait a short while for the replicas to reach the present position, since the application may read from them."""
+    position = connection.execute("SELECT pg_current_wal_lsn()::text").fetchone()
+    deadline = time.monotonic() + MAX_REPLICA_WAIT_S
+    while connection.execute(LAGGING, position).rowcount and time.monotonic() < deadline:
+        time.sleep(0.005)
 
 
 def _build_delete(layout: Layout, images: list[bytes]) -> str:

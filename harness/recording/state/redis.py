@@ -54,6 +54,15 @@ class Entry(NamedTuple):
     deadline: int
 
 
+class Reading(NamedTuple):
+    """A key as the server has it: its type, its DUMP or None if it does not exist, and its deadline in Unix ms, or 0."""
+
+    key: Key
+    kind: bytes
+    dump: bytes | None
+    deadline: int
+
+
 class Keyspace:
     """The keys of one server, now and at each checkpoint. Its methods other than `close` are called within `connect`."""
 
@@ -97,81 +106,119 @@ class Keyspace:
 
     def refresh(self, is_thorough: bool = False) -> int:
         """Read the keys that may have changed, or all of them. Return the server's time."""
-        earlier = self.counters
-        self.counters = self.tracker.read_counters()
-        names = self.tracker.read_notices() if self.tracker.is_tracking else None
-        called = {name for name in {*earlier, *self.counters} if earlier[name] != self.counters[name]}
-        if names is None or is_thorough or not self._is_current or b"cmdstat_swapdb" in called:
-            keys = {*self.versions.present, *self._scan()}
-        else:
-            has_consumed = any(name.startswith(GROUP_COMMANDS) for name in called)
-            keys = {key for key, kind in self._silent.items() if has_consumed or kind != b"stream"}
-            self._used.update(self.tracker.list_databases() if names else ())  # a notice does not name the database
-            keys |= {(database, name) for database in self._used for name in names}
+        keys = self._take_suspects(is_thorough)
         self._is_current = True
-        for key, kind, dump, deadline in self.read(sorted(keys)):
-            self._used.add(key[0])
-            entry = Entry(self.archive.add(dump), len(dump), deadline) if dump else None
-            old = self.versions.present.get(key)
-            if not (old and entry and old.digest == entry.digest and self._is_same_time(old.deadline, deadline)):
-                self.versions.put(key, entry)
-            self._silent.pop(key, None)
-            self._deadlines.pop(key, None)
-            if entry and deadline:
-                self._deadlines[key] = deadline
-            if entry and (kind == b"stream" or kind not in READERS):
-                self._silent[key] = kind
+        for reading in self.read(sorted(keys)):
+            self._record(reading)
         return read_time(self.tracker.link)
 
-    def read(self, keys: Sequence[Key]) -> Iterator[tuple[Key, bytes, bytes | None, int]]:
+    def _take_suspects(self, is_thorough: bool) -> set[Key]:
+        """Return the keys that may have changed since the last call."""
+        earlier = self.counters
+        self.counters = self.tracker.read_counters()
+        called = {name for name in {*earlier, *self.counters} if earlier[name] != self.counters[name]}
+        names = self.tracker.read_notices() if self.tracker.is_tracking else None
+        has_swapped = b"cmdstat_swapdb" in called  # SWAPDB causes no notice
+        if names is None or has_swapped or is_thorough or not self._is_current:
+            return {*self.versions.present, *self._scan()}
+        if names:
+            self._used.update(self.tracker.list_databases())
+        noticed = {(database, name) for database in self._used for name in names}  # a notice does not name the database
+        return noticed | self._list_silent(called)
+
+    def _list_silent(self, called: Collection[bytes]) -> set[Key]:
+        """Return the keys that may have changed without a notice: a module's always, and a stream after a command of consumer groups."""
+        has_consumed = any(name.startswith(GROUP_COMMANDS) for name in called)
+        return {key for key, kind in self._silent.items() if has_consumed or kind != b"stream"}
+
+    def _record(self, reading: Reading) -> None:
+        """Make a reading the present version of its key."""
+        key, kind, dump, deadline = reading
+        self._used.add(key[0])
+        self._silent.pop(key, None)
+        self._deadlines.pop(key, None)
+        if not dump:
+            self.versions.put(key, None)
+            return
+        entry = Entry(self.archive.add(dump), len(dump), deadline)
+        old = self.versions.present.get(key)
+        if not old or old.digest != entry.digest or not self._is_same_time(old.deadline, deadline):
+            self.versions.put(key, entry)
+        if deadline:
+            self._deadlines[key] = deadline
+        if kind == b"stream" or kind not in READERS:
+            self._silent[key] = kind
+
+    def read(self, keys: Sequence[Key]) -> Iterator[Reading]:
         """Yield each key with its type, DUMP and deadline."""
         for start in range(0, len(keys), BATCH):
             yield from self._run(dict.fromkeys(keys[start : start + BATCH], ()))
 
     def plan(self, checkpoint: int, now: int, shift: int) -> dict[Key, Entry | None]:
         """Return the keys that must be written, with their entries at a checkpoint. Deadlines are to be `shift` ms later."""
-        present = self.versions.present
-        targets = self.versions.compare(checkpoint)
+        differing = self.versions.compare(checkpoint)
+        # A key that would expire during the next trial is written again, even if it is unchanged.
         due = {key for key, deadline in self._deadlines.items() if deadline < now + TRIAL_MS} if shift else set()
         plan: dict[Key, Entry | None] = {}
-        for key in {*targets, *due}:
-            target = self.versions.get(key, checkpoint)
-            entry = present.get(key)
-            target = None if target and target.deadline and target.deadline + shift <= now else target
-            if target in self._emptied:
-                target = None
-            if target and entry and key not in due:
-                is_ours = self._written.get(key) == (target, entry)
-                if is_ours and (shift or self._is_same_time(entry.deadline, target.deadline)):
-                    continue
-            if target or entry:
+        for key in {*differing, *due}:
+            target = self._find_target(key, checkpoint, now, shift)
+            entry = self.versions.present.get(key)
+            if target is None and entry is None:
+                continue
+            if key in due or not self._is_restored(key, target, entry, shift):
                 plan[key] = target
         return plan
 
+    def _find_target(self, key: Key, checkpoint: int, now: int, shift: int) -> Entry | None:
+        """Return a key's entry at a checkpoint, or None if it had none or that has expired since."""
+        target = self.versions.get(key, checkpoint)
+        if target is None or target in self._emptied:
+            return None
+        if target.deadline and target.deadline + shift <= now:
+            return None
+        return target
+
+    def _is_restored(self, key: Key, target: Entry | None, entry: Entry | None, shift: int) -> bool:
+        """Return True if a key still is what putting back `target` has made of it."""
+        if target is None or entry is None or self._written.get(key) != (target, entry):
+            return False
+        return bool(shift) or self._is_same_time(entry.deadline, target.deadline)
+
     def write(self, plan: Mapping[Key, Entry | None], shift: int) -> str:
         """Carry out a plan, in one transaction unless it is large. Return a clause if that has cost other keys, or ""."""
-        for key, entry in plan.items():
-            if entry and entry.size > self.max_bytes:
-                raise RestoreError(self.explain_size(key))
-            if entry:
-                self.archive.read(entry.digest)  # damage is found before anything is written
-        link = self.tracker.link
+        if not plan:
+            return ""
+        self._check_writable(plan)
         for batch in _split(plan):
-            commands = {key: (self._build_command(key, plan[key], shift),) for key in batch}
-            try:
-                results = self._run(commands)
-            except redis.exceptions.OutOfMemoryError:  # a full server accepts no transaction, but it accepts DEL
-                link.call_all([each for database, name in batch for each in (("SELECT", database), ("DEL", name))], may_refuse=False)
-                results = self._run(commands)
-            for key, _, dump, deadline in results:
+            for key, _, dump, deadline in self._write_batch({key: plan[key] for key in batch}, shift):
                 if (target := plan[key]) and dump:
                     self._written[key] = target, Entry(compute_digest(dump), len(dump), deadline)
                 elif target and not target.deadline:
                     self._emptied.add(target)
-        if plan and (replicas := link.call("INFO", "replication").count(b"state=online")):
+        link = self.tracker.link
+        if replicas := link.call("INFO", "replication").count(b"state=online"):
             link.call_all([("WAIT", replicas, REPLICA_WAIT_MS)])
-        evicted = self.tracker.read_counters()[b"evicted_keys"] - self.counters[b"evicted_keys"] if plan else 0
+        evicted = self.tracker.read_counters()[b"evicted_keys"] - self.counters[b"evicted_keys"]
         return f"{self.site.service} is full, and evicted {evicted} keys while it was restored" if evicted > 0 else ""
+
+    def _check_writable(self, plan: Mapping[Key, Entry | None]) -> None:
+        """Raise an error for a value that is too large or damaged in the archive, before anything is written."""
+        for key, entry in plan.items():
+            if entry is None:
+                continue
+            if entry.size > self.max_bytes:
+                raise RestoreError(self.explain_size(key))
+            self.archive.read(entry.digest)
+
+    def _write_batch(self, batch: Mapping[Key, Entry | None], shift: int) -> list[Reading]:
+        """Write some keys in one transaction, and return what they have become."""
+        commands = {key: (self._build_command(key, entry, shift),) for key, entry in batch.items()}
+        try:
+            return self._run(commands)
+        except redis.exceptions.OutOfMemoryError:  # a full server accepts no transaction, but it accepts DEL
+            deletions = [command for database, name in batch for command in (("SELECT", database), ("DEL", name))]
+            self.tracker.link.call_all(deletions, may_refuse=False)
+            return self._run(commands)
 
     def read_definitions(self) -> Definitions:
         """Return the present functions and search indexes."""
@@ -215,13 +262,14 @@ class Keyspace:
     def _build_command(self, key: Key, entry: Entry | None, shift: int) -> Command:
         return _build_restore(key[1], entry and self.archive.read(entry.digest), entry.deadline + shift if entry and entry.deadline else 0)
 
-    def _run(self, writes: Mapping[Key, Collection[Command]]) -> list[tuple[Key, bytes, bytes | None, int]]:
+    def _run(self, writes: Mapping[Key, Collection[Command]]) -> list[Reading]:
         """Run each key's commands and read it, all in one transaction."""
         commands: list[Command] = [("TIME",)]
         places = []
         selected = None
         for (database, name), each in writes.items():
-            commands += [("SELECT", database)] * (database != selected)
+            if database != selected:
+                commands.append(("SELECT", database))
             commands += [*each, ("TYPE", name), ("DUMP", name), ("PEXPIRETIME" if self._has_deadlines else "PTTL", name)]
             places.append(len(commands))
             selected = database
@@ -233,7 +281,7 @@ class Keyspace:
             replies = self.tracker.link.call_all(commands, may_refuse=False)
         start = 0 if self._has_deadlines else int(replies[0][0]) * 1000 + int(replies[0][1]) // 1000
         found = zip(writes, (replies[place - 3 : place] for place in places), strict=True)
-        return [(key, kind, dump if ms != -2 else None, start + ms if ms >= 0 else 0) for key, (kind, dump, ms) in found]
+        return [Reading(key, kind, dump if ms != -2 else None, start + ms if ms >= 0 else 0) for key, (kind, dump, ms) in found]
 
 
 class RedisState(ObservedState):

@@ -106,10 +106,12 @@ class Timeline:
                 missing[key] -= 1
             else:
                 found[image] += 1
-        for image in self.read_copy(table) if (missing := +missing) else ():
-            if missing.get(key := _hash(image)):
-                missing[key] -= 1
-                found[image] -= 1
+        missing = +missing  # without the counts that have fallen to 0
+        if missing:
+            for image in self.read_copy(table):
+                if missing.get(key := _hash(image)):
+                    missing[key] -= 1
+                    found[image] -= 1
         found.subtract(since)
         self.add(table, found)
 
