@@ -4,6 +4,7 @@ import contextlib
 import os
 import sqlite3
 import sys
+from unittest.mock import MagicMock
 
 import pytest
 import redis
@@ -11,6 +12,7 @@ import redis
 from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.scenarios.stores import discovery
+from splitbrain.harness.scenarios.stores.changes import Role
 from splitbrain.nemeses.intercept.sqlite_files import list_sqlite_files
 from testkit import servers
 from tests.harness.loopback_containers import LoopbackApplication, build_container
@@ -94,6 +96,27 @@ def build_redis(name, service="", password=servers.PASSWORD):
 def set_key(port, key):
     with redis.Redis("127.0.0.1", port, password=servers.PASSWORD) as client:
         client.set(key, 1)
+
+
+NO_PRIMARY = "is a replica whose primary is not observed"
+
+
+@pytest.mark.parametrize(
+    ("roles", "observed", "reasons"),
+    [
+        ([Role(True), Role(True)], ["one", "two"], []),
+        ([Role(True, "cluster"), Role(True, "cluster")], ["one"], []),
+        ([Role(False), Role(True)], ["two"], []),
+        ([Role(False), Role(False)], [], [f"one {NO_PRIMARY}", f"two {NO_PRIMARY}"]),
+        ([OSError("it is down"), Role(False)], [], ["one cannot be observed: it is down", f"two {NO_PRIMARY}"]),
+    ],
+)
+def test_the_roles_of_servers_decide_which_are_observed(monkeypatch, roles, observed, reasons):
+    monkeypatch.setattr("splitbrain.harness.scenarios.stores.redis.read_role", MagicMock(side_effect=roles))
+    application = LoopbackApplication(build_redis("one"), build_redis("two"), one=0, two=0)  # nothing connects
+    opened = discovery.open_stores(application, open_own=lambda *_: MagicMock(unseen={}, views=set()))
+    assert [store.service for store in opened.stores] == observed
+    assert [each.reason for each in opened.unseen.values()] == reasons
 
 
 @pytest.mark.cluster
