@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import itertools
+import os
 import shlex
 import sys
 import threading
@@ -35,6 +36,11 @@ REPLY_TIMEOUT_S = 30.0
 EXIT_TIMEOUT_S = 15.0
 BEAT_INTERVAL_S, MAX_SILENCE_S = 1.0, 20.0
 CHUNK = 1 << 16
+
+
+def _choose_mode(path: Path) -> int:
+    """Return the permissions of a file's copy: every user may read it, and run it if the original is executable."""
+    return 0o755 if os.access(path, os.X_OK) else 0o644
 
 
 class NodeHost:
@@ -92,11 +98,11 @@ class NodeHost:
         uploads = SftpSession(self.connection)
         try:
             for name, path in bundle.files.items():
-                uploads.write(bundle.file(name), path.read_bytes())
+                uploads.write(bundle.file(name), path.read_bytes(), _choose_mode(path))
             for name, path in bundle.programs.items():
                 uploads.write(bundle.program(name), path.read_bytes(), 0o755)
             for name, path in bundle.packages.items():
-                uploads.write(bundle.library(name), path.read_bytes())
+                uploads.write(bundle.library(name), path.read_bytes(), _choose_mode(path))
         finally:
             uploads.close()
         for name in bundle.programs:
