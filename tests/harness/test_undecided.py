@@ -353,3 +353,20 @@ def test_scenario_run_without_a_verdict_exits_with_2(tmp_path, monkeypatch, caps
     monkeypatch.setattr(run_command, "find_suite", lambda *_: SimpleNamespace(source=""))
     assert main(["run", "shop.toml", "--compose", "shop", "--no-html", "--json", "--store", str(tmp_path)]) == 2
     assert "2 of 2 trials had no verdict: it never reached its deadline" in json.loads(capsys.readouterr().out)["notes"]
+
+
+@pytest.mark.parametrize(
+    ("notation", "words"),
+    [
+        ("at most 0, at the end 0", "never seen to differ"),
+        ("at most 16+, at the end 0", "differing in 16 or more entries at worst, and in none at the end"),
+        ("at most 16+, at the end 4+", "differing in 16 or more entries at worst, and in 4 or more at the end"),
+        ("after a heal 0, for 0", "already agreeing when a fault healed"),
+        ("after a heal 0, for good", "not seen to agree after a heal"),
+        ("after a heal 4+, for good", "differing in 4 or more entries when a fault healed, and not seen to agree afterwards"),
+        ("after a heal 4+, for 0", "differing in 4 or more entries when a fault healed, and agreeing at once"),
+        ("after a heal 1+, for 16+", "differing in 1 or more entries when a fault healed, and agreeing after about 4 s or more"),
+    ],
+)
+def test_behaviour_of_replicas_is_told_in_entries_and_seconds(notation, words):
+    assert describe_feature(f"replicas apart {notation}") == f"replicas {words}"

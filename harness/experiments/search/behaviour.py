@@ -29,6 +29,7 @@ MAX_TEMPLATE_CHARS = 80
 MAX_LINES_PER_NODE = 20_000
 ASSERTION_PREFIX = "assertion "  # begins the feature of a `sometimes` or `reachable` assertion that held
 MIN_ORDER_GAP_NS = 300_000_000  # lines that are closer may have come in either order
+STEPS_PER_SECOND = 4  # a feature has the time until replicas agree in these steps
 _CALENDAR = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun"
 # months, weekdays, hex ids, and quoted or bracketed text
 _NAMES = re.compile(rf"\b(?:{_CALENDAR})\b|\b[a-f]{{6,}}\b|'[^' ]*'|\"[^\" ]*\"|\([^)]*\)|\[[^\]]*\]")
@@ -42,9 +43,6 @@ _DESCRIPTIONS = (  # a feature's notation -> words for the user
     (r"order (.*) > (.*): other node", r'the log line "\2" after "\1" on another node'),
     (r"op (\S+) (\S+) (.*): (\d+)\+ on 1", r'\1 ending as \2 with "\3", \4 or more times on one node'),
     (r"op (\S+) (\S+) (.*): (\d+)\+ on (\d+)", r'\1 ending as \2 with "\3", \4 or more times on \5 nodes'),
-    (r"replicas apart at most (\S+), at the end (\S+)", r"replicas differing in \1 entries at worst, and in \2 at the end"),
-    (r"replicas apart after a heal (\S+), for good", r"replicas differing in \1 entries after a heal, for good"),
-    (r"replicas apart after a heal (\S+), for (\S+)", r"replicas differing in \1 entries after a heal, for \2 quarters of a second"),
 )
 
 
@@ -57,7 +55,31 @@ def describe_feature(feature: str) -> str:
         return f'the assertion "{notation}" holding'
     if kind == "primaries":
         return f"this order of primaries: {notation.replace(' > ', ', then ').replace('+', ' and ')}"
+    if match := re.fullmatch(r"replicas apart at most (\d+)\+?, at the end (\d+)\+?", feature):
+        return _describe_divergence(int(match[1]), int(match[2]))
+    if match := re.fullmatch(r"replicas apart after a heal (\d+)\+?, for (good|\d+)\+?", feature):
+        return _describe_convergence(int(match[1]), None if match[2] == "good" else int(match[2]) / STEPS_PER_SECOND)
     return next((match.expand(words) for pattern, words in _DESCRIPTIONS if (match := re.fullmatch(pattern, feature))), feature)
+
+
+def _describe_divergence(worst: int, at_end: int) -> str:
+    """Describe in how many entries the replicas differed. Both counts are lower bounds."""
+    if not worst and not at_end:
+        return "replicas never seen to differ"
+    ending = f"in {at_end} or more at the end" if at_end else "in none at the end"
+    return f"replicas differing in {worst} or more entries at worst, and {ending}"
+
+
+def _describe_convergence(entries: int, seconds: float | None) -> str:
+    """Describe how the replicas converged after a heal. `seconds` is None if they were not seen to."""
+    if not entries:
+        return "replicas not seen to agree after a heal" if seconds is None else "replicas already agreeing when a fault healed"
+    difference = f"replicas differing in {entries} or more entries when a fault healed"
+    if seconds is None:
+        return f"{difference}, and not seen to agree afterwards"
+    if not seconds:
+        return f"{difference}, and agreeing at once"
+    return f"{difference}, and agreeing after about {seconds:g} s or more"
 
 
 def extract_features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> frozenset[str]:
@@ -169,7 +191,7 @@ def _extract_replica_features(events: Iterable[Mapping[str, Any]]) -> Iterator[s
                 convergence_s = heal.get("equal_after_s")
                 yield (
                     f"replicas apart after a heal {bucket_count(heal.get('apart', 0))}, for "
-                    f"{'good' if convergence_s is None else bucket_count(round(convergence_s * 4))}"
+                    f"{'good' if convergence_s is None else bucket_count(round(convergence_s * STEPS_PER_SECOND))}"
                 )
 
 
