@@ -29,6 +29,7 @@ from typing import Any, ClassVar
 
 BATCH = 3  # records in an atomic batch
 MAX_REPORTED = 5  # damaged values that one answer describes
+MIN_COUNTED_RUN = 8  # fewer equal bytes in a row are quoted
 MAX_DRAINED = 100_000
 LOOP_MAJOR = 7
 CLOSE_LIMIT_S = 2.0
@@ -54,13 +55,31 @@ def decode(value: Any) -> tuple[str, int, int, Any]:
         fields = key, int(part), int(parts), json.loads(payload)
         written = encode(*fields, min(int(size), len(text) + (1 << 26)))
     except ValueError:
-        raise Damaged(f"a value of {len(text)} bytes that was never written: {text[:40]!a}") from None
+        raise Damaged(f"a value of {len(text)} bytes that was never written: {quote_start(text, 40)}") from None
     if text != written:
         same = next((at for at, char in enumerate(text) if char != written[at : at + 1]), len(text))
         if same == len(text):
             raise Damaged(f"only the first {same} of the {len(written)} bytes of {key}")
-        raise Damaged(f"a value of {key} with wrong bytes from offset {same} of {len(written)}: {text[same : same + 16]!a}")
+        raise Damaged(f"a value of {key} with wrong bytes from offset {same} of {len(written)}: {quote_start(text[same:], 16)}")
     return fields
+
+
+def quote_start(text: str, width: int) -> str:
+    """Return the start of damaged data in about `width` columns. A leading run of one byte, such as a hole of zeros, is counted."""
+    rest = text.lstrip(text[:1])
+    repeats = len(text) - len(rest)
+    if repeats >= MIN_COUNTED_RUN:
+        run = f"{repeats} zero bytes" if text[0] == "\0" else f"{repeats} times {text[0]!a}"
+        return f"{run}, then {_quote_within(rest, width // 2)}" if rest else run
+    return _quote_within(text, width)
+
+
+def _quote_within(text: str, width: int) -> str:
+    """Quote as much of the text as fits, since an escaped byte takes four columns. Three dots follow if it was cut."""
+    shown = text[:width]
+    while len(ascii(shown)) > width + len("''"):
+        shown = shown[:-1]
+    return ascii(shown) if shown == text else f"{shown!a}..."
 
 
 def to_text(value: Any) -> str:
@@ -98,7 +117,7 @@ class Operations:
                     raise Damaged(f"the value of {key}")
                 counts[key, json.dumps(payload), parts][part] += 1
             except Damaged as error:
-                self.damaged.append(str(error) + ("" if found_at is None else f", under the key {to_text(found_at)[:60]!a}"))
+                self.damaged.append(str(error) + ("" if found_at is None else f", under the key {quote_start(to_text(found_at), 60)}"))
         payloads = []
         for (key, payload, parts), found in counts.items():
             if len(found) < parts:

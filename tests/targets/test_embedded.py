@@ -60,6 +60,11 @@ def plan_store(tmp_path, text, nemesis=(), **options):
     [
         (lambda store: store["s-1"][:4096], "only the first 4096 of the"),
         (lambda store: store["s-1"][:512] + "\0" * 512 + store["s-1"][1024:], "wrong bytes from offset 512"),
+        (lambda store: store["s-1"][:512] + "\0" * 512 + store["s-1"][1024:], ": 512 zero bytes, then '"),
+        (lambda store: bytes(544), "a value of 544 bytes that was never written: 544 zero bytes, under the key 's-1'"),
+        (lambda store: b"\xff" * 30 + b"end", r"never written: 30 times '\xff', then 'end', under"),
+        (lambda store: b"\x01\x02" * 50, "never written: '" + r"\x01\x02" * 5 + "'..., under"),
+        (lambda store: b"plain text", "never written: 'plain text', under"),
         (lambda store: store["s-1"] + "0", "wrong bytes from offset"),
         (lambda store: b"", "a value of 0 bytes that was never written"),
         (lambda store: b"\xff|\xfe", "never written"),
