@@ -20,6 +20,7 @@ MEANS = {
     "limit": "a limit on messages, latency or availability was not met",
 }
 _QUANTILE_NAMES = ("median", "p95", "p99", "max")
+_SPREAD_SCOPE = "elements that never reached every node are left out; 0 ms means that no read missed it"
 
 
 def format_metrics(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
@@ -39,6 +40,8 @@ def format_metrics(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
             lines.append(line(what, ", ".join(f"{name} {times[name]:g} ms" for name in _QUANTILE_NAMES)))
             named = [f"{name} {limits[f'{key}.{name}']:g} ms" for name in _QUANTILE_NAMES if f"{key}.{name}" in limits]
             lines += [f"{'':<24}limits: {', '.join(named)}"] if named else []
+            if key == "spread_ms":
+                lines.append(f"{'':<24}{_SPREAD_SCOPE}")
     return lines
 
 

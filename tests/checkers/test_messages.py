@@ -75,3 +75,10 @@ def test_partition_of_nodes_that_send_no_messages_is_noted():
     silent = [{**TRAFFIC_EVENTS[0], "nodes": 0}]
     verdict = Messages().check(SPREAD, CheckContext(events=silent, faults={"partition": {"possible": True}}))
     assert verdict.valid is True and "no message" in verdict.reason
+
+
+def test_time_to_reach_all_nodes_says_that_it_leaves_out_missing_elements():
+    missing = history(("add", 1, 1, "n1", 0, 1), ("add", 2, 2, "n1", 2, 3), ("read", None, [1], "n2", 10, 11))
+    times, scope = format_metrics(Messages().check(missing, CheckContext()).facts, True)[-2:]
+    assert times.startswith("until all nodes had it") and times.endswith("max 0 ms")
+    assert scope.strip().startswith("elements that never reached every node are left out")
