@@ -9,9 +9,14 @@ from typing import Any
 from splitbrain.harness.check.idle_faults import describe_idle_fault
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.verdict import Anomaly, Known
+from splitbrain.harness.report.maelstrom_terms import get_maelstrom_workload
 from splitbrain.harness.store.results import Results
 
 RUN_CHECKERS = frozenset({"coverage", "stats", "availability"})  # they decide whether a run did enough, not whether its history is correct
+# These options say how to reach a system, so they cannot make it lose data.
+CONNECTION_OPTIONS = frozenset({"user", "password", "tls", "cert", "key", "ca", "ready_timeout"})
+# The options of these targets name the user's program or shape the test. Only the listed ones configure the tested system.
+SETTINGS_BY_TARGET = {"embedded": ("settings",), "maelstrom": (), "program": ()}
 
 
 def advise_on_violation(results: Results, example: Anomaly | None) -> str:
@@ -31,7 +36,10 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         return _advise_on_durability(results)
     action = _advise_where_to_look(results, example)
     if results.holds and results.not_:
-        action += f"; if it only promises a weaker model, check against that, such as --consistency {shlex.quote(results.holds[0])}"
+        option = f"--consistency {shlex.quote(results.holds[0])}"
+        if get_maelstrom_workload(results):  # `maelstrom test` lacks this option
+            option = f"`splitbrain check RUN {option}`"
+        action += f"; if it only promises a weaker model, check against that, such as {option}"
     return action
 
 
@@ -94,8 +102,15 @@ def _lost_data_while_all_down(results: Results) -> bool:
     return bool(moments and moments[0].lost_last)  # the largest loss comes first
 
 
+def _list_changed_settings(results: Results) -> list[str]:
+    """Return the options that the run changed and that configure the tested system."""
+    changed = [name for name in results.tested.get("options") or () if name not in CONNECTION_OPTIONS]
+    settings = SETTINGS_BY_TARGET.get(str(results.tested.get("target")))
+    return changed if settings is None else [name for name in changed if name in settings]
+
+
 def _advise_on_durability(results: Results) -> str:
-    names = ", ".join(results.tested.get("options") or ())
+    names = ", ".join(_list_changed_settings(results))
     start = f", starting with the options that this run changed ({names})" if names else ""
     return (
         "data that is only in memory is lost when all nodes are down: review the system's durability settings "

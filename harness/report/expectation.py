@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.registry import is_registered
+from splitbrain.harness.report.maelstrom_terms import describe_model_source
 from splitbrain.harness.report.meanings import WORKLOAD_RULES, describe_model
 from splitbrain.harness.store.results import Results
 
@@ -22,7 +23,7 @@ def describe_expected(results: Results) -> str:
     promised = results.tested.get("promised")
     if chosen:
         other = f"; with these options the target promises {promised}" if promised and promised != results.expected else ""
-        return f"{text} (set by --consistency{other})"
+        return f"{text} ({describe_model_source(results)}{other})"
     return f"{text} (promised by the target with these options)" if promised and promised == results.expected else text
 
 

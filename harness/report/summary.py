@@ -38,6 +38,7 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.fault_costs import describe_longest_outage, format_cost_table
 from splitbrain.harness.report.headline import DETAIL_LABEL, REST_LABEL, arrange_reasons, list_hints
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
+from splitbrain.harness.report.maelstrom_terms import name_wait_option
 from splitbrain.harness.report.meanings import describe_model, name_guarantee
 from splitbrain.harness.report.panels.commands import condense_commands
 from splitbrain.harness.report.statements import SQL_LABEL, summarize_sql
@@ -72,6 +73,8 @@ UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "pat
 NEXT_STEP_LABEL = "next step"
 # The codes of a valid verdict's reasons that the parts `allowed`, `not tested` and `note` state.
 SHOWN_ELSEWHERE = (ALLOWED_ANOMALIES, "fault-not-tested", "idle-line")
+HARMLESS_WAIT = "this is no violation by itself, and the final reads showed none"
+HARMLESS_DIFFERENCE = "this is no violation: clients saw none, and replicas may differ unless the target promises identical ones"
 Part = tuple[str, str | list[str]]  # a label, and a text or its lines
 
 
@@ -183,13 +186,25 @@ def describe_alerts(results: Results) -> Iterator[Part]:
     yield "left behind", _describe_leftovers(results)
     is_split = any(period.to_s is None for period in results.several_primaries)
     yield "two primaries", describe_multiple_primaries(results.several_primaries)
-    yield "final wait", "; ".join(describe_final_wait(results.final_reads)) if has_waited_in_vain(results.final_reads) else ""
-    can_catch_up = not is_split and "not-recovered" not in results.broken
-    if may_only_be_late(results.at_end) and can_catch_up:
-        yield "replicas", "another node has what is missing, so it may only be late: a longer --final-wait would show that"
+    yield from _describe_lagging_replicas(results, can_catch_up=not is_split and "not-recovered" not in results.broken)
+
+
+def _describe_lagging_replicas(results: Results, can_catch_up: bool) -> Iterator[Part]:
+    """Yield how the wait for replicas ended if it was in vain, how they differ, and whether that matters."""
+    is_valid = results.valid is True
     is_told = "replicas-differ" in results.broken or any(counts.on_some_nodes for counts in results.at_end)
-    if not is_told and (difference := describe_differing_replicas(results.convergence)):
-        yield "replicas", f"still differ: {difference}"
+    difference = "" if is_told else describe_differing_replicas(results.convergence)
+    if has_waited_in_vain(results.final_reads):
+        is_explained_below = bool(difference)
+        meaning = [HARMLESS_WAIT] if is_valid and not is_explained_below else []
+        yield "final wait", [*describe_final_wait(results.final_reads), *meaning]
+    if may_only_be_late(results.at_end) and can_catch_up:
+        option = name_wait_option(results)
+        advice = f": a longer {option} would show that" if option else ""
+        yield "replicas", f"another node has what is missing, so it may only be late{advice}"
+    if difference:
+        meaning = [HARMLESS_DIFFERENCE] if is_valid else []
+        yield "replicas", [f"still differ: {difference}", *meaning]
 
 
 def _describe_url_scope(results: Results) -> str:

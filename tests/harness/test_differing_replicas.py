@@ -71,3 +71,20 @@ def test_run_that_gave_up_says_so_and_calls_nothing_lost(capsys, tmp_path):
     script.event(48, "final-reads", how="reads", waited_s=7.77, limit_s=30.0, ended="standstill", behind={})
     _, out = check(capsys, tmp_path, script)
     assert "gave up after 7.8 s" in out and "--final-wait" in out and "lost" not in out
+
+
+@pytest.mark.parametrize(
+    ("kept", "comparison", "meaning"),
+    [
+        (60, DIFFERENT, "this is no violation: clients saw none, and replicas may differ unless the target promises identical ones"),
+        (60, EQUAL, "this is no violation by itself, and the final reads showed none"),
+        (58, DIFFERENT, ""),
+    ],
+)
+def test_only_a_valid_run_says_that_lagging_replicas_are_no_violation(capsys, tmp_path, kept, comparison, meaning):
+    script = build_run(kept).event(44, "convergence", **comparison)
+    script.event(48, "final-reads", how="replicas", waited_s=0.6, limit_s=30.0, ended="standstill", behind={})
+    _, out = check(capsys, tmp_path, script)
+    text = " ".join(out.split())
+    assert "gave up after 0.6 s" in text and meaning in text
+    assert text.count("this is no violation") == (1 if meaning else 0)

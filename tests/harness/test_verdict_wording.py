@@ -213,3 +213,54 @@ def test_cause_of_one_drop_is_not_given_for_all():
     loss = Loss(30, (1, 2), (3, 4), shrank=drops, happened=Happened(earlier="restart of n1"))
     parts = summarize(Anomaly("lost-write", "m"), at_end=[AtEnd("adds", 100, 30, nodes=["n1"], lost=[loss])], coverage={"faults": {}})
     assert parts["likely cause"].startswith("around the largest of 4 drops in entries: no fault was active")
+
+
+def build_maelstrom_tested(api, timing="maelstrom", **fields):
+    return {**TESTED, "target": "maelstrom", "options": {"bin": "./node", "api": api, "timing": timing}, **fields}
+
+
+@pytest.mark.parametrize(
+    ("tested", "ending"),
+    [
+        (TESTED, ": a longer --final-wait would show that"),
+        (build_maelstrom_tested("broadcast", timing="splitbrain"), ": a longer --final-wait would show that"),
+        (build_maelstrom_tested("broadcast"), ": a longer --settle would show that"),
+        (build_maelstrom_tested("txn-list-append"), ""),
+    ],
+)
+def test_advice_on_late_data_names_an_option_of_the_command(tested, ending):
+    at_end = [AtEnd("adds", 9, on_some_nodes=2, nodes=["n1", "n2"])]
+    parts = summarize(Anomaly("lost-write", "m"), tested=tested, at_end=at_end)
+    assert parts["replicas"] == f"another node has what is missing, so it may only be late{ending}"
+
+
+@pytest.mark.parametrize(
+    ("api", "model", "source"),
+    [
+        ("broadcast", "eventual-consistency", "(what Maelstrom's workload broadcast requires)"),
+        ("broadcast", "linearizable", "(set on the command line)"),
+        ("txn-list-append", "serializable", "(set on the command line)"),
+    ],
+)
+def test_maelstrom_test_is_not_credited_with_an_option_that_it_lacks(api, model, source):
+    tested = build_maelstrom_tested(api, consistency=model)
+    parts = summarize(Anomaly("G1c", "m"), expected=model, tested=tested, holds=["read-uncommitted"], not_=[model])
+    assert parts["expected"].endswith(source)
+    assert parts["next step"].endswith("such as `splitbrain check RUN --consistency read-uncommitted`")
+
+
+@pytest.mark.parametrize(
+    ("target", "options", "named"),
+    [
+        ("embedded", {"store": "notes.py", "keys": 4}, ""),
+        ("embedded", {"store": "notes.py", "settings": '{"sync": false}'}, "settings"),
+        ("maelstrom", {"bin": "./node", "api": "g-set"}, ""),
+        ("program", {"client": "./client", "port": 80}, ""),
+        ("redis", {"persistence": "none", "ready_timeout": 3}, "persistence"),
+    ],
+)
+def test_durability_advice_names_only_settings_of_the_system(target, options, named):
+    example = Example("lost-write", (5.5, 18.9), happened=Happened([Downtime(["n1"], 5.9, 8.2)], lost_last=True), of=1)
+    parts = summarize(Anomaly("lost-write", "m"), example=example, tested={**TESTED, "target": target, "options": options})
+    start = f", starting with the options that this run changed ({named})" if named else ""
+    assert parts["next step"].endswith(f"(persistence, fsync before acknowledging){start}, and run again")
