@@ -191,3 +191,16 @@ def test_the_read_of_the_held_writes_table_is_preferred_to_a_later_one():
 def test_a_writer_that_only_came_first_is_not_blamed(answer, is_read, answered_s, cause):
     rival = Request("second", "GET /posts", "api", "ok", "200", 0.0, answered_s, shown=Shown(1, "GET /posts", {}, is_read=is_read))
     assert name_cause(build_race((POST, "posts", {"is_held": False, "answer": answer}), requests=[rival]), "posts") == cause
+
+
+@pytest.mark.parametrize(("answer", "fix"), [("1 row", "a conditional update"), ("0 rows", "a unique constraint")])
+def test_a_constraint_is_suggested_only_if_the_check_has_missed_a_row(monkeypatch, answer, fix):
+    async def order(app, body):
+        is_sold_out = await app.query("SELECT orders", lambda: count_rows(app, "orders"))
+        app._messages[-1]["answer"] = answer
+        if is_sold_out:
+            return 409
+        await app.query("INSERT orders", lambda: app.db.add("orders", size=1))
+        return 201
+
+    assert find_witness(monkeypatch, "order", order=order)[0]["fix"].startswith(fix)

@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.blame import choose_stale_read
+from splitbrain.harness.check.blame import AGGREGATE, choose_stale_read
 from splitbrain.harness.check.scenarios import effects, gaps
 from splitbrain.harness.check.scenarios.effects import Difference
 from splitbrain.harness.check.scenarios.findings import Finding
@@ -32,6 +32,8 @@ FIXES = {
     SERVER_ERROR: "catch the conflict, and answer as for the second of two requests in turn",
 }
 ADDED_FIX = "a unique constraint; or lock the row that the request checks (SELECT ... FOR UPDATE)"
+CHECK_FIX = "a conditional update (UPDATE ... WHERE the check holds); or lock the row that the request checks (SELECT ... FOR UPDATE)"
+CACHE_FIX = "fill the cache only if the entry has not been invalidated since the read"
 LOST_FIX = "an atomic update (SET n = n + 1); or lock the row when reading it (SELECT ... FOR UPDATE)"
 
 
@@ -134,12 +136,24 @@ def _find_stale_read(finding: Finding) -> str:
 
 def describe_merged(same: Sequence[Finding]) -> dict[str, Any]:
     """Return what the witness of the first finding says about all with its cause."""
-    difference = _get_difference(same[0])
-    fix = FIXES.get(same[0].check, "")
-    if difference.kind == effects.RACE and difference.amount and not difference.lacks_rows:
-        fix = LOST_FIX if difference.amount == "less" else ADDED_FIX
     routes = sorted({route for each in same for route in each.scenario.routes})
-    return {"names": list(dict.fromkeys(map(name_finding, same))), "routes": routes, "fix": fix}
+    return {"names": list(dict.fromkeys(map(name_finding, same))), "routes": routes, "fix": _suggest_fix(same[0])}
+
+
+def _suggest_fix(finding: Finding) -> str:
+    """Return the usual fix for a finding, or ""."""
+    if finding.pattern == "cache-aside-race":  # a lock on the row does not cover the later write to the cache
+        return CACHE_FIX
+    difference = _get_difference(finding)
+    if difference.kind != effects.RACE or not difference.amount or difference.lacks_rows:
+        return FIXES.get(finding.check, "")
+    if difference.amount == "less":
+        return LOST_FIX
+    # A constraint helps against a row that the check has missed, but not against a value that has changed, such as a stock.
+    stale = choose_stale_read(finding.example, _list_tables(finding))
+    has_checked_value = stale is not None and stale.read.answer.startswith("1 ") and not stale.staleness.answer_in_turn
+    is_aggregate = stale is not None and bool(AGGREGATE.match(stale.read.statement))
+    return CHECK_FIX if has_checked_value and not is_aggregate else ADDED_FIX
 
 
 def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[Reason]:
