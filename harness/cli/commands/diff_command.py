@@ -68,7 +68,7 @@ def diff_command(plan: Plan, options: DiffOptions) -> int:
     if not can_dump_replicas(target):
         message = f"{target.name} cannot show the data of a single node: its client has no `dump` method"
         raise UsageError(
-            message, way_out="quorum_store and etcd support it; to add it to your own target, see docs/guides/write-a-target.md"
+            message, way_out="etcd and Redis are among the targets that can; to add it to your own, see docs/guides/write-a-target.md"
         )
     site = _locate_nodes(plan, target, options, folder)
     try:
