@@ -15,6 +15,7 @@ from splitbrain.harness.core.protocols.points import UNTRACED, Call, CallPattern
 from splitbrain.harness.core.sweep import Case, Coverage
 from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.run.crashes import loads, scene
+from splitbrain.harness.run.crashes import session as sessions
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.crashes.coverage import describe_load
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
@@ -125,11 +126,11 @@ async def test_the_load_goes_no_further_than_the_next_occurrence_of_the_point(re
 
 
 async def test_a_load_can_end_with_its_first_write_or_with_a_delete():
-    sessions = Load(), Load(removes=0.2), Load()
-    await loads.load_one_write(sessions[0])
-    for session in sessions[1:]:
+    loaded = Load(), Load(removes=0.2), Load()
+    await loads.load_one_write(loaded[0])
+    for session in loaded[1:]:
         await loads.load_until_delete(session, session)
-    assert [len(session.invoked_at) for session in sessions] == [3, 3, 0]
+    assert [len(session.invoked_at) for session in loaded] == [3, 3, 0]
 
 
 def reveal(crash, outcome, faults=tuple(FAULTS), thorough=False):
@@ -340,3 +341,38 @@ def test_a_sweep_without_an_anomaly_is_valid_only_if_its_run_has_finished(sweep)
     (sweep.folder / LOG_FILE).unlink()
     sweep.log = None
     assert (sweep.check().valid, sweep.check(EXIT_USAGE).valid, sweep.report) == ("unknown", "unknown", None)
+
+
+@pytest.mark.parametrize(("during", "groups"), [("shutdown", 1), ("first start", 2)])
+def test_a_failure_of_the_first_start_is_another_finding_than_one_that_loses_data(during, groups):
+    other = msgspec.structs.replace(FAILURE, crash=msgspec.structs.replace(CUT, during=during))
+    assert len(crash_sweep.group_failures([FAILURE, other])) == groups
+
+
+@pytest.mark.parametrize(
+    ("type_", "error", "invoked", "acknowledged"),
+    [("ok", None, 5, 5), ("fail", "empty", 5, 0), ("fail", "no-client: refused", 3, 0), ("info", "timeout", 3, 0)],
+)
+async def test_a_load_counts_its_writes_and_ends_early_only_if_the_node_does_not_answer(
+    monkeypatch, tmp_path, type_, error, invoked, acknowledged
+):
+    def build_interpreter(workers, journal, observe, **options):
+        async def run(portion, limit_s, tune_gc):
+            while portion.op(None)[0]:
+                observe(Op(0, 0, 0, "invoke", "add", None))
+                observe(Op(0, 0, 0, type_, "add", None, error))
+
+        return SimpleNamespace(run=run)
+
+    generators = MagicMock()
+    generators.lift.return_value.op.return_value = "an op", None
+    generators.stagger.side_effect = lambda gap_s, inner, seed: inner
+    replaced = {"Interpreter": build_interpreter, "gen": generators, "Journal": MagicMock(), "is_blocking": bool}
+    for name, value in replaced.items():
+        monkeypatch.setattr(sessions, name, value)
+    setup = MagicMock(plan=SimpleNamespace(rate=50, seed=1, op_timeout=1))
+    workload = MagicMock(context=SimpleNamespace(nodes=["n1"], concurrency=0), read_only={"read"})
+    session = sessions.Session(setup, None, workload, tmp_path / "history.jsonl", int, lambda op: op.type)
+    await session.load(5)
+    assert (session.invoked_at, session.acknowledged, session.is_loading) == (["invoke"] * invoked, acknowledged, False)
+    assert generators.stagger.call_args.args[0] == 0.02

@@ -12,7 +12,7 @@ from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.points import CallPattern, Hit
+from splitbrain.harness.core.protocols.points import Call, CallPattern, Hit
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.run.crashes import runner as crashing
@@ -387,6 +387,7 @@ def repeat(world, tmp_path):
     async def repeat():
         await single.run_single_crash(world.runner)
         assert [each.args[0] for each in world.events.phase.mock_calls] == ["healthy", "fault", "heal", "final"]
+        assert world.events.emit.mock_calls[0].args[1]["workload"] == []  # so the workload's conditions do not apply
         assert world.runner.session.close.called and (tmp_path / SCENE_FILE).exists()
         invoked, healed = world.runner.session.ops[-2:]
         assert (invoked.process, invoked.type, invoked.f, invoked.value, healed.f) == ("nemesis", "invoke", "heal", {"of": "all"}, "heal")
@@ -418,3 +419,10 @@ async def test_a_single_crash_that_misses_its_point_or_is_not_healed_is_not_vali
 async def test_a_single_crash_after_which_no_write_succeeds_is_not_valid(world, repeat):
     world.accepts_writes = False
     assert (await repeat())[0] == ["no write succeeded after the restart; the last error was: locked"]
+
+
+@pytest.mark.parametrize(("fields", "fate"), [({"fault": "kill"}, "not run"), ({"fault": "eio", "then": "lost"}, "failed")])
+async def test_the_scene_ends_with_the_call_at_which_the_node_was_held(world, fields, fate):
+    world.watch.find_held.return_value = Call(1, "n1", 0, 1, 1, "fsync", "log", "")
+    await world.crash(before=SYNC, **fields)
+    assert [(call.says, call.outcome, call.has_run) for call in world.runner.scene.calls] == [("fsync of log", fate, False)]

@@ -5,9 +5,12 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check import checking
 from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.observed import has_observations
 from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 from splitbrain.harness.recording.choosing import Link, list_pairs
 from tests.harness.memory_shop import Shop, pay
 from tests.harness.scripted_runs import RunBuilder
@@ -126,3 +129,9 @@ def test_a_run_that_an_error_ended_before_its_final_reads_is_not_valid(tmp_path,
     if has_error:
         (folder / "error.txt").write_text("No space left on device")
     assert checking.check_path(folder, CheckRequest()).valid == valid
+
+
+@pytest.mark.parametrize(("value", "is_observed"), [(None, False), ("", False), ([], False), ({"a": ""}, False), ("a", True), ([0], True)])
+def test_a_read_that_returns_nothing_observes_nothing(value, is_observed):
+    history = History([Op(0, 0, 0, "invoke", "read", None), Op(1, 1, 0, "ok", "read", value)])
+    assert has_observations(history, None) == is_observed

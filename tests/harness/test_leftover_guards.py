@@ -4,6 +4,8 @@ import contextlib
 import json
 import os
 import signal
+import subprocess
+import sys
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from unittest.mock import MagicMock, call
@@ -347,3 +349,8 @@ def test_an_agent_pod_is_deleted_only_if_it_is_known_to_be_unused(monkeypatch, p
     assert kubectl.run.mock_calls == ([deletion] if is_deleted else [])
     assert kubectl.read_json.call_args.args[3].endswith("=shop") and kubectl.read_json.call_args.kwargs == {"namespace": "agents"}
     assert run_heal(on_kubernetes.heal_leftovers, kubectl, "agents", True) == ((1, 0), ["removed the agent pod agents/p of run a1"])
+
+
+def test_a_pod_counts_as_in_use_before_its_programs_are_unpacked():
+    assert not os.path.exists("/splitbrain/code")
+    assert subprocess.run([sys.executable, "-I", "-S", "-c", on_kubernetes.IN_USE]).returncode == 0

@@ -274,6 +274,7 @@ def test_triggers_are_gone_only_while_their_table_is_locked_and_come_back_in_the
         *("SET autocommit = 0", "LOCK TABLES `shop`.`item` WRITE", "DROP TRIGGER `shop`.`b`", "DROP TRIGGER `shop`.`a`"),
         *(DELETE_NEW, INSERT_OLD, "COMMIT", "ROLLBACK", "CREATE TRIGGER a", "CREATE TRIGGER b", "UNLOCK TABLES", "SET autocommit = 1"),
     ]
+    assert db.sent[db.sent.index("SHOW CREATE TRIGGER `shop`.`a`") - 1] == "SET character_set_results = binary"
     place = db.sent.index("CREATE TRIGGER a")
     assert db.sent[place - 2 : place] == [
         "USE `shop`",

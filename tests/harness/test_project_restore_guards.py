@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import files, files_helper, files_servers, healing, journal, ownership, project, sqlite
+from splitbrain.harness.recording.state import files, files_agent, files_helper, files_servers, healing, journal, ownership, project, sqlite
 from splitbrain.harness.recording.state.files_helper import Helper
 from splitbrain.harness.recording.state.files_roots import Root, choose_roots, find_source, list_changes, list_servers, list_unrestored
 from splitbrain.harness.recording.state.halting import ApplicationHalt
@@ -546,3 +546,40 @@ def test_heal_keeps_the_copy_after_a_loss_and_counts_many_changes(dead_run):
     counts, said = dead_run.heal()
     assert (counts, dead_run.folder.exists(), said[30:32]) == ((0, 1), True, ["  a file", "  and 2 more"])
     assert ("restore", "files") in dead_run.steps and said[-3].endswith("was not put back: orders is gone")
+
+
+@pytest.mark.parametrize(("name", "is_own"), [("a" * 64, True), ("a" * 63, False), ("z" * 64, False)])
+def test_only_a_name_that_docker_has_generated_marks_an_anonymous_volume(docker, name, is_own):
+    docker.add("web")
+    docker.volumes[name] = {"Labels": {}}
+    assert docker.open().owns_volume(name) == is_own
+
+
+def test_a_holder_that_has_just_been_removed_is_not_halted(docker, helper):
+    del docker.inspected["worker"]
+    with helper.halt(["id-worker"]):
+        assert docker.steps == []
+
+
+def test_the_end_of_the_helper_is_an_error_that_quotes_its_last_words():
+    stream = MagicMock(**{"recv.side_effect": [b"frame", b""]})
+    channel = files_helper.Channel(stream, SimpleNamespace(feed=lambda data: [(files_helper.STDERR, b"no \xff file\n")]))
+    assert str(catch(channel.receive, kind=ConnectionError)) == "the helper for files exited: no \ufffd file"
+
+
+def test_heal_keeps_the_copy_of_files_while_no_container_runs(dead_run):
+    with contextlib.closing(Journal(dead_run.folder)) as left:
+        left.commit(Manifest({"gone": "id-gone"}, (), [Part("files")], 0.0))
+    counts, said = dead_run.heal()
+    assert counts == (0, 1) and said[0].endswith("none of its containers is running") and "start them" in said[1]
+
+
+@pytest.mark.skipif(not hasattr(os, "setxattr"), reason="the agent runs on Linux")
+def test_a_file_gets_back_exactly_its_extended_attributes(tmp_path):
+    (path := tmp_path / "file").touch()
+    os.setxattr(path, "user.new", b"1")
+    entry = SimpleNamespace(owner=os.getuid(), group=os.getgid(), attributes=["YQ== user.old name"], mode=0o640, modified=10**9)
+    with path.open() as file:
+        files_agent.set_status(file.fileno(), entry)
+    assert {name: os.getxattr(path, name) for name in os.listxattr(path) if name.startswith("user.")} == {"user.old name": b"a"}
+    assert (path.stat().st_mode & 0o777, path.stat().st_mtime) == (0o640, 1)

@@ -412,3 +412,18 @@ def test_a_failed_dump_of_the_rdb_file_is_an_error(tmp_path):
     error = catch(redis_copy.dump_rdb, Site("cache", None, None, None), link, tmp_path)
     assert error.seen == "the search indexes of cache cannot be copied: no program can be run beside the server"
     assert not (tmp_path / redis_copy.LOADER_FILE).exists()
+
+
+def test_a_hash_whose_fields_have_all_expired_is_no_loss(cache):
+    state = cache.begin()
+    cache.put(b"cart:1", None)
+    put = cache.put
+    cache.put = lambda name, value, database: put(name, None, database)  # the server accepts the hash, and drops it
+    assert state.finish() == []
+
+
+def test_a_key_that_a_full_server_refuses_to_show_is_not_taken_for_absent(cache):
+    state = cache.begin()
+    cache.put(b"cart:1", Value(b"changed"))
+    cache.refuse = lambda *words: {"MULTI": FULL, "DUMP": redis.ResponseError("NOPERM")}.get(words[0])
+    assert catch(state.save, 1).seen == "cache refused a command: NOPERM"

@@ -148,7 +148,8 @@ async def test_a_load_without_a_write_is_an_error_and_is_still_logged(runner):
 
 async def test_a_load_without_any_call_makes_the_verdict_unknown(runner):
     runner.respond = lambda crash: end(calls={"n1": []})
-    assert list_doubts(await runner.sweep(KILL)) == ["nothing-observed"]
+    (reason,) = decide_verdict(await runner.sweep(KILL), [])[1]
+    assert (reason.code, reason.headline) == ("nothing-observed", "the node made no call on a file in its data folder under load")
 
 
 async def test_an_anomaly_without_a_fault_ends_the_sweep(runner):
@@ -260,3 +261,11 @@ async def test_a_cluster_is_crashed_in_each_role_or_the_log_says_that_it_was_not
     ]
     note = "no node said that it is the leader, so the points are those of n1"
     assert (note in log.notes, log.waived) == (not has_leader, "fsync is off")
+
+
+@pytest.mark.parametrize(("repeat", "is_learned"), [(end(), True), (end(False), False), (end(missed=NOT_REACHED), False)])
+async def test_a_recovery_with_a_new_file_name_is_learned_only_from_a_repeat_that_has_passed(runner, repeat, is_learned):
+    runner.watch.has_new_name = True
+    runner.outcomes = [end(recovery_calls=[SimpleNamespace(call="create", time=1)], loaded_ns=2), repeat]
+    await runner.sweep(KILL)
+    assert (len(runner.crashes), runner.planner.add_recovery.called) == (2, is_learned)
