@@ -189,6 +189,7 @@ nav:
       - evidence/applications.md
       - evidence/new-findings.md
       - evidence/validation.md
+      - evidence/guards.md
       - evidence/isolation.md
       - evidence/varied-sql.md
       - evidence/faults.md

@@ -6,12 +6,14 @@ from msgspec.structs import replace
 from splitbrain.harness.check import checking
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.observed import has_observations
+from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.recording.choosing import Link, list_pairs
+from splitbrain.harness.store.trials import Change
 from tests.harness.memory_shop import Shop, pay
 from tests.harness.scripted_runs import RunBuilder
 from tests.harness.test_explanations import keyed
@@ -114,9 +116,10 @@ def test_rules_about_steps_that_do_nothing_could_not_fail(answer, rule, unseen, 
     assert reasons == ([("nothing-observed", f"no `do` step of s ever {how}")] if how else [])
 
 
-@pytest.mark.parametrize(("table", "is_pair"), [("t2", True), ("public.t2", True), ('"Shop"."T2"', True), ("public.t3", False)])
+@pytest.mark.parametrize(("table", "is_pair"), [("t2", True), ("public.t2", True), ("Shop.T2", True), ("public.t3", False)])
 def test_a_refused_request_is_raced_however_the_other_spells_its_table(table, is_pair):
-    earlier, work, rest = book("t2", "t1", 8), book("t1", table, 7), book("t2", "t1", 7, 409)
+    earlier, work, rest = book("t2", "t1", 8), book("t1", "t2", 7), book("t2", "t1", 7, 409)
+    work.request.messages[0].reads = [table]  # the parser of SQL would already spell it as a change does
     assert any(pair.link is Link.MUTUAL and (work, rest) in pair.candidates for pair in list_pairs([earlier, work, rest])) == is_pair
 
 
@@ -135,3 +138,33 @@ def test_a_run_that_an_error_ended_before_its_final_reads_is_not_valid(tmp_path,
 def test_a_read_that_returns_nothing_observes_nothing(value, is_observed):
     history = History([Op(0, 0, 0, "invoke", "read", None), Op(1, 1, 0, "ok", "read", value)])
     assert has_observations(history, None) == is_observed
+
+
+def test_one_trial_whose_effects_could_not_be_read_is_a_gap_among_others_that_could():
+    shop = try_payment()
+    shop.run(lambda shop: {"a": pay(shop, "a")}, "lost-request").deadline.changes = None
+    assert list_reasons(shop) == [("not-checked", "the effects of some trials of s could not be read", "")]
+
+
+@pytest.mark.parametrize("is_background", [False, True])
+def test_a_change_that_also_occurs_without_a_request_is_not_its_effect(is_background):
+    def sell(shop, step):
+        shop.shared["stock"] -= 1
+        return pay(shop, step)
+
+    shop = Shop(sell, "a")
+    shop.log.background = [Change("db", "products", "update", {"stock": "*"})] if is_background else []
+    assert ("products" in Judge(shop.log, shop.log.scenarios[0]).list_tables()) == (not is_background)
+
+
+@pytest.mark.parametrize(("numbers", "valid"), [(("T-3", "T-4"), True), (("T-3", "T-3"), False)])
+def test_numbers_that_are_made_from_ids_may_skip_but_not_repeat(numbers, valid):
+    def issue(shop, step, number=None):
+        issued = sum(row.get("wallet_id") == shop.wallet["id"] for row in shop.db.rows.values())
+        shop.db.add("tickets", wallet_id=shop.wallet["id"], c1=number or f"T-{issued + 1}")
+        return 201
+
+    def race(shop):
+        return {"a": issue(shop, "a", numbers[0]), "b": issue(shop, "b", numbers[1])}
+
+    assert Shop(issue, routes=["POST /tickets"]).judge(race, "race")[0] is valid
