@@ -90,7 +90,7 @@ TESTS = {
     "tests/nemeses": "guards ledger leftovers worker overlap agent",
     "tests/checkers": "verification nothing_seen unusual_values every_field conventions",
 }
-# Coverage does not see these scripts, which run in a process of their own. Their mutants meet the tests of the module that starts them.
+# Coverage does not see these scripts, which run in a process of their own. Their mutants also meet the tests of what starts them.
 STARTED_BY = {
     "harness/recording/state/files_agent.py": "harness/recording/state/files_tree.py",
     "harness/recording/state/sqlite_agent.py": "harness/recording/state/sqlite.py",
@@ -311,7 +311,7 @@ def load_tests(work: Path, deadline: float) -> list[Test]:
 def choose_tests(mutant: Mutant, tests: list[Test], budget_s: float) -> list[Test]:
     """Return the fastest tests that execute the mutant's statement, as many as fit into the budget."""
     if mutant.file in STARTED_BY:
-        related = [test for test in tests if STARTED_BY[mutant.file] in test.lines]
+        related = [test for test in tests if STARTED_BY[mutant.file] in test.lines or mutant.file in test.lines]
     elif mutant.is_in_function:
         lines = set(mutant.lines)
         related = [test for test in tests if lines.intersection(test.lines.get(mutant.file, ()))]

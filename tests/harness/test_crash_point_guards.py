@@ -346,7 +346,7 @@ def test_a_sweep_without_an_anomaly_is_valid_only_if_its_run_has_finished(sweep)
 @pytest.mark.parametrize(("during", "groups"), [("shutdown", 1), ("first start", 2)])
 def test_a_failure_of_the_first_start_is_another_finding_than_one_that_loses_data(during, groups):
     other = msgspec.structs.replace(FAILURE, crash=msgspec.structs.replace(CUT, during=during))
-    assert len(crash_sweep.group_failures([FAILURE, other])) == groups
+    assert len(crash_sweep.group_failures([FAILURE, other, msgspec.structs.replace(other, history="histories/2.jsonl")])) == groups
 
 
 @pytest.mark.parametrize(
