@@ -193,11 +193,19 @@ def test_a_writer_that_only_came_first_is_not_blamed(answer, is_read, answered_s
     assert name_cause(build_race((POST, "posts", {"is_held": False, "answer": answer}), requests=[rival]), "posts") == cause
 
 
-@pytest.mark.parametrize(("answer", "fix"), [("1 row", "a conditional update"), ("0 rows", "a unique constraint")])
-def test_a_constraint_is_suggested_only_if_the_check_has_missed_a_row(monkeypatch, answer, fix):
+@pytest.mark.parametrize(
+    ("statement", "answer", "fix"),
+    [
+        ("SELECT * FROM orders", "1 row", "a conditional update"),
+        ("SELECT * FROM orders", "0 rows", "a unique constraint"),
+        ("SELECT count(*) FROM orders", "1 row", "a unique constraint"),
+        ("SELECT EXISTS (SELECT ? FROM orders)", "1 row", "a unique constraint"),
+    ],
+)
+def test_a_constraint_is_suggested_only_if_the_check_has_missed_a_row(monkeypatch, statement, answer, fix):
     async def order(app, body):
         is_sold_out = await app.query("SELECT orders", lambda: count_rows(app, "orders"))
-        app._messages[-1]["answer"] = answer
+        app._messages[-1] |= {"statement": statement, "answer": answer}
         if is_sold_out:
             return 409
         await app.query("INSERT orders", lambda: app.db.add("orders", size=1))

@@ -5,6 +5,7 @@ A request that could not be tested is counted, but makes the verdict UNKNOWN onl
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -22,6 +23,7 @@ from splitbrain.harness.core.verdict import CUT_SHORT, Reason
 from splitbrain.harness.store.trials import Injection, TrialLog
 
 SEPARATOR = " in "  # in a finding's name, before its routes
+EXISTS = re.compile(r"SELECT\s+(NOT\s+)?EXISTS\b", re.IGNORECASE)
 RANKS = (*effects.VIOLATIONS, effects.PENDING, effects.HALF_DONE, SERVER_ERROR, effects.OTHER, effects.REDELIVERY, effects.STATUS)
 FIXES = {
     effects.RACE: "lock the row when reading it (SELECT ... FOR UPDATE), and write only the columns that change",
@@ -152,8 +154,9 @@ def _suggest_fix(finding: Finding) -> str:
     # A constraint helps against a row that the check has missed, but not against a value that has changed, such as a stock.
     stale = choose_stale_read(finding.example, _list_tables(finding))
     has_checked_value = stale is not None and stale.read.answer.startswith("1 ") and not stale.staleness.answer_in_turn
-    is_aggregate = stale is not None and bool(AGGREGATE.match(stale.read.statement))
-    return CHECK_FIX if has_checked_value and not is_aggregate else ADDED_FIX
+    statement = stale.read.statement if stale else ""
+    has_row_anyway = AGGREGATE.match(statement) or EXISTS.match(statement)
+    return CHECK_FIX if has_checked_value and not has_row_anyway else ADDED_FIX
 
 
 def list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[Reason]:
