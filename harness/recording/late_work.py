@@ -9,6 +9,7 @@ Late work that no visible job explains, such as that of a timer or of a queue in
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
@@ -17,11 +18,15 @@ from splitbrain.harness.recording.watching import may_write
 from splitbrain.harness.store.trials import Message
 
 Write = tuple[str, str, str]  # the sender, the receiver and the name of a message
+FAILED_ANSWER = re.compile(r"error|rolled back|not run|[45]\d\d [A-Z]")
 
 
 def is_driven_by_jobs(request: RecordedRequest) -> bool:
     """Return True if a request's late work is that of jobs which were seen to be published and delivered, each once."""
     if request.embedded_stores:  # no message shows the writes to those
+        return False
+    late = (message for message in request.messages if message.at_s > request.duration_s)
+    if any("opaque" in message.traits for message in late):  # under TLS, a write cannot be told from a read or a heartbeat
         return False
     has_job = any(_is_publication(message) for message in request.messages)
     return has_job and not has_open_job(request.messages)
@@ -59,7 +64,9 @@ def has_all_writes(messages: Sequence[Message], requests: Iterable[RecordedReque
 
 
 def _count_writes(messages: Iterable[Message]) -> Counter[Write]:
-    return Counter((each.point.sender, each.point.receiver, each.point.name) for each in messages if _is_own_write(each))
+    """Count the writes that have not failed. One that has may be tried again after any pause."""
+    writes = (each for each in messages if _is_own_write(each) and not FAILED_ANSWER.match(each.answer))
+    return Counter((each.point.sender, each.point.receiver, each.point.name) for each in writes)
 
 
 def _is_publication(message: Message) -> bool:

@@ -128,6 +128,40 @@ def test_late_work_without_a_visible_job_gets_the_whole_time(monkeypatch):
     assert min(trial.deadline.at_s for trial in app.list_serial_trials()) > 2 * replaying.LATE_FACTOR * SLOW_POLL_S
 
 
+def test_a_worker_whose_writes_cannot_be_read_gets_the_whole_time(monkeypatch):
+    async def order_and_ship_over_tls(app, body):
+        async def work():
+            await asyncio.sleep(0.8)
+            await app.ship()
+            app._messages[-1] |= {"background": True, "traits": ["opaque"], "writes": ["*"]}
+
+        await app.query("INSERT orders", lambda: app.db.add("orders", account_id=1))
+        await app.publish(work)
+        return 201
+
+    app = Shop(order_and_ship_over_tls)
+    assert app.run_races(monkeypatch).valid is True
+    assert {count_sent(trial, "INSERT shipments") for trial in app.list_serial_trials()} == {2}
+
+
+def test_a_write_that_has_failed_is_awaited_again(monkeypatch):
+    async def order_with_a_retry_the_second_time(app, body):
+        async def work():
+            if count_rows(app, "shipments"):
+                await app.query("INSERT shipments", route="worker db")
+                app._messages[-1]["answer"] = "error 40001"
+                await asyncio.sleep(1.5)
+            await app.ship()
+
+        await app.query("INSERT orders", lambda: app.db.add("orders", account_id=1))
+        await app.publish(work)
+        return 201
+
+    app = Shop(order_with_a_retry_the_second_time)
+    assert app.run_races(monkeypatch).valid is True
+    assert {count_sent(trial, "INSERT shipments") for trial in app.list_serial_trials()} == {3}
+
+
 def pay_and_ship(repair_s):
     async def pay(app, body):
         async def work():
