@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
@@ -34,6 +35,7 @@ from splitbrain.harness.store.trials import Change, Injection, Request, TrialLog
 SHORT_QUIET_S = 0.03
 LATE_FACTOR = 1.5  # late work may take so much longer than it did in the recording
 FINAL_FACTOR = 3  # a trial whose effect is missing is watched for so many times `within`, since it may yet come
+LASTING_RACES = 2  # so many must stay wrong until their deadline before others end sooner: one could be a stalled worker
 RECONNECT_S = 2.0  # for a pool to replace the connections that the relay's start or a restore has ended
 MAY_COME_RIGHT = (effects.MISSING, effects.PENDING, effects.REFUSED)
 LATE_WORK_MAY_REPAIR = (effects.RACE, effects.HALF_DONE, effects.OTHER)
@@ -146,7 +148,8 @@ class ReplayRunner(TrialRunner):
         super().__init__(suite, application, observer, tracker, log, say)
         self._restore = restore
         self._came_late: set[int] = set()  # the trials whose missing effect came after their deadline
-        self._lasting: set[tuple[str, str]] = set()  # a scenario, and what one of its races had left at its deadline
+        self._lasting: Counter[tuple[str, str]] = Counter()  # scenario and rule -> how many races left it broken at their deadline
+        self._repaired: set[tuple[str, str]] = set()  # the same, if late work has ever put it right
         self._latest: dict[str, RecordedRequest] = {}  # route -> the request whose late work took longest
         self._has_broken_connections = False
         self.prober = Prober(tracker)
@@ -190,11 +193,14 @@ class ReplayRunner(TrialRunner):
     async def _watch_while_wrong(self, trial: TrackedTrial) -> None:
         """Watch a quiet trial for as long as it may come right, and remember what a race has left although it had the whole time."""
         judge, ended = self._make_judge(trial), time.monotonic()
-        first_rules = {broken.rule for broken in judge.list_broken(trial.record, trial.latest)}
+        first_rules = _list_race_rules(judge, trial)
         await super().follow(trial, lambda: time.monotonic() >= ended + self._measure_patience(judge, trial))
-        if trial.record.injections[0].fault == "race" and time.monotonic() >= ended + self._suite.within:
-            last_rules = {broken.rule for broken in judge.list_broken(trial.record, trial.latest)}
-            self._lasting |= {(trial.scenario.name, rule) for rule in first_rules & last_rules}
+        if not first_rules:
+            return
+        last_rules = _list_race_rules(judge, trial)
+        self._repaired |= first_rules - last_rules
+        if time.monotonic() >= ended + self._suite.within:
+            self._lasting.update(first_rules & last_rules)
 
     def list_probes(self, scenario: Scenario) -> list[RecordedRequest]:
         """Return the requests that are sent after a scenario's trials."""
@@ -372,8 +378,10 @@ class ReplayRunner(TrialRunner):
             return False
         if broken.check == effects.OTHER and broken.difference and _is_settled(broken.difference):
             return False
-        if (trial.scenario.name, broken.rule) in self._lasting and not has_open_job(trial.record.messages):
-            return False  # an earlier race has shown that this stays
+        rule = (trial.scenario.name, broken.rule)
+        is_lasting = self._lasting[rule] >= LASTING_RACES and rule not in self._repaired
+        if is_lasting and not has_open_job(trial.record.messages):
+            return False  # earlier races have shown that this stays
         return broken.check in (*MAY_COME_RIGHT, *LATE_WORK_MAY_REPAIR)
 
     def _measure_patience_after_loss(self, broken: Broken, is_late: bool) -> float:
@@ -382,6 +390,12 @@ class ReplayRunner(TrialRunner):
         if broken.check in MAY_COME_RIGHT or (is_late and broken.check in LATE_WORK_MAY_REPAIR):
             return self._suite.within
         return RECOVERY_S if broken.check == effects.HALF_DONE else 0.0
+
+
+def _list_race_rules(judge: Judge, trial: TrackedTrial) -> set[tuple[str, str]]:
+    """Return the scenario and the name of each race that a trial shows now. Warnings are left out, since waiting may make them worse."""
+    broken = judge.list_broken(trial.record, trial.latest)
+    return {(trial.scenario.name, each.rule) for each in broken if each.check == effects.RACE}
 
 
 def _is_too_much(broken: Broken) -> bool:

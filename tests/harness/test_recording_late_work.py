@@ -1,6 +1,7 @@
 """A trial with late work ends when its jobs are seen to be done, and not before."""
 
 import asyncio
+import itertools
 import time
 
 import pytest
@@ -162,11 +163,15 @@ def test_a_write_that_has_failed_is_awaited_again(monkeypatch):
     assert {count_sent(trial, "INSERT shipments") for trial in app.list_serial_trials()} == {3}
 
 
-def pay_and_ship(repair_s):
+def pay_and_ship(*repairs_s):
+    """Return a handler whose worker repairs the n-th lost update after the n-th of these times, or the last. None is never."""
+    delays = itertools.chain(repairs_s, itertools.repeat(repairs_s[-1]))
+
     async def pay(app, body):
         async def work():
             await app.ship()
-            if repair_s and app.account["balance"] != 10 - count_rows(app, "shipments") and count_rows(app, "shipments") == 2:
+            is_lost = count_rows(app, "shipments") == 2 and app.account["balance"] != 8
+            if is_lost and (repair_s := next(delays)):
                 await asyncio.sleep(repair_s)
                 await app.query("UPDATE accounts", lambda: app.account.update(balance=8), "worker db")
 
@@ -178,15 +183,21 @@ def pay_and_ship(repair_s):
     return pay
 
 
-def test_only_the_first_race_that_stays_wrong_is_watched_until_its_deadline(monkeypatch):
-    app = Shop(pay_and_ship(repair_s=0))
+def test_only_the_first_two_races_that_stay_wrong_are_watched_until_their_deadline(monkeypatch):
+    app = Shop(pay_and_ship(None))
     assert list_names(app.run_races(monkeypatch)) == ["race: accounts (balance changed less) in POST /order"]
     within = app.log.scenarios[0].within
-    first, *repeats = [trial.deadline.at_s for trial in app.log.trials if trial.injections and trial.injections[0].point.receiver == "db"]
-    assert first > within
+    races = [trial for trial in app.log.trials if trial.injections and trial.injections[0].point.receiver == "db"]
+    first, second, *repeats = [trial.deadline.at_s for trial in races]
+    assert min(first, second) > within
     assert repeats
     assert max(repeats) < within
 
 
 def test_a_race_that_a_worker_repairs_before_the_deadline_is_no_finding(monkeypatch):
-    assert Shop(pay_and_ship(repair_s=3)).run_races(monkeypatch).valid is True
+    assert Shop(pay_and_ship(3)).run_races(monkeypatch).valid is True
+
+
+@pytest.mark.parametrize("repairs_s", [(None, 3), (None, 3, None, 3)])
+def test_a_repair_that_is_missed_is_not_confirmed_by_repeats_that_end_early(monkeypatch, repairs_s):
+    assert Shop(pay_and_ship(*repairs_s)).run_races(monkeypatch).valid is not False
