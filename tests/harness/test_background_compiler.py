@@ -9,6 +9,7 @@ import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -131,6 +132,17 @@ def test_it_ends_by_itself_and_is_not_started_again_at_once(compiler, started, t
     os.utime(folder / LOCK_FILE, (long_ago, long_ago))
     background_compiler.start_if_requested()
     assert len(started) == 2
+    assert (folder / LOCK_FILE).read_text() == f"{started[1]}\n"
+
+
+def test_it_gives_way_when_memory_is_low(tmp_path, monkeypatch):
+    monkeypatch.setattr(background_compiler.memory, "is_memory_low", lambda: True)
+    monkeypatch.setattr(background_compiler, "time", SimpleNamespace(sleep=lambda _: pytest.fail("it has gone on")))
+    monkeypatch.setattr(os, "_exit", sys.exit)
+    lock_path = tmp_path / LOCK_FILE
+    with lock_path.open("w") as lock, pytest.raises(SystemExit):
+        background_compiler._exit_when_unwanted(lock_path, lock.fileno())
+    assert not lock_path.exists(), "the next slow check continues the work"
 
 
 def test_its_time_limit_ends_it_even_if_the_caller_ignores_alarms(started, tmp_path):

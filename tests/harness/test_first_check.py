@@ -231,6 +231,22 @@ def test_an_unknown_waits_for_the_compiler_only_if_kernels_could_change_it(codes
     assert race(plain)["facts"]["by"] == answering
 
 
+@pytest.mark.parametrize(("code", "is_decided"), [(budget.STOPPED, False), ("nothing-observed", True)])
+def test_any_checker_that_was_stopped_leaves_the_history_undecided(code, is_decided):
+    verdict = Verdict("unknown")
+    verdict.set_reasons(Reason(code, code))
+    results = combine_verdicts("h", {"model": Verdict(False), "stats": verdict}, "", [])
+    assert first_check._is_decided(make_case(), results) is is_decided
+
+
+def test_a_file_is_not_kept_like_a_pipe(tmp_path):
+    path = tmp_path / "h.jsonl"
+    with pipes.keep_pipes():
+        for content in (b"short", b"it has grown"):
+            path.write_bytes(content)
+            assert pipes.read_bytes(path) == content
+
+
 def count_compilers(**options):
     """Return how many compilers run beside the plain path."""
     before = list_descendants(os.getpid())

@@ -3,10 +3,11 @@
 import pytest
 
 from splitbrain.harness.check.blame import choose_stale_read
+from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.scenarios.stale_reads import mark_stale_reads
 from splitbrain.harness.store.trials import Injection, Message, Point, Request, Shown, Staleness, TrialRecord
-from tests.harness.simulated_recording import RecordedApplication, count_rows
+from tests.harness.simulated_recording import RecordedApplication, count_rows, pay_carelessly
 
 
 def find_witness(monkeypatch, *lines, **handlers):
@@ -212,3 +213,21 @@ def test_a_constraint_is_suggested_only_if_the_check_has_missed_a_row(monkeypatc
         return 201
 
     assert find_witness(monkeypatch, "order", order=order)[0]["fix"].startswith(fix)
+
+
+def test_a_constraint_is_suggested_if_the_check_has_found_one_row_and_missed_another(monkeypatch):
+    async def order(app, body):
+        count = await app.query("SELECT orders", lambda: count_rows(app, "orders"))
+        app._messages[-1]["answer"] = "2 rows" if count else "1 row"
+        if count:
+            return 409
+        await app.query("INSERT orders", lambda: app.db.add("orders", size=1))
+        return 201
+
+    assert find_witness(monkeypatch, "order", order=order)[0]["fix"].startswith("a unique constraint")
+
+
+def test_no_row_lock_is_suggested_for_a_stale_cache(monkeypatch):
+    recognize = Judge.recognize
+    monkeypatch.setattr(Judge, "recognize", lambda judge, trial: recognize(judge, trial)._replace(name="cache-aside-race"))
+    assert find_witness(monkeypatch, "pay", pay=pay_carelessly)[0]["fix"].startswith("fill the cache only if")

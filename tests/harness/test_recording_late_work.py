@@ -1,12 +1,16 @@
 """A trial with late work ends when its jobs are seen to be done, and not before."""
 
 import asyncio
+import contextlib
 import itertools
 import time
 
 import pytest
 
 from splitbrain.harness.recording import replaying
+from splitbrain.harness.recording.late_work import has_all_writes, is_driven_by_jobs
+from splitbrain.harness.recording.recorded import RecordedRequest
+from splitbrain.harness.store.trials import Message, Point
 from tests.harness.simulated_recording import RecordedApplication, count_rows, list_names
 
 SLOW_POLL_S, QUICK_POLL_S = 2.0, 0.1
@@ -26,16 +30,17 @@ class Shop(RecordedApplication):
             answer["quiet"] = time.monotonic() >= self._active_at + fields["seconds"]
         return answer
 
-    async def publish(self, work):
+    async def publish(self, work, queued_s=0):
         await self.query("RPUSH jobs", route="api queue")
         self._messages[-1]["meanings"] = ["publish"]
-        self.start_job(self._deliver(work))
+        self.start_job(self._deliver(work, queued_s))
 
-    async def _deliver(self, work):
-        await asyncio.sleep(self.poll_s)
-        await self.query("LPOP jobs", route="worker queue")
-        self._messages[-1] |= {"on": "answer", "meanings": ["other"]}
-        await work()
+    async def _deliver(self, work, queued_s):
+        await asyncio.sleep(self.poll_s + queued_s)
+        with contextlib.suppress(ConnectionError):  # a job that meets a lost message is dropped
+            await self.query("LPOP jobs", route="worker queue")
+            self._messages[-1] |= {"on": "answer", "meanings": ["other"]}
+            await work()
 
     async def ship(self):
         await self.query("INSERT shipments", lambda: self.db.add("shipments", account_id=1), "worker db")
@@ -201,3 +206,73 @@ def test_a_race_that_a_worker_repairs_before_the_deadline_is_no_finding(monkeypa
 @pytest.mark.parametrize("repairs_s", [(None, 3), (None, 3, None, 3)])
 def test_a_repair_that_is_missed_is_not_confirmed_by_repeats_that_end_early(monkeypatch, repairs_s):
     assert Shop(pay_and_ship(*repairs_s)).run_races(monkeypatch).valid is not False
+
+
+def test_a_job_that_the_recording_did_not_have_is_awaited(monkeypatch):
+    async def order_with_another_job_the_second_time(app, body):
+        if count_rows(app, "orders"):
+            await app.publish(lambda: app.query("POST /gifts", route="worker mail"), queued_s=1.5)
+        return await order(app, body)
+
+    app = Shop(order_with_another_job_the_second_time)
+    app.run_races(monkeypatch)
+    assert {count_sent(trial, "POST /gifts") for trial in app.list_serial_trials()} == {1}
+
+
+def test_a_race_with_a_queued_job_is_watched_although_earlier_ones_have_stayed_wrong(monkeypatch):
+    lost_updates = itertools.count(1)
+
+    async def pay(app, body):
+        async def repair():
+            await app.query("UPDATE repairs", lambda: app.account.update(balance=8), "worker db")
+
+        async def work():
+            await app.ship()
+            is_lost = count_rows(app, "shipments") == 2 and app.account["balance"] != 8
+            if is_lost and next(lost_updates) > replaying.LASTING_RACES:
+                await app.publish(repair, queued_s=5)
+
+        balance = await app.query("SELECT accounts", lambda: app.account["balance"])
+        await app.query("UPDATE accounts", lambda: app.account.update(balance=balance - 1))
+        await app.publish(work)
+        return 201
+
+    app = Shop(pay)
+    app.run_races(monkeypatch)
+    with_repair = [trial for trial in app.log.trials if count_sent(trial, "RPUSH jobs") == 3]
+    assert {count_sent(trial, "UPDATE repairs") for trial in with_repair} == {1}
+
+
+def test_late_work_gets_the_whole_time_after_a_lost_message(monkeypatch):
+    waits_s, wait_for_jobs = [], replaying.ReplayRunner._wait_for_jobs
+
+    async def measure_wait(runner, trial, sent):
+        begun = time.monotonic()
+        await wait_for_jobs(runner, trial, sent)
+        if any(injection.fault.startswith("lost") for injection in trial.record.injections):
+            waits_s.append(time.monotonic() - begun)
+
+    monkeypatch.setattr(replaying.ReplayRunner, "_wait_for_jobs", measure_wait)
+    app = Shop(order)
+    app.test(monkeypatch, "order", after_recording=lambda: setattr(app, "poll_s", QUICK_POLL_S))
+    assert min(waits_s) >= replaying.LATE_FACTOR * SLOW_POLL_S
+
+
+PUBLICATION = Message(Point("api", "queue", "RPUSH jobs"), 0.5, traits=["effect"], meanings=["publish"])
+DELIVERY = Message(Point("worker", "queue", "LPOP jobs", on="answer"), 2.0, traits=["effect"])
+
+
+def build_request(*messages, **fields):
+    return RecordedRequest(1, "api", 80, "POST", "/order", "POST /order", duration_s=1.0, messages=list(messages), **fields)
+
+
+@pytest.mark.parametrize(("deliveries", "stores", "expected"), [(1, set(), True), (0, set(), False), (2, set(), False), (1, {"db"}, False)])
+def test_jobs_show_the_end_only_if_each_was_delivered_once_and_no_store_is_embedded(deliveries, stores, expected):
+    assert is_driven_by_jobs(build_request(PUBLICATION, *[DELIVERY] * deliveries, embedded_stores=stores)) is expected
+
+
+def test_a_write_before_the_answer_does_not_stand_in_for_the_same_late_one():
+    early, late = (Message(Point("api", "db", "UPDATE orders"), at_s, traits=["effect"]) for at_s in (0.5, 2.0))
+    request = build_request(early, late)
+    assert not has_all_writes([early], [request])
+    assert has_all_writes([early, late], [request])
