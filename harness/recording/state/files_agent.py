@@ -253,7 +253,8 @@ class Scanner:
 
     def _examine_children(self, key: str, descriptor: int) -> None:
         watch = -1
-        if self._inotify >= 0 and (key in self._watch_of or len(self._watches) < MAX_WATCHES):
+        has_watch = self._watch_of.get(key, -1) >= 0  # a folder beyond the limit is noted with -1
+        if self._inotify >= 0 and (has_watch or len(self._watches) < MAX_WATCHES):
             watch = self.libc.inotify_add_watch(self._inotify, f"/proc/self/fd/{descriptor}".encode(), EVENTS)
         self._is_blind |= watch < 0
         is_known = self._watches.get(watch) == key and self._watch_of.get(key) == watch  # otherwise it is new, or was moved here
