@@ -184,6 +184,12 @@ def test_a_finding_says_how_to_accept_it_unless_an_earlier_one_has_the_same_line
     assert dict(describe_finding(finding, False, [other, finding]))["to accept"] == ["the line of finding 2 covers this one too"]
 
 
+def test_an_accepted_finding_does_not_say_how_to_accept_it():
+    (anomaly,) = check_trials(make_log(make_double_charge()), "run").anomalies
+    finding = replace(read_finding(anomaly), title="a double charge", rule="charges", accepted="ticket 1")
+    assert "to accept" not in dict(describe_finding(finding, False))
+
+
 def test_a_defect_that_the_target_saw_comes_before_its_effects():
     results = make_results(counts={"G0": 1}, broken=["G0"], tested={"defect": {"says": "the log is corrupt"}})
     violations = rank_violations(results)

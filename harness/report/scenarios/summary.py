@@ -108,7 +108,7 @@ def describe_finding(finding: Finding, is_replay: bool, earlier: Sequence[Findin
     yield "decided by", [describe_rule(finding)]
     yield "same cause", finding.names[1:]
     yield "replay", [finding.replay]
-    if finding.title:  # a broken rule of the user's own cannot be accepted
+    if finding.title and not finding.accepted:  # a broken rule of the user's own has no title, and cannot be accepted
         yield "to accept", _list_accept_lines(finding, trial, earlier)
 
 
