@@ -214,7 +214,7 @@ def normalize_ops(path: Path, raws: Sequence[RawOp], offset: int, no_processes: 
     for i, raw in enumerate(raws):
         if raw.type not in TYPES:
             if _normalize_name(raw.type) not in TYPES:
-                message = f"{path}, operation {i + offset}: type {raw.type!r}"
+                message = f"{path}, operation {i + offset}: type {raw.type!r} is unknown"
                 raise HistoryError(message, way_out="use one of the types invoke, ok, fail, info")
             raw.type = _normalize_name(raw.type)
         if no_processes:
@@ -238,8 +238,8 @@ def _parse_process(path: Path, process: Any, number: int) -> int | str:
     if process is None:
         message = f"{path}, operation {number} has no process, but others do"
         raise HistoryError(message, way_out="set process to the client's number in every operation")
-    hint = "a client's process is a number; the only allowed name is nemesis"
-    raise HistoryError(f"{path}, operation {number}: process {process!r}", way_out=hint)
+    hint = "give each client a number of its own, such as 0, 1 and 2; the only allowed name is nemesis, for faults"
+    raise HistoryError(f"{path}, operation {number}: process {process!r} is not a whole number", way_out=hint)
 
 
 def _parse_times(path: Path, raws: Sequence[RawOp], offset: int) -> list[int | float | None]:
@@ -250,7 +250,8 @@ def _parse_times(path: Path, raws: Sequence[RawOp], offset: int) -> list[int | f
             times[i] = _parse_time(raw.time.strip()) if isinstance(raw.time, str) else raw.time
         except ValueError as error:
             hint = "write times as nanoseconds, as seconds with a decimal point (not a comma), or like 2024-05-31T10:20:30.5"
-            raise HistoryError(f"{path}, operation {i + offset}: time {str(raw.time)[:40]!r}", way_out=hint) from error
+            message = f"{path}, operation {i + offset}: time {str(raw.time)[:40]!r} cannot be read as a number or a date"
+            raise HistoryError(message, way_out=hint) from error
     return times
 
 

@@ -80,6 +80,10 @@ def _read_with_format(path: Path, format: str, named_format: Format | None, fold
     except (HistoryError, UnicodeDecodeError) as error:
         if format_name not in NON_TEXT_FORMATS | PARTLY_READ_FORMATS:
             check_utf8(path, data)  # if the text is not UTF-8, report that as the cause instead
+        if format == "auto" and format_name == "edn":  # the last format gets every file that no other one has recognised
+            from splitbrain.harness.history.formats.csv_table import reject_other_table
+
+            reject_other_table(path, data)
         if isinstance(error, HistoryError):
             raise
         raise HistoryError(f"{path} is not text (byte {error.start})", way_out="give a history file") from error

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
 import msgspec
@@ -23,6 +24,7 @@ from splitbrain.harness.report.summary import WIDTH
 TIMELINE_COLUMNS = 56  # columns of the picture
 DECODE_BATCH = 4096  # operations decoded at a time
 MAX_OPERATIONS = 40  # operations that are drawn and listed
+MIN_DATE_NS = 10**18  # the year 2001 as a Unix time; no clock that counts from the start of a test gets this far
 TIMELINE_HEADING = "Timeline (time runs to the right; … marks an unknown end):"
 SESSIONS_HEADING = "By session (ordered within each session; the order between sessions is unknown):"
 
@@ -201,10 +203,20 @@ def format_op_list(ops: Iterable[Op]) -> Iterable[str]:
     """Yield a line for each history entry, with its index, time, process and content."""
     ops = sorted(ops, key=lambda op: op.index)
     timed = any(op.time for op in ops)
+    format_time = _format_date if all(op.time >= MIN_DATE_NS for op in ops) else _format_seconds
     for op in ops:
         error = f"  error {_format_value(op.error)}" if op.error is not None else ""
-        time = f"{op.time / 1e9:>10.4f} s  " if timed else ""
+        time = f"{format_time(op.time)}  " if timed else ""
         yield f"#{op.index:<8} {time}{_format_process(op):<18} {op.type:<6} {op.f} {_format_value(op.value)}{error}"
+
+
+def _format_seconds(time_ns: int) -> str:
+    return f"{time_ns / 1e9:>10.4f} s"
+
+
+def _format_date(time_ns: int) -> str:
+    date = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=round(time_ns, -3) // 1000)
+    return f"{date:%Y-%m-%dT%H:%M:%S.%f}Z"
 
 
 def _format_process(op: Op) -> str:

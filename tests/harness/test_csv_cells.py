@@ -65,3 +65,34 @@ def test_row_that_does_not_fit_is_named(tmp_path, text, problem):
     (tmp_path / "h.csv").write_bytes(b"process,type,f," + text)
     with pytest.raises(HistoryError, match=problem):
         read_history(tmp_path / "h.csv")
+
+
+@pytest.mark.parametrize("format", ["auto", "csv"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "start,end,client,action\n1,2,web-1,put\n",
+        "start;end;client;action\r\n1,5;2,5;web-1;put\r\n",
+        'Requests,,,\n\n"start","end","client","action"\n1,2,web-1,"put a, b"\n',
+        'start,end,client,action\n1,2,"web\n1",put\n3,4,web-2,get\n5,6,web-2,get\n',
+        "start\tend\tclient\taction\n1\t2\tweb-1\tput ]\n",  # not even valid EDN
+    ],
+)
+def test_a_table_with_other_columns_is_told_which_it_has_and_needs(tmp_path, format, text):
+    (tmp_path / "log.csv").write_text(text)
+    with pytest.raises(HistoryError, match="without the columns of a history: its first row has start, end, client, action") as raised:
+        read_history(tmp_path / "log.csv", format)
+    assert "process, type, f and value" in str(raised.value)
+    assert "check-a-history.md#a-log-with-one-row-per-request" in str(raised.value)
+
+
+def test_broken_edn_with_commas_is_not_taken_for_a_table(tmp_path):
+    (tmp_path / "h.edn").write_text("{:type :invoke, :f :read, :process 0}\n" * 2 + "]\n")
+    with pytest.raises(HistoryError, match="line 3: an unmatched ]"):
+        read_history(tmp_path / "h.edn")
+
+
+def test_text_that_is_no_table_lacks_a_header(tmp_path):
+    (tmp_path / "h.csv").write_text("hello\n")
+    with pytest.raises(HistoryError, match="has no row that names the columns of a history"):
+        read_history(tmp_path / "h.csv", "csv")

@@ -47,6 +47,22 @@ def test_stale_read_has_a_message_a_timeline_and_an_op_list(tmp_path, capsys):
     assert "Models ruled out: linearizable, strict-serializable" in output
 
 
+def test_dates_are_shown_as_dates(tmp_path, capsys):
+    path = tmp_path / "h.jsonl"
+    lines = [
+        {"time": f"2026-12-30T12:00:{second:02}.3+02:00", "process": process, "type": type_, "f": f, "value": value}
+        for second, (process, type_, f, value) in enumerate(STALE_READ)
+    ]
+    path.write_text("".join(json.dumps(line) + "\n" for line in lines))
+    assert main(["explain", str(path)]) == 1
+    assert "#15       2026-12-30T10:00:15.300000Z  process 2 " in capsys.readouterr().out
+
+
+def test_it_says_how_to_check_a_weaker_model_if_none_is_known_to_hold(tmp_path, capsys):
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", STALE_READ)]) == 1
+    assert capsys.readouterr().out.endswith("No weaker model is known to hold; --consistency NAME checks one.\n")
+
+
 def test_cycle_is_explained_edge_by_edge(tmp_path, capsys):
     assert main(["explain", write_ops(tmp_path / "h.jsonl", WRITE_SKEW)]) == 1
     output = capsys.readouterr().out

@@ -254,7 +254,7 @@ def test_a_client_whose_number_is_a_string_is_a_client(tmp_path, edn):
         line = '{:index %d, :time 0, :process "%d", :type :%s, :f :txn, :value [[:append "x" 1]]}\n'
     text = line % (0, 3, "invoke") + line % (1, 3, "ok")
     assert [op.process for op in read_history(write_history_file(tmp_path, text)).ops] == [3, 3]
-    with pytest.raises(HistoryError, match="operation 0: process 'client3'"):
+    with pytest.raises(HistoryError, match="operation 0: process 'client3' is not a whole number"):
         read_history(write_history_file(tmp_path, text.replace('"3"', '"client3"')))
 
 

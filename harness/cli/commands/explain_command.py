@@ -145,8 +145,11 @@ def _format_explanation(case: Case, results: Results, max_anomalies: int, type_:
     if len(selected) > max_anomalies:
         parts += ["", f"{len(selected) - max_anomalies} more: --most {len(selected)} shows them all"]
     if results.not_:
-        holds = ", ".join(results.holds) or "none known"
-        parts += ["", f"Weakest models ruled out: {', '.join(results.not_)}. Strongest not violated: {holds}."]
+        if results.holds:
+            holds = f"Strongest not violated: {', '.join(results.holds)}."
+        else:
+            holds = "No weaker model is known to hold; --consistency NAME checks one."
+        parts += ["", f"Weakest models ruled out: {', '.join(results.not_)}. {holds}"]
     return escape_lines("\n".join(parts))
 
 

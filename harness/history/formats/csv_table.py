@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +37,11 @@ _MAX_HEADER_ROW = 20  # maximum number of rows up to the header
 _TEXT_COLUMNS = frozenset({"type", "time", "process", "index", "f", "node"})
 _NUMBER_COLUMNS = frozenset({"index", "process", "key", "value"})
 _DATA_COLUMNS = ("key", "value")
+_MAX_LISTED_CELLS, _MAX_LISTED_CHARS = 12, 30  # of a row that an error message quotes
+_COLUMNS_HINT = (
+    "a history has a header with the columns process, type, f and value, a row for each request, and another for its answer; "
+    "any other table needs a small reader: docs/guides/check-a-history.md#a-log-with-one-row-per-request"
+)
 _QUOTING_HINT = "put each cell that contains the delimiter in double quotes, or name every column in the header"
 # Integers as a spreadsheet formats them, with thousands separators or a trailing ,00. Keyed by the table's decimal separator.
 _FORMATTED_INTEGER = {
@@ -63,6 +69,35 @@ def _find_header(lines: Sequence[str]) -> tuple[int, str] | None:
     return None
 
 
+def reject_other_table(path: Path, data: bytes) -> None:
+    """Raise HistoryError if a file that has no header of a history is nevertheless a table, such as a log with one row per request."""
+    if cells := _find_first_row(data[: 1 << 16].decode(errors="replace")):
+        raise _make_columns_error(path, cells)
+
+
+def _find_first_row(text: str) -> list[str]:
+    """Return the first of two consecutive rows that have equally many cells, and at least three. Return [] if the text is no table."""
+    import csv  # imported here, since this module is loaded for every EDN file
+
+    lines = [line for line in text.splitlines(keepends=True) if line.strip()][:_MAX_HEADER_ROW]
+    if any(line.lstrip().startswith(("{", "[", "(", "#jepsen")) for line in lines):  # EDN and JSON have commas too
+        return []
+    candidates = []
+    for delimiter in _DELIMITERS:
+        for number, (row, next_row) in enumerate(pairwise(csv.reader(lines, delimiter=delimiter))):
+            cells = [cell.strip() for cell in row if cell.strip()]
+            if len(row) == len(next_row) and len(cells) >= 3:
+                candidates.append((number, cells))
+    return min(candidates)[1] if candidates else []
+
+
+def _make_columns_error(path: Path, cells: Sequence[str]) -> HistoryError:
+    listed = ", ".join(cell[:_MAX_LISTED_CHARS] for cell in cells[:_MAX_LISTED_CELLS])
+    if len(cells) > _MAX_LISTED_CELLS:
+        listed += f" and {len(cells) - _MAX_LISTED_CELLS} more"
+    return HistoryError(f"{path} is a table without the columns of a history: its first row has {listed}", way_out=_COLUMNS_HINT)
+
+
 def _normalize_name(cell: str) -> str:
     return cell.strip().strip('"').strip().lstrip(":").lower()
 
@@ -79,7 +114,9 @@ def _detect_dialect(path: Path, text: str) -> tuple[int, str, re.Pattern[str]]:
     """Return (the index of the header line, the delimiter, the pattern of formatted integers)."""
     header = _find_header(text[: 1 << 16].split("\n"))
     if header is None:
-        raise HistoryError(f"{path} has no header row", way_out="add a header row: index,time,process,type,f,value")
+        if cells := _find_first_row(text[: 1 << 16]):
+            raise _make_columns_error(path, cells)
+        raise HistoryError(f"{path} has no row that names the columns of a history", way_out=_COLUMNS_HINT)
     # Semicolons between cells suggest a decimal comma, unless some cell clearly has a decimal point.
     return *header, _FORMATTED_INTEGER["," if header[1] == ";" and not _HAS_POINT.search(text) else "."]
 
