@@ -62,7 +62,7 @@ def _describe_power() -> Iterator[Headline]:
         return
     is_set_aside = {row["bug"]: row["set_aside"] for row in rows}
     result = (
-        f"Models wrote two servers for this benchmark, and seeded {len(is_set_aside)} bugs of published kinds in them. "
+        f"Language models wrote two servers for this benchmark, and seeded {len(is_set_aside)} bugs of published kinds in them. "
         f"Of these, {sum(is_set_aside.values()) or 'none'} were set aside until the faults had been designed."
     )
     lines = []
@@ -76,7 +76,8 @@ def _describe_power() -> Iterator[Headline]:
     if untuned := read_untuned_rows():
         missed = sum(row["outcome"] == VALID for row in untuned)
         lines.append(
-            f"Real bugs can be harder: {missed} of {len(untuned)} default runs missed bugs that tuned runs also miss or rarely show."
+            f"Real bugs can be harder. On real systems with a known bug, {missed} of {len(untuned)} default runs missed it. "
+            "These were hard cases: runs that were tuned for each bug also missed it, or rarely showed it."
         )
     yield Headline("Bugs found without tuning", "power.md", result, lines)
 
@@ -97,7 +98,8 @@ def _describe_track_record() -> Headline:
     caveats = [
         f"It missed {len(missed)} of {len(published)} further published bugs.",
         f"The chosen commands show their anomaly in {sum(row.right for row in risky)} of {len(risky)} runs. That is repeatability, not a "
-        f"detection rate. Counting the discarded commands too, it is {sum(row['right'] for row in stored)} of {len(stored)}.",
+        "detection rate. For some anomalies, other commands were tried and then discarded. With their runs included, "
+        f"{sum(row['right'] for row in stored)} of {len(stored)} runs showed the anomaly.",
     ]
     return Headline("Real systems", "track-record.md", result, caveats)
 
@@ -110,7 +112,8 @@ def _describe_recordings() -> Headline:
     minor = sum(defect["severity"] == "low" for defect in defects)
     result = (
         f"Recordings of {len(names)} unchanged applications found {len(defects)} model-labelled defects, nearly all of them races. "
-        f"Of these, {minor} are minor, and {reported} had been reported before."
+        "Model-labelled means that a language model, not a person, judged which findings are defects. "
+        f"Of the defects, {minor} are minor, and {reported} had been reported before."
     )
     caveats = [
         f"Each defect was reproduced without Splitbrain: {len(defects) - aided} with plain requests, and {aided} with a slowed database.",
@@ -139,10 +142,11 @@ def _describe_crash_findings() -> Headline:
     counted = [row for row in read_program_findings() if row["counted"] == "yes"]
     swept = [row for row in counted if row["found by"] == "sweep"]
     result = (
+        "A sweep crashes a program at one write, fsync or rename after another. "
         f"Sweeps of {len(PROGRAMS) + len(FURTHER_PROGRAMS)} other projects' programs gave {len(swept)} findings in "
         f"{len({row['program'] for row in swept})} of them. A script reproduces each without Splitbrain."
     )
-    caveat = f"The sweeps missed {len(counted) - len(swept)} more, which a written schedule found."
+    caveat = f"The sweeps missed {len(counted) - len(swept)} further finding, which took a schedule of faults written for that program."
     return Headline("Crash points", "programs.md", result, [caveat])
 
 
