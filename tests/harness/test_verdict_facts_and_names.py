@@ -164,6 +164,22 @@ def test_an_accepted_name_covers_a_difference_in_its_tables(name, is_covered):
     assert Difference("race", ("orders (other total)", "score:<data1>"), []).is_covered_by(name) is is_covered
 
 
+@pytest.mark.parametrize(
+    ("tables", "name"),
+    [
+        (("u (other c)", "t (other c)", "t (other d)"), "race: u (other c), t (other c), t (other d)"),
+        (("u (other c)", "t (other c)", "t (other d)", "v (more rows)"), "race: t, u, v (more rows)"),
+        (("z:<data1>", "z:<data2>", "a:<masked 3fa2c1>"), "race: a:*, z:*"),
+    ],
+)
+def test_a_name_has_no_pseudonyms_and_no_columns_if_it_would_be_long(tables, name):
+    assert Difference("race", tables, []).name == name
+
+
+def test_the_number_of_different_values_is_shown_under_its_column():
+    assert str(SET._replace(column=DISTINCT + "c")) == "t.c"
+
+
 def test_the_columns_and_references_of_a_row_that_differs_are_implied():
     ids, codes = Place("db", "u", "add", DISTINCT + "t_ID"), Place("db", "u", "add", DISTINCT + "code")
     reference = Place("db", "u", "add", "t_id")

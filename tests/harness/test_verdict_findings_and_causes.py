@@ -323,6 +323,7 @@ LOCK_ON_READ = "lock the row when reading it (SELECT ... FOR UPDATE)"
         (find("race", "t", "more", trial=race_with_read(answer="10 rows")), CONSTRAINT),
         (find("race", "t", "more", trial=race_with_read(answer_in_turn="0 rows")), CONSTRAINT),
         (find("race", "t", "more", trial=race_with_read(statement="SELECT COUNT(*) FROM t")), CONSTRAINT),
+        (find("race", "t", "more", trial=race_with_read(statement="select not exists (SELECT ? FROM t)")), CONSTRAINT),
         (find("double-effect", "t", "more"), "send the same idempotency key with every attempt, and deduplicate by it"),
         (
             find("missing-effect", "t", "less"),

@@ -40,6 +40,11 @@ def test_a_success_that_changed_nothing_is_described_beside_the_complete_order()
     assert describe(references, hit()) == ("empty-success", "missing-effect", [("orders", "+1 row", "no row added")], "less")
 
 
+def test_a_refusal_with_all_the_data_of_a_success_is_a_refused_write():
+    found = describe([make_trial("a", ORDER)], hit(ORDER, answer="a:409"))
+    assert found == ("refusal", "refused-write", [("orders", "no row added", "+1 row")], "more")
+
+
 def test_two_successes_that_moved_an_amount_once_have_lost_an_update():
     alone = [update("carts", c="paid"), DEBIT, add("logs")]
     rows = [("b", "409", "200"), ("wallets.n", "-1", "-1")]

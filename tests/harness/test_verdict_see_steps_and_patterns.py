@@ -143,6 +143,21 @@ def test_a_difference_in_see_steps_is_classified_by_the_outcome(references, tria
     assert list_broken(references, trial) == [Broken(f"{kind}: see", kind, Outcomes(references).find_difference(trial), difference)]
 
 
+@pytest.mark.parametrize(
+    ("usual", "changes", "answer", "rule"),
+    [
+        ([add("t")], [], "a", "missing-effect: t"),
+        ([add("logs")], [], "a", "missing-effect: see"),
+        ([], [add("logs")], "a:500", "bookkeeping: logs"),
+        ([send("mail")], [add("jobs")], "a", "pending: jobs, mail"),
+    ],
+)
+def test_the_rows_describe_a_trial_unless_its_see_steps_say_more(usual, changes, answer, rule):
+    references = [BEFORE, make_trial("a", *usual, seen={"n": 1})]
+    trial = make_trial(answer, *changes, fault="duplicate", seen={"n": 2})
+    assert [broken.rule for broken in list_broken(references, trial)] == [rule]
+
+
 def test_an_unusual_success_may_have_had_no_effect():
     assert list_broken(IN_TURN, see("a:202", 0, "duplicate")) == []
 
@@ -285,6 +300,19 @@ def test_the_pattern_of_a_fault(messages, pattern):
 
 def test_a_trial_without_an_injection_has_no_pattern():
     assert recognize_pattern(trace(fail(STORE, "crash-after"), injections=[]), JOB) == ("", "")
+
+
+@pytest.mark.parametrize(
+    ("messages", "answers", "pattern"),
+    [
+        ([STORE, fail(PUBLISH, "duplicate")], "a", ("retry-without-key", "redis got LPUSH twice")),
+        ([fail(STORE, "crash-after")], "a", ("dual-write", "it took effect, but LPUSH never reached redis")),
+        ([STORE, fail(PUBLISH, "lost-request")], "a", ("dual-write", "COMMIT had taken effect on db, but LPUSH was not sent again")),
+        ([STORE, fail(PUBLISH, "lost-request")], "a:409", ("dual-write", "COMMIT had taken effect on db, but the request was refused")),
+    ],
+)
+def test_the_pattern_of_a_request_that_writes_to_two_servers(messages, answers, pattern):
+    assert recognize_pattern(trace(*messages, answers=answers), [STORE, PUBLISH]) == pattern
 
 
 def test_two_writes_to_one_server_are_no_dual_write():
