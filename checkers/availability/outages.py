@@ -30,7 +30,7 @@ class Observation(NamedTuple):
     """How a run observed its system.
 
     first_fault, load_end  when the first fault was injected, and when the final reads began; NEVER if that did not happen
-    blind                  when the harness stalled, or had disconnected its clients
+    blind                  when the harness or its Docker Engine stalled, or it had disconnected its clients
     max_backoff            how long a request may have waited in the harness after a refused connection
     sparse_prefix          if not empty, the keys that begin with it were asked for only now and then
     """

@@ -55,6 +55,7 @@ class Run:
 
     def _list_blind_spans(self) -> list[Span]:
         spans = [Span(event["since"], event["time"]) for event in self.events["stalled"]]
+        spans += [Span(event["time"] - round(event["lasted_s"] * SECOND), event["time"]) for event in self.events["engine-stalled"]]
         for event in self.events["clients-paused"]:
             if event["paused"]:
                 spans.append(Span(event["time"], NEVER))

@@ -29,6 +29,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     figures = [event for event in events if event["event"] == "figures" and event["figures"].get("warning")]
     results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
     results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
+    results.warnings += _describe_engine_stalls(events)
     results.warnings += collect_inside_facts(results, "warnings")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads
         is_undisturbed = _is_undisturbed(results, events)  # then a warning about durability would excuse another defect
@@ -36,6 +37,18 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
         for event in (event for event in figures if event["figures"].get("explains")):
             results.tested["defect"] = {"says": f"{event['node']} {event['figures']['warning']}", "hint": event["figures"]["explains"]}
             results.warnings.remove(results.tested["defect"]["says"])
+
+
+def _describe_engine_stalls(events: Events) -> list[str]:
+    """Return one warning for all the commands that the Docker Engine kept waiting, if there were any."""
+    stalls = [event for event in events if event["event"] == "engine-stalled"]
+    if not stalls:
+        return []
+    first_s = min(stall["time"] / 1e9 - stall["lasted_s"] for stall in stalls)
+    last_s = max(stall["time"] / 1e9 for stall in stalls)
+    longest_s = max(stall["lasted_s"] for stall in stalls)
+    observed = f"the Docker Engine kept commands waiting for up to {longest_s:.1f} s, between {first_s:.1f} s and {last_s:.1f} s"
+    return [f"{observed}: these waits do not count as an outage, and faults may have lasted longer than planned"]
 
 
 def _is_undisturbed(results: Results, events: Events) -> bool:

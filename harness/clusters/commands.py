@@ -108,6 +108,12 @@ def exit_code(code: int) -> int:
     return code if code >= 0 else 128 - code
 
 
+def _discard_outcome(abandoned: asyncio.Future[Completed]) -> None:
+    """Retrieve the error of a command that nobody waits for, since asyncio would log it as a defect."""
+    if not abandoned.cancelled():
+        abandoned.exception()
+
+
 async def run_cancellable(run: Callable[[threading.Event], Completed]) -> Completed:
     """Call `run` in its own thread. If the task is cancelled, set the event that `run` was given and wait for the command to exit."""
     stop, pool = threading.Event(), ThreadPoolExecutor(1, "command")
@@ -116,6 +122,7 @@ async def run_cancellable(run: Callable[[threading.Event], Completed]) -> Comple
         return await asyncio.shield(running)
     except asyncio.CancelledError:
         stop.set()
+        running.add_done_callback(_discard_outcome)
         await asyncio.wait({running}, timeout=EXIT_TIMEOUT_S)
         raise
     finally:

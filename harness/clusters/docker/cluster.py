@@ -90,6 +90,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         """Create the network and the containers (not yet started), or attach to existing ones. Then start the fault agent."""
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
+        engine.on_stall = self._on_engine_stall
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if self.spec.attach:
@@ -484,6 +485,11 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         )
         self.finished |= {node} if exit_event.finished else set()
         self._emit_threadsafe(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})
+
+    def _on_engine_stall(self, lasted_s: float) -> None:
+        """Record that the Engine kept a command waiting, so that this is not taken for an outage. Called in the command's thread."""
+        if not self._ending:
+            self._emit_threadsafe("engine-stalled", {"lasted_s": round(lasted_s, 3)})
 
     def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
         """Emit an event from another thread."""

@@ -11,7 +11,8 @@ import functools
 import os
 import platform
 import subprocess
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import docker
@@ -32,13 +33,14 @@ RUN, ROLE, OWNER, STARTED, HOST, ATTACHED = (
 )
 TIMEOUT_S = 30.0
 MAX_CONNECTIONS = 64
+MIN_STALL_S = 3.0  # a call may have to wait a second or two for a container that is starting
 
 
 class Engine:
     """A connection to the Docker Engine.
 
     `error_class` is the exception class raised when a call fails: SetupError before a run, LostError during it. `leftovers_note` is what
-    the message then says about leftovers.
+    the message then says about leftovers. `on_stall` gets the seconds for which the Engine kept a call in `watch_for_stall` waiting.
     """
 
     _timeout_s = TIMEOUT_S
@@ -46,6 +48,7 @@ class Engine:
     def __init__(self, timeout_s: float = TIMEOUT_S) -> None:
         self.error_class: type[SplitbrainError] = SetupError
         self.leftovers_note = "nothing was started"
+        self.on_stall: Callable[[float], None] = lambda lasted_s: None
         self._timeout_s, timeout_s = timeout_s, scale_limit(timeout_s)
         self.endpoint = find_engine_endpoint()
         self._tunnel: EngineTunnel | None = None
@@ -92,6 +95,16 @@ class Engine:
             raise self.error_class(
                 f"the connection to the Docker Engine was lost while {doing}: {reason}", self.leftovers_note, self._hint(reason)
             ) from error
+
+    @contextlib.contextmanager
+    def watch_for_stall(self) -> Iterator[None]:
+        """Call `on_stall` if the block, whose calls the Engine normally answers at once, takes long. It may succeed or fail."""
+        begun = time.monotonic()
+        try:
+            yield
+        finally:
+            if (lasted_s := time.monotonic() - begun) >= MIN_STALL_S:
+                self.on_stall(lasted_s)
 
     def _reason(self, error: BaseException) -> str:
         """Return the Engine's address with the tunnel's error, or else with the root cause of the SDK's exception."""

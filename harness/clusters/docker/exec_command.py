@@ -27,8 +27,9 @@ def exec_in_container(
 ) -> Completed:
     """Run a command and wait for it. After `limit_s` kill it and report exit code 124. Docker's exceptions propagate."""
     api = engine.api
-    exec_id = api.exec_create(container, wrap_kill_on_eof(argv), stdin=True, environment=dict(env))["Id"]
-    stream = api.exec_start(exec_id, socket=True)
+    with engine.watch_for_stall():
+        exec_id = api.exec_create(container, wrap_kill_on_eof(argv), stdin=True, environment=dict(env))["Id"]
+        stream = api.exec_start(exec_id, socket=True)
     raw: Any = getattr(stream, "_sock", stream)
     raw.settimeout(POLL_INTERVAL_S)
     output, frames = {1: b"", STDERR: b""}, FrameParser()
@@ -42,7 +43,7 @@ def exec_in_container(
                 for kind, part in frames.feed(data):
                     output[kind] = (output[kind] + part)[-MAX_OUTPUT_BYTES:]
             except TimeoutError:
-                if not timed_out and not api.exec_inspect(exec_id)["Running"]:
+                if not timed_out and not _is_running(engine, exec_id):
                     quiet_polls += 1  # its last output may still be on its way
                 if quiet_polls > MAX_QUIET_POLLS:
                     break  # something in the background keeps its output open
@@ -58,6 +59,11 @@ def exec_in_container(
     if timed_out:
         return Completed(TIMEOUT_EXIT_CODE, out, f"{err}timed out after {limit_s:g} s")
     return Completed(wait_for_exit_code(api, exec_id), out, err)
+
+
+def _is_running(engine: Engine, exec_id: str) -> bool:
+    with engine.watch_for_stall():
+        return bool(engine.api.exec_inspect(exec_id)["Running"])
 
 
 def wait_for_exit_code(api: Any, exec_id: str) -> int:

@@ -20,7 +20,16 @@ from typing import Any, NamedTuple
 from ..busy import scale_timeout
 from ..undo.kinds import Entry, register_kind
 from ..undo.ledger import Ledger
-from .process import Process, is_halted, is_stopped, is_stopped_by_signal, node_processes, read_thread_states, unread_bytes
+from .process import (
+    Process,
+    is_halted,
+    is_runtime_setup,
+    is_stopped,
+    is_stopped_by_signal,
+    node_processes,
+    read_thread_states,
+    unread_bytes,
+)
 from .stop_order import list_ancestors, select_stoppable, sort_children_first, sort_parents_first
 from .trial_child import sleeping_child
 from .values import ProcessValue, process_from_key, process_key
@@ -119,7 +128,12 @@ class Pauses:
     def _stop_generation(self, place: dict[str, Any], paused: set[Process], since: float) -> bool:
         """Add a node's processes to `paused`, and signal those whose turn it is. Return True if all were known and stopped already."""
         were_stopped = all(is_halted(process.pid) for process in paused if process.is_alive())
-        processes = node_processes(place["pids"], place["netns"])
+        found = node_processes(place["pids"], place["netns"])
+        # Docker holds a lock until runc has started a command, such as a health check. If runc were stopped, Docker could neither inspect
+        # nor kill the container for as long as the pause lasts, and the steps that lead to the heal need that.
+        processes = [process for process in found if not is_runtime_setup(process.pid)]
+        if found and not processes:
+            return False  # the container's own command is still being started
         new = set(processes) - paused
         for process in sort_children_first(new):
             self.exempt(process, True)

@@ -11,7 +11,7 @@ import signal
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from .procfs import all_pids, descendants, read_sockets, read_stat
+from .procfs import all_pids, descendants, read_command, read_sockets, read_stat
 
 PF_EXITING = 0x4  # include/linux/sched.h
 CGROUP_PREFIX = "splitbrain_"  # prefix of our control groups' names
@@ -51,6 +51,15 @@ def identify_process(pid: int) -> Process | None:
     """Return the live process that currently has this pid, or None."""
     stat = read_stat(pid)
     return None if stat is None or not stat.is_alive else Process(pid, stat.started)
+
+
+def is_runtime_setup(pid: int) -> bool:
+    """Return True if the process is `runc init`, which is about to become a container's command, such as one of `docker exec`."""
+    try:
+        program, *arguments = read_command(pid)
+    except OSError:
+        return False
+    return "runc" in os.path.basename(program) and arguments == ["init"]
 
 
 def is_stopped(pid: int) -> bool:
