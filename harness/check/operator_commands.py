@@ -45,7 +45,8 @@ def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle_events
     succeeded_lines = {command["line"] for command in commands if command["ok"]}
     for command in {command["line"]: command for command in commands if command["line"] not in succeeded_lines}.values():
         yield f"{format_command_name(command)} did not succeed ({command['why'] or 'for an unknown reason'}): the run did not test it"
-    yield from (f"{event.get('says')}: the run did not test it" for event in idle_events if event.get("fault") == COMMAND)
+    never_tried = [event for event in idle_events if event.get("fault") == COMMAND and not event.get("skipped")]
+    yield from (f"{event.get('says')}: the run did not test it" for event in never_tried)
 
 
 def format_command_name(command: Mapping[str, Any]) -> str:

@@ -126,7 +126,7 @@ def _describe_operations(anomaly: Anomaly, operations: list[CitedOperation]) -> 
     shown = _select_operations(operations, anomaly.message)
     subject = "operations" if anomaly.key is None else f"operations on key {format_value(anomaly.key)}"
     part = f", {len(shown)} of {len(operations)}" if len(shown) < len(operations) else ""
-    heading = f"{subject}{part} (#request/#response, time since the run began; a process is one client):"
+    heading = f"{subject}{part} (#request/#response, time since the run began; client and its home node):"
     return [heading, *_format_operations(shown, anomaly), WHY + _shorten_message(_OP_NUMBERS.sub("", anomaly.message))]
 
 

@@ -71,10 +71,12 @@ ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "wa
 COMMAND_LABELS = ("replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
 UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "path")  # they are, or may have, something to copy
 NEXT_STEP_LABEL = "next step"
-# The codes of a valid verdict's reasons that the parts `allowed`, `not tested` and `note` state.
+# The codes of a valid verdict's reasons that the parts `allowed`, `not tested` and `never fired` state.
 SHOWN_ELSEWHERE = (ALLOWED_ANOMALIES, "fault-not-tested", "idle-line")
 HARMLESS_WAIT = "this is no violation by itself, and the final reads showed none"
 HARMLESS_DIFFERENCE = "this is no violation: clients saw none, and replicas may differ unless the target promises identical ones"
+HARMLESS_PRIMARIES = "this is no violation: a replaced primary may not know it yet, and clients saw no harm from it"
+LASTING_PRIMARIES = "clients saw no violation, but this did not end with the faults: check the nodes' roles"
 Part = tuple[str, str | list[str]]  # a label, and a text or its lines
 
 
@@ -182,10 +184,14 @@ def describe_alerts(results: Results) -> Iterator[Part]:
     """Yield what the reader must know about a run or a file, whatever its verdict is."""
     yield "model", results.guess
     yield "cut short", describe_early_end(results)
+    yield "never fired", list(results.coverage.get("idle_lines") or ())
     yield "disk", summarize_crash_states(results.coverage.get("crash_states") or ())
     yield "left behind", _describe_leftovers(results)
     is_split = any(period.to_s is None for period in results.several_primaries)
-    yield "two primaries", describe_multiple_primaries(results.several_primaries)
+    primaries = [describe_multiple_primaries(results.several_primaries)]
+    if results.valid is True and results.several_primaries:
+        primaries.append(LASTING_PRIMARIES if is_split else HARMLESS_PRIMARIES)
+    yield "two primaries", primaries
     yield from _describe_lagging_replicas(results, can_catch_up=not is_split and "not-recovered" not in results.broken)
 
 
@@ -389,7 +395,7 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
     yield "not exercised", "; ".join(coverage.get("not_exercised") or ())
     # Warnings and the reasons for an incomplete verdict have their own parts.
     notes = [note for note in results.notes if note not in results.warnings and note not in results.incomplete]
-    yield "note", "; ".join([*notes, *(coverage.get("idle_lines") or ())])
+    yield "note", "; ".join(notes)
 
 
 def _describe_injected_faults(results: Results) -> str:

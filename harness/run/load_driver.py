@@ -173,7 +173,7 @@ class LoadDriver:
             journal.close()
             self._store_schedule()
         for fields in driver.idle(self.nemesis_ops):  # report requested faults that were never tried
-            if not self.stop_load.is_set() or fields.get("point"):
+            if not self.stop_load.is_set() or fields.get("point") or fields.get("skipped"):
                 self.events.emit("idle-line", fields)
         if self.healer.lost is not None:
             raise self.healer.lost

@@ -84,6 +84,7 @@ class ScheduleDriver:
             self.lines += lines
         self.episodes = [episode.name for episode in episodes]
         self.is_shipped = path is not None and path.parent == SHIPPED_FOLDER
+        self._is_written = path is not None and not self.is_shipped
         self.recorded_calls = read_recorded_calls(path) if path else ()
         needed_s = min_time_limit(request.failover_s)
         too_short = not path and not request.lines and self.time_limit_s < needed_s
@@ -257,8 +258,10 @@ class ScheduleDriver:
     def idle(self, ops: Iterable[Op]) -> list[dict[str, Any]]:
         """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix.
 
-        A line with a crash point is marked "point". It has not begun unless its fault was injected at that point.
+        A line with a crash point is marked "point". It has not begun unless its fault was injected at that point. A line of the
+        user's own file that was skipped each time is marked "skipped".
         """
+        ops = list(ops)
         injected = set()
         failures: dict[int, str] = {}
         for op in (op for op in ops if isinstance(op.value, dict) and "line" in op.value):
@@ -268,7 +271,7 @@ class ScheduleDriver:
             elif op.type == FAIL and "point" in op.value:
                 failures[index] = str(op.error)
         tried = {self.lines[index].fault for index in injected}  # the user has not written a shipped schedule, so only its faults matter
-        return [
+        never_tried = [
             {"line": index + 1, "fault": line.fault, "says": self._idle_reason(index, line, failures.get(index, ""))}
             | ({"point": True} if line.point else {})
             for index, line in enumerate(self.lines)
@@ -277,6 +280,21 @@ class ScheduleDriver:
             and not line.is_left_out
             and not (self.is_shipped and line.fault in tried and self._is_late(line))
         ]
+        return [*never_tried, *self._list_skipped_lines(ops)] if self._is_written else never_tried
+
+    def _list_skipped_lines(self, ops: Sequence[Op]) -> list[dict[str, Any]]:
+        """Return the entries of `idle` for the lines without a crash point that were skipped whenever their turn came."""
+        completions: dict[int, list[Op]] = {}
+        for op in ops:
+            if op.type != INVOKE and isinstance(op.value, dict) and "line" in op.value:
+                completions.setdefault(op.value["line"], []).append(op)
+        skipped = []
+        for index, attempts in sorted(completions.items()):
+            line = self.lines[index]
+            if not line.loose and not line.point and all(op.value.get("result") == "skipped" for op in attempts):
+                says = f"{_name_line(index, line)} was skipped: {attempts[0].error}"
+                skipped.append({"line": index + 1, "fault": line.fault, "says": says, "skipped": True})
+        return skipped
 
     def _is_late(self, line: Line) -> bool:
         """Return whether a line waits for nothing but a time beyond the time limit."""
@@ -285,7 +303,7 @@ class ScheduleDriver:
     def _idle_reason(self, index: int, line: Line, failure: str) -> str:
         if self.is_shipped and self._is_late(line):
             return f"the fault {line.fault} did not fit into --time-limit {self.time_limit_s:g}"
-        description = f"line {index + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
+        description = _name_line(index, line)
         if line.point:
             outcome = f"its fault was not injected there: {failure}" if failure else self.triggers.misses.get(index, "it was never armed")
             return f"{description} waited in vain for `{line.when[0].text}`: {outcome}"
@@ -297,6 +315,10 @@ class ScheduleDriver:
             return f"{description} was due at {min(line.at):g} s, but the fault phase had already ended"
         at = f" at {min(line.at):g} s," if line.at else ""
         return f"{description} was due{at} after the time limit of {self.time_limit_s:g} s"
+
+
+def _name_line(index: int, line: Line) -> str:
+    return f"line {index + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
 
 
 def _leave_out_forbidden(line: Line, allowed: Sequence[str]) -> Line:

@@ -184,10 +184,17 @@ async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) 
     if name in PRIMARIES:
         return await _select_primaries(name, view, nodes)
     if name.startswith("role:"):
-        return [node for node in nodes if view.roles.get(node) == name[5:]] or _raise_no_nodes(f"no node has the role {name[5:]}")
+        return [node for node in nodes if view.roles.get(node) == name[5:]] or _raise_no_nodes(_explain_missing_role(name[5:], view))
     if name in view.struck:
         return list(view.struck[name]) or _raise_no_nodes(f"the line {name} has not selected any node")
     return [name] if name in nodes else _raise_no_nodes(f"{name} is not a node, and no line of that name has injected a fault yet")
+
+
+def _explain_missing_role(role: str, view: View) -> str:
+    """Say which roles there are. Users also try `role:replica`, but a role is fixed, and a failover changes who is a replica."""
+    roles = ", ".join(dict.fromkeys(view.roles.values())) or "none"
+    replica = 'for one replica, write "one of others of primary", followed by "and NAME" for each Sentinel or arbiter'
+    return f"no node has the role {role} (roles are fixed names, here: {roles}); {replica}"
 
 
 async def _select_primaries(spec: str, view: View, among: list[str]) -> list[str]:

@@ -93,7 +93,9 @@ class DescribedSystem(FileTarget):
         with contextlib.suppress(NotImplementedError):  # `look` runs no commands in pods
             primaries = await self.primaries(site)
         # Nothing says whether the system keeps its owner's data on disk, or starts again without an operator.
-        return Survey(roles=dict.fromkeys(primaries, "primary"), faults=("partition", "pause"), warnings=tuple(warnings))
+        has_links = len(site.nodes) > 1 or not self.file.loads_by_command  # to a peer, or to the clients
+        faults = ("partition", "pause") if has_links else ("pause",)
+        return Survey(roles=dict.fromkeys(primaries, "primary"), faults=faults, warnings=tuple(warnings))
 
     async def preflight(self, site: Site) -> Sequence[str]:
         """Check the nodes, and warn if the run's data will stay."""

@@ -2,9 +2,11 @@
 
 import json
 
+import msgspec
 import pytest
 
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import format_summary
 from splitbrain.harness.store.results import Results
 from tests.harness.scripted_runs import RunBuilder, build_lossy_set, get_verdict_line, run_cli
@@ -125,6 +127,28 @@ def test_two_primaries_are_named_whatever_the_verdict(tmp_path, capsys, kept):
     script = build_lossy_set(kept).fault("partition", "n1", 12, 18).primaries((0.5, ["n1"]), (15, ["n1", "n2"]), (30, ["n2"]))
     _, out, _ = run_cli(capsys, "check", script.write(tmp_path / "run"))
     assert get_verdict_line(out, "two primaries") == "n1 and n2 both claimed to be primary from 15.0 s to 30.0 s"
+    assert "this is no violation" not in out
+
+
+@pytest.mark.parametrize(("to_s", "meaning"), [(30.0, "this is no violation"), (None, "check the nodes' roles")])
+def test_valid_verdict_says_whether_two_primaries_matter_and_what_never_fired(tmp_path, capsys, to_s, meaning):
+    script = build_lossy_set(20).primaries((0.5, ["n1"]), (15, ["n1", "n2"]), *([(to_s, ["n2"])] if to_s else []))
+    _, out, _ = run_cli(capsys, "check", script.write(tmp_path / "run"), "--json")
+    results = msgspec.json.decode(out, type=Results)
+    results.valid, results.coverage["idle_lines"] = True, ["line 2 (kill) was skipped"]
+    parts = dict(build_brief_parts(results))
+    assert "VALID" in parts and meaning in parts["two primaries"] and parts["never fired"] == "line 2 (kill) was skipped"
+
+
+@pytest.mark.parametrize(("kept", "verdict"), [(10, "INVALID"), (20, "UNKNOWN")])
+def test_skipped_line_and_stalled_docker_are_named_whatever_the_verdict(tmp_path, capsys, kept, verdict):
+    script = build_lossy_set(kept).fault("partition", "n1", 12, 18)
+    says = "line 2 (partition) was skipped: no node has the role x"
+    script.event(20, "engine-stalled", lasted_s=6.0).event(22, "engine-stalled", lasted_s=4.0)
+    script.event(30, "idle-line", line=2, fault="partition", says=says, skipped=True)
+    _, out, _ = run_cli(capsys, "check", script.write(tmp_path / "run"))
+    assert out.split()[0] == verdict and get_verdict_line(out, "never fired") == says
+    assert "the Docker Engine kept commands waiting for up to 6.0 s, between 14.0 s and 22.0 s" in get_verdict_line(out, "warning")
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ def test_stale_read_shows_both_writes_and_the_read_with_nodes_and_times(tmp_path
     assert order == ["INVALID", "example", "likely cause", "next step"]
     *rows, why = parts["example"].splitlines()
     assert rows == [
-        "operations on key r1 (#request/#response, time since the run began; a process is one client):",
+        "operations on key r1 (#request/#response, time since the run began; client and its home node):",
         "  #2/#3  5.000 to 5.010 s  process 0 on n1  write 1: acknowledged",
         "  #4/#5  6.000 to 6.010 s  process 0 on n1  write 2: acknowledged",
         "  #6/#7  7.000 to 7.010 s  process 1 on n2  read: returned 1",

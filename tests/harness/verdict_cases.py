@@ -12,7 +12,20 @@ from tests.harness.scripted_runs import RunBuilder, run_cli
 
 RUN = "20260101T000000-quorum_store-58bd2a"
 MAX_ROWS = 20  # 16 is the guide, but an example is never cut to meet it
-CAVEATS = ("also", "outage", "allowed", "expected", "faults", "not tested", "not exercised", "not reached", "not tried", "scope", "note")
+CAVEATS = (
+    "also",
+    "outage",
+    "allowed",
+    "expected",
+    "faults",
+    "not tested",
+    "not exercised",
+    "not reached",
+    "not tried",
+    "scope",
+    "note",
+    "never fired",
+)
 
 
 def keyed(value):

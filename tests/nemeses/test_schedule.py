@@ -207,6 +207,9 @@ async def test_selectors_resolve_to_the_expected_nodes():
     assert await resolve_selector("primary-or-one", view(["n4"])) == ["n4"]
     assert len(await resolve_selector("primary-or-one", view())) == 1
     assert await resolve_selector("role:db", view(roles={"n2": "db", "n3": "web"})) == ["n2"]
+    with pytest.raises(NoNodesSelected, match=r'here: db, web\); for one replica, write "one of others of primary"'):
+        await resolve_selector("one of role:replica", view(roles={"n1": "db", "n2": "db", "n3": "web"}))
+    assert await resolve_selector("one of others of primary and n3 and n4 and n5", view(["n1"])) == ["n2"]
     assert await resolve_selector(["n3", "n1"], view()) == ["n1", "n3"]
     assert await resolve_selector("n5", view()) == ["n5"]
     for spec, why in (("primary", "no node reports"), ("role:x", "has the role x"), (["n9"], "is a node")):

@@ -135,6 +135,18 @@ def test_failed_injection_triggers_no_followers_and_they_are_reported_idle(tmp_p
     ]
 
 
+@pytest.mark.parametrize(
+    ("heading", "results", "is_named"),
+    [("", ["skipped", "skipped"], True), ("", ["skipped", "injected"], False), ("drawn = true", ["skipped"], False)],
+)
+def test_written_line_that_was_always_skipped_is_named(tmp_path, heading, results, is_named):
+    made = driver(tmp_path, f'{heading}\n[[line]]\nevery = "5s"\nfault = "kill"\ntarget = "role:x"\nfor = "1s"')
+    ops = [Op(0, S, "nemesis:0", INVOKE, "kill", {"line": 0})]
+    ops += [Op(1, S, "nemesis:0", "fail" if each == "skipped" else "ok", "kill", {"line": 0, "result": each}, "no x") for each in results]
+    named = {"line": 1, "fault": "kill", "says": "line 1 (kill) was skipped: no x", "skipped": True}
+    assert made.idle(ops) == ([named] if is_named else [])
+
+
 def test_count_conditions_count_by_outcome_from_their_start_event(tmp_path):
     made = driver(
         tmp_path,

@@ -165,4 +165,5 @@ def test_the_starting_file_is_a_system_file(tmp_path):
     file = read_system_file(tmp_path / "mydb.toml")
     assert (file.services, file.port) == (["a", "b"], 7000)
     assert "Then run: splitbrain run mydb.toml --compose p --nemesis partition" in lines
+    assert "Then run: splitbrain run mydb.toml --nemesis pause" in format_starting_file([proxy, nodes[0]], [])
     assert load_target(tmp_path, port=7000).recognise(proxy) is None

@@ -44,7 +44,8 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
     port, *others = sorted(shared_ports or members[0].ports)
     other_ports = f"  # also open: {', '.join(map(str, others))}" if others else ""
     lines = [f"services = {json.dumps(services)}", f"port = {port}{other_ports}", *HTTP_STEPS]
-    command = shlex.join(["splitbrain", "run", f"{name}.toml", *project_options, "--nemesis", "partition"])
+    fault = "partition" if len(members) > 1 else "pause"  # one node has no peers to be partitioned from
+    command = shlex.join(["splitbrain", "run", f"{name}.toml", *project_options, "--nemesis", fault])
     return [
         f"To test {name} as a data store, save this as {name}.toml and fill in its requests (docs/guides/any-system.md):",
         "",

@@ -13,7 +13,7 @@ Parts = Sequence[tuple[str, str]]  # (label, text)
 
 # Where the parts of the summary go, by label. Any other part goes to "What went wrong" or "What was tested".
 SUBJECT = frozenset({"tested"})  # below the headline
-WARNINGS = frozenset({"warning", "cut short", "left behind", "meaning", "detail", "replicas"})  # before everything else
+WARNINGS = frozenset({"warning", "cut short", "never fired", "left behind", "meaning", "detail", "replicas"})  # before everything else
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
 GAPS = frozenset({"not tested", "not exercised"})
 EXAMPLE = frozenset({"example"})
