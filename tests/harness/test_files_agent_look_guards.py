@@ -190,6 +190,7 @@ CHANGES = {
 def test_exactly_the_change_is_reported_with_and_without_inotify(agent, monkeypatch, name, max_watches):
     monkeypatch.setattr(files_agent, "MAX_WATCHES", max_watches)
     change, expected = CHANGES[name]
+    agent.age_s = 0  # or a change within one tick of the clock could keep the status of a file that counts as old
     agent.look()
     change(agent.base)
     assert agent.look_at_contents() == expected
