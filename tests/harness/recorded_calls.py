@@ -1,6 +1,6 @@
 """Builds the file system calls that a tracer records, for tests of what a sweep learns and plans from them."""
 
-from splitbrain.harness.core.protocols.points import Call, CallPattern
+from splitbrain.harness.core.protocols.points import Call, CallPattern, Hit
 
 RUN_ID = "a1b2c3"
 APPEND = ["write log", "fsync log"]
@@ -24,3 +24,7 @@ def make_pattern(line):
         return None
     name, *paths = line.split()
     return CallPattern(name, *(f"./{path.removeprefix('./')}" for path in paths))
+
+
+def hit(name, path="log"):
+    return Hit("key", "n1", 0, "before", name, path, to="", pid=1, thread=1, offset=0, size=0, result=None, previous=None)

@@ -87,3 +87,7 @@ def run_cli(capsys, *arguments):
 def get_verdict_line(text, label):
     """Return the text after a label in a verdict, or "" if it has no such line."""
     return next((each[16:] for each in text.splitlines() if each.startswith(f"  {label} ")), "")
+
+
+def keyed(value, key="k"):
+    return {"key": key, "value": value}

@@ -23,7 +23,7 @@ from splitbrain.harness.core.util.live_runs import is_any_run_live, mark_run_as_
 from splitbrain.harness.experiments import batch
 from splitbrain.harness.experiments.single_run import complete_run
 from splitbrain.harness.testing import calls
-from tests.harness.test_first_check import is_alive, wait_until, write_queue
+from tests.harness.first_checks import is_alive, wait_until, write_queue
 
 STAND_IN = """
 import os, pathlib, signal, time, types

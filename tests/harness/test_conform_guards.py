@@ -4,49 +4,17 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from splitbrain.harness.check.conform import conform_history
 from splitbrain.harness.check.observed import has_observations
 from splitbrain.harness.check.op_names import suggest_renaming
 from splitbrain.harness.check.retyped import restore_types
-from splitbrain.harness.check.signature import ANY, BOOLEAN, INTEGER, VALUE, Operation, Shape, Signature, list_of, record, row
+from splitbrain.harness.check.signature import VALUE, Operation, Signature, list_of
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
+from tests.harness.conform_cases import OPERATIONS, SIGNATURE, TXN, build, conform, named
 
-TXN = Operation(list_of(ANY), list_of(ANY), late=True)
-EXPECTED = Shape("[old, new]", row(ANY, ANY).fits, row(VALUE, ANY).convert)
-OPERATIONS = {
-    "write": Operation(VALUE, late=True),
-    "put": Operation(INTEGER, late=True),
-    "add": Operation(INTEGER),
-    "cas": Operation(row(ANY, VALUE), compares=EXPECTED),
-    "read": Operation(result=VALUE),
-    "count": Operation(result=INTEGER),
-    "has": Operation(INTEGER, BOOLEAN | row(INTEGER, BOOLEAN), repeats=True),
-    "take": Operation(record(id=INTEGER), record(got=INTEGER), repeats=True),
-    "sum": Operation(INTEGER, INTEGER),
-    "txn": TXN,
-}
-SIGNATURE = Signature(OPERATIONS)
 TRANSACTIONS = Signature({"read": OPERATIONS["read"]}, others=TXN, keys="")
-
-
-def build(*calls):
-    """Each call is (f, argument, outcome, result), or (f, argument) if it never completes."""
-    ops = []
-    for process, (f, argument, *completion) in enumerate(calls):
-        ops.append(Op(len(ops), len(ops), process, "invoke", f, argument))
-        if completion:
-            type_, result, *other_f = completion
-            ops.append(Op(len(ops), len(ops), process, type_, *other_f or [f], result))
-    return History(ops)
-
-
-def conform(*calls, signature=SIGNATURE, keyed="auto", is_run=True):
-    history = build(*calls)
-    conform_history(type("Checker", (), {"signature": signature, "keyed": keyed})(), history, is_run=is_run)
-    return history
 
 
 def refuse(*calls, **options):
@@ -57,10 +25,6 @@ def refuse(*calls, **options):
 
 def list_values(history):
     return [op.value for op in history.ops]
-
-
-def named(key, value=None):
-    return {"key": key, "value": value}
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """A node is crashed only at the point that the crash names, and a finding counts only once a run with that single crash repeats it."""
 
 import asyncio
-import json
 import tarfile
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, MagicMock
@@ -11,8 +10,8 @@ import pytest
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.points import UNTRACED, Call, CallPattern, Hit
-from splitbrain.harness.core.sweep import Case, Coverage
+from splitbrain.harness.core.protocols.points import UNTRACED, Call
+from splitbrain.harness.core.sweep import Case
 from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.run.crashes import loads, scene
 from splitbrain.harness.run.crashes import session as sessions
@@ -21,32 +20,23 @@ from splitbrain.harness.run.crashes.coverage import describe_load
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.run.crashes.planning import Planner
 from splitbrain.harness.run.crashes.watch import CallWatch
-from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.crashes import (
     FAULTS,
     LOG_FILE,
-    SCENE_FILE,
     Aim,
     Crash,
-    Failure,
     LastCall,
     Scene,
-    SweepLog,
-    SweepResult,
     SweepSettings,
 )
-from splitbrain.harness.store.kinds import SWEEP_FILE
-from splitbrain.harness.store.plan import Plan
+from tests.harness.failed_sweep import CUT, FAILURE, SYNC, WRITE, sweep
+from tests.harness.recorded_calls import hit
 
-WRITE, SYNC = CallPattern("write", "./log"), CallPattern("fsync", "./log")
+__all__ = ["sweep"]  # a fixture
 
 
 def call(name, path="log", time=1, thread=1, **fields):
     return Call(time, "n1", 0, 1, thread, name, path, **{"to": ""} | fields)
-
-
-def hit(name, path="log"):
-    return Hit("key", "n1", 0, "before", name, path, to="", pid=1, thread=1, offset=0, size=0, result=None, previous=None)
 
 
 def watch_calls(*batches):
@@ -226,51 +216,6 @@ def test_the_effect_of_a_crash_is_its_worst_anomaly(worst, lost, effect):
 def test_a_load_that_only_adds_is_named_as_a_limit():
     assert describe_load(None, {"add": 1000, "remove": 1}) == "1,000 add, 1 remove"
     assert describe_load(None, {"add": 1}).startswith("1 add; no element was changed or removed")
-
-
-CUT = Crash(fault="lost", before=SYNC)
-FAILURE = Failure(CUT.describe(), CUT, "lost", "1 acknowledged write lost", "histories/1.jsonl", has_data=True)
-
-
-@pytest.fixture
-def sweep(tmp_path, monkeypatch):
-    """A sweep whose run has stored FAILURE. `repeats` says how its confirming runs end, and `check` returns sweep.json."""
-    sweep = SimpleNamespace(
-        repeats=[], crashes=[], said=[], folder=tmp_path / "sweep" / "run", log=SweepLog(Coverage(1, 1, 1, 1), failures=[FAILURE])
-    )
-    sweep.folder.mkdir(parents=True)
-
-    def run_plan(plan, quiet):
-        sweep.crashes.append(msgspec.convert(plan.crash, Crash))
-        (folder := tmp_path / str(len(sweep.crashes))).mkdir()
-        (folder / SCENE_FILE).write_text(json.dumps({"archive": folder.name}))
-        if isinstance(ending := sweep.repeats.pop(0) if sweep.repeats else "valid", Exception):
-            raise ending
-        evidence = {"says": "ext4 allows that", "nodes": {"n1": {"state": {"says": "the log was lost"}}}}
-        value = {"evidence": evidence} | ({} if ending == "elsewhere" else {"point": {}})
-        sweep.ops = [Op(0, 0, "nemesis", type_, f, value) for type_, f in (("invoke", "power"), ("ok", "power"), ("ok", "heal"))]
-        valid = {"valid": True, "unknown": "unknown"}.get(ending, False)
-        results = SimpleNamespace(valid=valid, reason="no read", broken=["stale" if ending == "stale" else "lost"])
-        results.at_end = [SimpleNamespace(on_no_node=2)]
-        return SimpleNamespace(exit_code=EXIT_INTERRUPTED if ending == "interrupted" else 0, results=results, folder=folder)
-
-    def check(code=0):
-        if sweep.log:
-            (sweep.folder / LOG_FILE).write_bytes(msgspec.json.encode(sweep.log))
-        sweep.report, sweep.code = sweep.run.check(sweep.folder, ProcessExit(code))
-        return msgspec.json.decode((sweep.folder.parent / SWEEP_FILE).read_bytes(), type=SweepResult)
-
-    monkeypatch.setattr(crash_sweep, "run_plan", run_plan)
-    monkeypatch.setattr(
-        crash_sweep, "read_history", lambda path: SimpleNamespace(of_nemesis=lambda: {"history.jsonl": sweep.ops}[path.name])
-    )
-    monkeypatch.setattr(crash_sweep, "set_up", lambda plan, settings: SimpleNamespace(plan=plan))
-    monkeypatch.setattr(crash_sweep.HistoryRun, "__init__", lambda self, setup, quiet: setattr(self, "setup", setup))
-    for name in ("check_sweep", "make_report", "write_files"):
-        monkeypatch.setattr(crash_sweep, name, MagicMock())
-    plan = Plan(target="store", store=str(tmp_path))
-    sweep.run, sweep.check = crash_sweep.SweepRun(plan, SweepSettings(("lost",), 1), "name", ["a note"], True, sweep.said.append), check
-    return sweep
 
 
 @pytest.mark.parametrize(

@@ -17,8 +17,8 @@ from splitbrain.harness.run.crashes import runner as crashing
 from splitbrain.harness.run.crashes.needs import get_effect
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
 from splitbrain.harness.store.crashes import Aim, Crash, LastCall
+from tests.harness.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, FakeSession, World, judge
 from tests.harness.recorded_calls import make_call
-from tests.harness.test_crash_step_guards import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, FakeSession, World, judge
 
 
 class Access(SimpleNamespace):

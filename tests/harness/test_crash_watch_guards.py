@@ -13,8 +13,7 @@ from msgspec.structs import replace
 from splitbrain.harness.run.crashes import scene
 from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import Aim, Crash, Scene
-from tests.harness.recorded_calls import APPEND, RUN_ID, make_pattern, record
-from tests.harness.test_crash_point_guards import hit
+from tests.harness.recorded_calls import APPEND, RUN_ID, hit, make_pattern, record
 
 WRITE, SYNC = map(make_pattern, APPEND)
 LARGE = {"offset": 0, "size": 5000}

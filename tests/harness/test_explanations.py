@@ -9,11 +9,7 @@ from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import format_summary
 from splitbrain.harness.store.results import Results
-from tests.harness.scripted_runs import RunBuilder, build_lossy_set, get_verdict_line, run_cli
-
-
-def keyed(value, key="k"):
-    return {"key": key, "value": value}
+from tests.harness.scripted_runs import RunBuilder, build_lossy_set, get_verdict_line, keyed, run_cli
 
 
 def test_a_fault_that_began_after_the_violation_is_not_blamed(tmp_path, capsys):

@@ -33,6 +33,7 @@ from splitbrain.harness.core.verdict import Reason, Verdict
 from splitbrain.harness.history import pipes, write_edn
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
+from tests.harness.first_checks import is_alive, wait_until, write_queue
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning")
 COMMAND = [sys.executable, "-P", "-m", "splitbrain"]
@@ -116,14 +117,6 @@ def list_descendants(pid):
     while more := {child for child, parent in parents.items() if parent in found} - found:
         found |= more
     return found - {pid}
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + 120
-    while not (value := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-    return value
 
 
 def test_the_plain_path_answers_if_it_is_faster_and_finished_kernels_stay(capfd):
@@ -465,25 +458,11 @@ def test_compilers_at_once_leave_a_usable_cache(folder):
     assert len(list(folder.iterdir())) == 1
 
 
-def is_alive(pid):
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
-
-
 def is_compiling(pid):
     try:
         return "/numba/" in Path(f"/proc/{pid}/maps").read_text()
     except OSError:
         return False
-
-
-def write_queue(path, count):
-    """Write a history of a queue in which the last value is dequeued twice."""
-    lines = [f"enq {i} {4 * i} {4 * i + 1}\ndeq {i} {4 * i + 2} {4 * i + 3}\n" for i in range(count)]
-    path.write_text(f"# queue\n{''.join(lines)}deq {count - 1} {4 * count} {4 * count + 1}\n")
-    return path
 
 
 @pytest.mark.slow

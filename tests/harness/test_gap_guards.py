@@ -15,9 +15,8 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.recording.choosing import Link, list_pairs
 from splitbrain.harness.store.trials import Change
 from tests.harness.memory_shop import Shop, pay
-from tests.harness.scripted_runs import RunBuilder
-from tests.harness.test_explanations import keyed
-from tests.harness.test_recording_pairs import book
+from tests.harness.recorded_footprints import book
+from tests.harness.scripted_runs import RunBuilder, keyed
 
 MISSED = Missed("a point", "a fault", "why")
 

@@ -21,7 +21,7 @@ from splitbrain.harness.clusters.kubernetes.kubectl import KubectlError
 from splitbrain.harness.clusters.local import leftovers as on_this_machine
 from splitbrain.harness.core.errors import SetupError, format_error
 from splitbrain.harness.core.protocols.cluster import Attach
-from tests.harness.test_leftover_guards import describe_node, engine, machine, run_heal
+from tests.harness.fake_leftovers import describe_node, engine, machine, run_heal
 
 __all__ = ["engine", "machine"]  # fixtures
 

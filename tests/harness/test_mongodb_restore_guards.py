@@ -1,8 +1,6 @@
 """A MongoDB server gets back its documents, indexes, views and accounts, and is refused if it is not the project's alone."""
 
-import contextlib
 import json
-from unittest.mock import MagicMock
 
 import bson
 import pytest
@@ -12,60 +10,12 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.recording.state import mongodb
 from splitbrain.harness.recording.state.mongodb_dump import write_collection
 from splitbrain.harness.recording.state.mongodb_server import ACTIONS
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, Site
-from splitbrain.harness.scenarios.queries import Server
-from tests.harness.memory_mongodb import ID_INDEX, MemoryMongo, Stored
+from splitbrain.harness.recording.state.restorable import INSTRUCTIONS
+from tests.harness.memory_mongodb import Stored
+from tests.harness.mongodb_restore_fixtures import CHANGES, UNAUTHORIZED, db, join_set, log_in, number, read_dump
 from tests.harness.scripted_sql import catch
 
-BY_N = {"name": "by_n", "key": {"n": 1}, "unique": True}
-UNAUTHORIZED = OperationFailure("no", 13)
-LOGIN = [{"user": "root", "db": "admin"}]
-
-
-def number(*values):
-    return {identity: {"_id": identity, "n": value} for identity, value in enumerate(values, 1)}
-
-
-@pytest.fixture
-def db(tmp_path, monkeypatch):
-    db = MemoryMongo(
-        {
-            "shop.item": Stored(number(10, 20, 30), indexes={"_id_": ID_INDEX, "by_n": BY_N}),
-            "shop.log.recent": Stored(number(1, 2), {"capped": True}),
-            "shop.cheap": Stored(options={"viewOn": "item"}, indexes={}),
-            "shop.system.js": Stored(number(1)),
-            "shop.system.profile": Stored(),
-            "admin.system.users": Stored(number(1)),
-            "local.startup_log": Stored(),
-            "config.settings": Stored(),
-        }
-    )
-    db.before, db.check_paths, db.observer = db.dump(), MagicMock(), MagicMock()
-    monkeypatch.setattr(mongodb.mongodb, "connect", db.connect)
-    monkeypatch.setattr(mongodb, "Top", lambda client: client)
-    monkeypatch.setattr(mongodb, "MongoStore", lambda address: db.observer)
-    site = Site("db", lambda: Server("mongodb", "db", "127.0.0.1", 1, {}), "10.0.0.2".__eq__, db.check_paths, container="shop-db-1")
-    with contextlib.ExitStack() as stack:
-
-        def begin():
-            (state := db.open()).begin(tmp_path)
-            return state
-
-        db.open = lambda: stack.enter_context(contextlib.closing(mongodb.open_state(site)))
-        db.recover = lambda: stack.enter_context(contextlib.closing(mongodb.recover(site, tmp_path)))
-        db.begin = begin
-        yield db
-    assert db.open_clients == 0
-
-
-def log_in(actions, resource=None):
-    privileges = [{"resource": resource or {"db": "", "collection": ""}, "actions": actions}]
-    return {"connectionStatus": {"authInfo": {"authenticatedUsers": LOGIN, "authenticatedUserPrivileges": privileges}}}
-
-
-def join_set(*hosts):
-    members = [{"host": host} for host in ("me.example:1", *hosts)]
-    return {"isMaster": {"ismaster": True, "setName": "rs", "me": "me.example:1"}, "replSetGetConfig": {"config": {"members": members}}}
+__all__ = ["db"]  # a fixture
 
 
 LACKS = "the login of db lacks a privilege that is needed to restore it"
@@ -134,20 +84,6 @@ def test_a_time_series_is_refused_and_a_new_one_is_only_removed(db):
     assert catch(state.restore, 1).seen == problem
 
 
-CHANGES = {
-    "documents": lambda db: [db.put("shop.item", *each) for each in ((1, None), (2, {"n": 21}), (4, {"n": 40}))],
-    "swapped unique values": lambda db: [db.put("shop.item", *each) for each in ((1, {"n": 20}), (2, {"n": 10}))],
-    "capped": lambda db: [db.put("shop.log.recent", *each) for each in ((1, None), (3, {}))],
-    "function": lambda db: db.put("shop.system.js", 1, None),
-    "new collection": lambda db: [db.put("crm.lead", 1, {}), db.note_command()],
-    "dropped collection": lambda db: db.get_database("shop", None).drop_collection("item"),
-    "dropped view": lambda db: db.get_database("shop", None).drop_collection("cheap"),
-    "dropped index": lambda db: [db.get_database("shop", None)["item"].drop_index("by_n"), db.put("shop.item", 4, {"n": 10})],
-    "other index": lambda db: [db.collections["shop.item"].indexes.update(by_n=BY_N | {"unique": False}), db.note_command()],
-    "options": lambda db: [db.collections["shop.item"].options.update(validator={}), db.note_command()],
-}
-
-
 @pytest.mark.parametrize("change", CHANGES)
 def test_every_checkpoint_comes_back(db, change):
     state = db.begin()
@@ -206,10 +142,6 @@ def test_only_a_removed_document_counts_as_erased(db, identity, document, is_era
     state = db.begin()
     db.put("shop.item", identity, document)
     assert (state.is_erased(), db.recover().is_erased()) == (is_erased, is_erased)
-
-
-def read_dump(folder):
-    return sorted(str(path.relative_to(folder)) for path in folder.glob("*/*.bson"))
 
 
 def test_the_complete_copy_loads_without_splitbrain(db, tmp_path):

@@ -19,8 +19,8 @@ from splitbrain.harness.recording.state.restorable import INSTRUCTIONS
 from splitbrain.harness.scenarios.stores.mongodb import BATCH, LOGIN_HINT
 from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, Writes
 from tests.harness.memory_mongodb import Collection, Database, Stored
+from tests.harness.mongodb_restore_fixtures import BY_N, CHANGES, UNAUTHORIZED, db, join_set, log_in, number, read_dump
 from tests.harness.scripted_sql import catch
-from tests.harness.test_mongodb_restore_guards import BY_N, CHANGES, UNAUTHORIZED, db, join_set, log_in, number, read_dump
 
 __all__ = ["db"]  # a fixture
 AS_ROOT = f"it needs the role root; {LOGIN_HINT}"

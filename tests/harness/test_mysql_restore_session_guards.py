@@ -26,8 +26,7 @@ from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.mysql import OPTIONAL_SETTINGS, SETTINGS
 from splitbrain.harness.scenarios.stores.mysql_activity import SYSTEM_DATABASES
 from splitbrain.harness.scenarios.stores.mysql_table import Column, select_digest, select_image
-from tests.harness.scripted_sql import catch
-from tests.harness.test_mysql_restore_guards import (
+from tests.harness.mysql_restore_fixtures import (
     ACCEPTED,
     ADDRESS,
     BAG,
@@ -42,6 +41,7 @@ from tests.harness.test_mysql_restore_guards import (
     pack,
     set_accounts,
 )
+from tests.harness.scripted_sql import catch
 
 __all__ = ["db", "load"]  # fixtures
 SESSION = "SET NAMES utf8mb4, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"

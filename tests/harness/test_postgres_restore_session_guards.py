@@ -18,8 +18,8 @@ from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S
 from splitbrain.harness.scenarios.queries import Server
 from splitbrain.harness.scenarios.stores.postgres import DATABASES
 from splitbrain.harness.scenarios.stores.postgres_database import IMAGE, SETTINGS
+from tests.harness.postgres_restore_fixtures import ADDRESS, BLOCKS, IDS, ITEM, NEW, OLD, OLD_DIGEST, db, load, restore
 from tests.harness.scripted_sql import catch, in_turn
-from tests.harness.test_postgres_restore_guards import ADDRESS, BLOCKS, IDS, ITEM, NEW, OLD, OLD_DIGEST, db, load, restore
 
 __all__ = ["db", "load"]  # fixtures
 PSQL = ["/pg/bin/psql", "--no-psqlrc", "--no-password", "--quiet"]

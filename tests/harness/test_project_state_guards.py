@@ -23,9 +23,9 @@ from splitbrain.harness.recording.state.sql_server import Blocked
 from splitbrain.harness.scenarios.stores.discovery import OUTSIDE, Opened, Unseen
 from splitbrain.harness.scenarios.templates import StepError
 from tests.harness.memory_sql import Connection, Database
+from tests.harness.project_restore_fixtures import UNTOUCHED, docker, shop
 from tests.harness.scripted_sql import catch
-from tests.harness.test_project_restore_guards import UNTOUCHED, docker, shop
-from tests.harness.test_sql_restore_guards import ITEM, SHOP, clock, db
+from tests.harness.sql_restore_fixtures import ITEM, SHOP, clock, db
 
 __all__ = ["clock", "db", "docker", "shop"]  # fixtures
 DISK_FAILURE = OSError(errno.EIO, "the disk failed")

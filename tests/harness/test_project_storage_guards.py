@@ -23,8 +23,8 @@ from splitbrain.harness.recording.state.ownership import Mount, has_generated_na
 from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.recording.state.versions import Archive, Versions
 from tests.harness.memory_docker import bind, tmpfs, volume
+from tests.harness.project_restore_fixtures import ADDED, KAFKA, UNTOUCHED, dead_run, docker, halt
 from tests.harness.scripted_sql import catch
-from tests.harness.test_project_restore_guards import ADDED, KAFKA, UNTOUCHED, dead_run, docker, halt
 
 __all__ = ["dead_run", "docker", "halt"]  # fixtures
 

@@ -1,50 +1,15 @@
 """Which recorded requests are raced with each other: those whose reads and writes conflict twice, on the same rows."""
 
 import asyncio
-import itertools
 import uuid
 
 import pytest
 
 from splitbrain.harness.check.scope import Stage
-from splitbrain.harness.recording.choosing import MAX_ALIKE, Footprint, Kind, Link, list_pairs, measure_reads
-from splitbrain.harness.recording.conflicts import describe_row
-from splitbrain.harness.recording.recorded import RecordedRequest
-from splitbrain.harness.scenarios.answers import Answer
-from splitbrain.harness.scenarios.messages import append_message
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.nemeses.intercept.protocols.sql import parse_query
-from splitbrain.nemeses.intercept.protocols.transactions import Session
-from splitbrain.nemeses.intercept.traffic import Traffic
+from splitbrain.harness.recording.choosing import MAX_ALIKE, Link, list_pairs
+from tests.harness.recorded_footprints import book, record
 from tests.harness.simulated_recording import RecordedApplication, count_rows, list_names
 from tests.harness.sql_application import SqlApplication
-
-NUMBERS = itertools.count()
-
-
-def record(route, sql, *rows, status=200):
-    """Return the footprint of a request that sent this SQL through the relay. A row is (table, before, after), with the key `id`."""
-    number, session, traffic = next(NUMBERS), Session(), Traffic()
-    request = RecordedRequest(number, "api", 80, route.split()[0], "/", route, str(number).encode(), shape=str(status))
-    request.answer = Answer("ok" if status == 200 else "refused", "", None, status)
-    traffic.begin([], [], [])
-    for exchange in filter(None, map(session.track, parse_query(sql.encode()))):
-        traffic.note_request(("api", "db"), "api", exchange)
-    for entry in traffic.take_log():
-        append_message(request.messages, entry, 0.0, {})
-    if route.startswith("GET"):
-        return measure_reads([request])[0]
-    request.is_refused = not rows
-    changes = [RowChange(table, ((after or before)["id"],), before, after) for table, before, after in rows]
-    written = {("db", each.table, str(each.key[0])): describe_row(request, "db", each, Table(("id",))) for each in changes}
-    return Footprint(request, Kind(route, request.shape, frozenset(each.table for each in changes)), written)
-
-
-def book(table, other, day, status=200):
-    if status != 200:
-        return record(f"POST /{table}", f"SELECT 1 FROM {other} WHERE id = {day}", status=status)
-    sql = f"SELECT 1 FROM {other} WHERE id = {day}; INSERT INTO {table} VALUES ({day})"
-    return record(f"POST /{table}", sql, (table, None, {"id": day}))
 
 
 def move(sql="BEGIN; {}; {}; COMMIT"):

@@ -16,8 +16,8 @@ from splitbrain.harness.recording.state.redis_definitions import read_definition
 from splitbrain.harness.recording.state.redis_server import pair_up, read_max_bytes, read_time
 from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, Site
 from tests.harness.memory_redis import Value
+from tests.harness.redis_restore_fixtures import KEYS, NOW, cache, refuse
 from tests.harness.scripted_sql import catch
-from tests.harness.test_redis_restore_guards import KEYS, NOW, cache, refuse
 
 __all__ = ["cache"]  # a fixture
 LONG = "x" * 201

@@ -6,7 +6,7 @@ from splitbrain.harness.check.scenarios import effects
 from splitbrain.harness.check.scenarios.effects import Difference
 from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.check.scenarios.patterns import recognize_pattern
-from tests.harness.test_scenario_verdicts import ORDER, make_log, make_trial, parse_trace
+from tests.harness.wallet_trials import ORDER, make_log, make_trial, parse_trace
 
 REFUSED_AFTER_COMMIT = "COMMIT had taken effect on db, but the request was refused"
 

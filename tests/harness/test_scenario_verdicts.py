@@ -5,29 +5,8 @@ import pytest
 from splitbrain.harness.check.scenarios.patterns import recognize_pattern
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.store.trials import Injection, Message, Observation, Point, Request, ScenarioRecord, TrialLog, TrialRecord
-
-RULE = "every deposit counts once"
-COMMIT = Point("api", "db", "COMMIT (UPDATE wallets)")
-
-
-def make_trial(outcomes, balance, fault="", broken=False, **fields):
-    seen = {"now": {"balance": balance, "id": id(outcomes), "note": "at 2026-01-02T03:04:05Z"}}
-    trial = TrialRecord(0, "wallet", f"wallet.{fault}", list(outcomes), **fields)
-    trial.requests = [Request(step, "POST /deposits", "api", outcome, "200 OK", 0, 0) for step, outcome in outcomes.items()]
-    trial.injections = [Injection(fault, COMMIT, 0.1, "api_1", "verified")] if fault else []
-    trial.deadline = Observation(10, seen, {RULE: f"now.balance = {balance}"} if broken else {})
-    return trial
-
-
-def make_log(*trials, rules=None, **fields):
-    orders = [{}, {"a": "ok"}, {"a": "ok"}, {"b": "ok"}, {"a": "ok", "b": "ok"}, {"b": "ok", "a": "ok"}]
-    log = TrialLog("shop.toml", ["--compose", "shop"], **fields)
-    log.scenarios = [ScenarioRecord("wallet", ["a", "b"], {RULE: "now.balance >= ok"} if rules is None else rules, 10)]
-    log.trials = [*(make_trial(order, len(order)) for order in orders), *trials]
-    for number, trial in enumerate(log.trials, 1):
-        trial.number = number
-    return log
+from splitbrain.harness.store.trials import Observation, Point
+from tests.harness.wallet_trials import ORDER, RULE, make_log, make_trial, parse_trace
 
 
 def check(*trials, **fields):
@@ -119,19 +98,6 @@ def test_answers_that_cannot_be_compared_are_said_to_be_so():
     log.trials[2].deadline.seen["now"]["balance"] = 77  # the same step gave another balance, so that field is masked
     results = check_trials(log, "run")
     assert results.valid == "unknown" and "show no effect of its `do` steps" in results.reason
-
-
-def parse_trace(*lines):
-    """Build messages from lines such as `api db COMMIT ! lost-answer`; `!` marks an effect, and `<` a delivery."""
-    messages = []
-    for at_s, line in enumerate(lines):
-        sender, receiver, name, *marks = line.split()
-        point = Point(sender, receiver, name, "answer" if "<" in marks else "request")
-        messages.append(Message(point, at_s, traits=["effect"] * ("!" in marks), fault=next((each for each in marks if len(each) > 1), "")))
-    return messages
-
-
-ORDER = ["api db COMMIT !", "api redis LPUSH !", "worker redis BRPOP < !", "worker pay POST !"]
 
 
 @pytest.mark.parametrize(

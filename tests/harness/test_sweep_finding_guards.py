@@ -20,9 +20,9 @@ from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.crashes import LOG_FILE, Covered, Crash, Failure, Finding, SweepLog, SweepSettings
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan
-from tests.harness import test_crash_point_guards
+from tests.harness.failed_sweep import sweep
 
-sweep = test_crash_point_guards.sweep  # the fixture
+__all__ = ["sweep"]  # a fixture
 A, B, C, D = (CallPattern("write", f"./{name}") for name in "abcd")
 IDLE_KILL, IDLE_CUT = Crash(fault="kill"), Crash(fault="lost")
 UNBORN = "the crash came during the first start, before any write was acknowledged"

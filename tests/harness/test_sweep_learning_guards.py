@@ -10,11 +10,10 @@ from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.run.crashes import campaign
 from splitbrain.harness.store.crashes import NOT_PRODUCED, Crash, SweepSettings
-from tests.harness import test_sweep_campaign_guards
+from tests.harness.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner
 from tests.harness.recorded_calls import make_call
-from tests.harness.test_sweep_campaign_guards import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end
 
-runner = test_sweep_campaign_guards.runner  # the fixture
+__all__ = ["runner"]  # a fixture
 
 
 def make_cluster(runner):

@@ -16,7 +16,7 @@ from splitbrain.nemeses.agent.undo.claims import ClaimResult, LeaseLost, Release
 from splitbrain.nemeses.agent.undo.kinds import KINDS, register_kind
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from splitbrain.nemeses.agent.undo.shared_record import SharedRecord
-from tests.nemeses.test_undo_guards import EMPTY, Killed, clock, folder, join, quotas
+from tests.nemeses.memory_quotas import EMPTY, Killed, clock, folder, join, quotas
 
 __all__ = ["clock", "folder", "join", "quotas"]  # fixtures
 BUSY = OSError(errno.EBUSY, "busy")

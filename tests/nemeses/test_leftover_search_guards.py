@@ -9,7 +9,7 @@ import pytest
 from splitbrain.nemeses.agent import leftovers
 from splitbrain.nemeses.agent.quality import leftovers as on_links
 from splitbrain.nemeses.agent.undo.shared_record import HOST
-from tests.nemeses.test_leftover_guards import build_filter, links, machine
+from tests.nemeses.mock_leftovers import build_filter, links, machine
 
 __all__ = ["links", "machine"]  # fixtures
 
