@@ -242,6 +242,12 @@ def run_pytest(file: str, plugin: object, *options: str) -> int:
     return pytest.main([file, "-p", "no:cacheprovider", "-p", "no:cov", "--tb=no", *options], plugins=[plugin])
 
 
+def is_quick_without_cluster(item: pytest.Item) -> bool:
+    """Read the properties that tests/ci/plugin.py gives to each collected test."""
+    properties = dict(item.user_properties)
+    return not properties["slow"] and not properties["cluster"]
+
+
 class CoverageRecorder:
     """A pytest plugin that keeps the quick tests without a cluster, and notes what each one executes."""
 
@@ -252,9 +258,7 @@ class CoverageRecorder:
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        from tests.ci.plugin import CASE
-
-        items[:] = [item for item in items if item.stash[CASE].part is None and not item.stash[CASE].cluster]
+        items[:] = [item for item in items if is_quick_without_cluster(item)]
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self) -> Iterator[None]:

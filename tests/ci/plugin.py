@@ -126,6 +126,7 @@ class Runner:
             if not any(str(each).startswith(f"{strip_parameters(item.nodeid)}[") for each in self.config.args):
                 item.user_properties.append(("cases", cases[strip_parameters(item.nodeid)]))  # unknown if single cases were named
             item.stash[CASE] = case = self.cases[item.nodeid]
+            item.user_properties.append(("slow", case.part is not None))  # for bench/guard_mutants.py
             # xdist keeps the order only within a group, and with --share the required tests must come first.
             group = "clusters" if case.cluster else case.file if self.config.option.share is None else "others"
             item.add_marker(pytest.mark.xdist_group(group))
