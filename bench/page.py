@@ -294,6 +294,7 @@ def format_evidence() -> dict[str, list[str]]:
         series_pages.format_searches, series_pages.format_comparison, series_pages.format_shrunk, series_pages.format_recordings,
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,
         reported_page.format_reported, scope_pages.format_recording_scopes, scope_pages.format_accepted,
+        scope_pages.format_complete_runs,
     )  # fmt: skip
     return {make.__name__.removeprefix("format_"): list(wrap_paragraphs(make())) for make in makers}
 

@@ -1,7 +1,7 @@
 """Recordings of real applications: how much can be tested, what is found, and is it true?
 
     ./dev prove recordings [NAME]... [--runs=N] [--scope=SCOPE] [--time-limit=SECONDS] [--script=FILE] [--project=PROJECT] [--code=FOLDER]
-                           [--reproduce]
+                           [--reproduce] [--complete]
 
 Each application is driven by its `use.py`. Its `findings.toml` judges the findings, and a run passes if none is false or left unjudged.
 The example shops are driven by their `e2e.py`; with their bugs fixed, they must be VALID.
@@ -10,6 +10,7 @@ The example shops are driven by their `e2e.py`; with their bugs fixed, they must
     --project    uses a compose project that is already up, instead of starting a new one for each case
     --code       measures the Splitbrain of another checkout
     --reproduce  runs the application's `reproduce.py`, which shows the findings without Splitbrain
+    --complete   stores the runs in complete_runs.jsonl, which compares the times of runs without a scope or a time limit
 
 A second call continues where the first one ended; validation.py explains `--since` and `--again`.
 """
@@ -159,7 +160,10 @@ def main() -> int:
     """Run the cases that the command line names, or all of them."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the project is taken down
     os.environ.setdefault("LOYALTY_PASSWORD", "open-sesame")
-    validation, script = Validation("recordings"), f"{Path(read_option('script')).name} ".lstrip()
+    if "--complete" in sys.argv and (read_option("scope") or read_option("time-limit")):
+        sys.exit("--complete cannot be combined with --scope or --time-limit")
+    validation = Validation("complete_runs" if "--complete" in sys.argv else "recordings")
+    script = f"{Path(read_option('script')).name} ".lstrip()
     scope = f"{read_option('scope')} ".lstrip()
     for name in select_cases(CASES):
         with contextlib.ExitStack() as stack:

@@ -6,7 +6,7 @@ import csv
 from collections import Counter
 from collections.abc import Iterator
 
-from evidence_blocks import Row, format_names, format_table, read_newest_rows, read_rows
+from evidence_blocks import Row, format_names, format_source, format_table, read_newest_rows, read_rows
 from prove_recordings import CASES, judge_finding
 from series_pages import count_judgements
 from validation import FIGURES
@@ -60,11 +60,26 @@ def format_recording_scopes() -> Iterator[str]:
         f"Of {totals['findings']} findings, {totals['harmless']} are harmless ({100 * totals['harmless'] / totals['findings']:.0f} %), "
         f"{totals['false']} false, and {totals['unconfirmed'] + totals['unjudged']} not confirmed. The cause is right in {totals['right']} "
         f"of the {totals['named']} that name a read ({100 * totals['right'] // totals['named']} %). Known defects that were missed: "
-        f"{format_names(missed)}. Measured at {format_names(dict.fromkeys(row['commit'] for row in runs.values()))}."
+        f"{format_names(missed)}."
     )
+    yield from format_source(f"./dev prove recordings NAME --scope={SCOPE}", "recordings", runs.values())
+
+
+def format_complete_runs() -> Iterator[str]:
+    """Yield a table line for the newest run without a scope or time limit of each application and commit."""
+    rows = {(row["case"].partition(",")[0], row["commit"]): row for row in read_rows("complete_runs") if "verdict" in row}
+    lines = []
+    for (name, commit), row in rows.items():
+        faults = "{cases_tried} of {cases}".format_map(row["coverage"])
+        times = f"{row['recording_s']:.0f} s", f"{row['testing_s']:.0f} s"
+        lines.append((name, f"`{commit}`", faults, row["trials"], *times, len(row["findings"]), len(_list_defects(name, row))))
+    yield from format_table("application | commit | faults tried | trials | recording | trials' time | findings | defects", lines)
+    yield from format_source("./dev prove recordings NAME --complete", "complete_runs", rows.values())
 
 
 def format_accepted() -> Iterator[str]:
-    """Return the table of the runs with accepted findings."""
-    lines = ((row["case"], row["exit"], format_names(row.get("findings", ()))) for row in read_newest_rows("accepted"))
-    return format_table("run | exit code | new findings", lines)
+    """Yield the table of the runs with accepted findings."""
+    rows = read_newest_rows("accepted")
+    lines = ((row["case"], row["exit"], format_names(row.get("findings", ()))) for row in rows)
+    yield from format_table("run | exit code | new findings", lines)
+    yield from format_source("./dev prove accepted", "accepted", rows)

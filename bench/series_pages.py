@@ -107,7 +107,7 @@ def judge_published() -> dict[str, bool]:
 
 
 def format_applications() -> Iterator[str]:
-    """Return the table of real programs that were tested with scenarios."""
+    """Yield the table of real programs that were tested with scenarios."""
     newest, lines = {row["case"]: row for row in read_newest_rows("applications") if "verdict" in row}, []
     for name in PROGRAMS:
         if row := newest.get(f"{name}, test"):
@@ -117,7 +117,8 @@ def format_applications() -> Iterator[str]:
             control = "{setup}: {verdict}".format_map(newest[f"{name}, control"]) if f"{name}, control" in newest else "-"
             faults = "{cases_tried} of {cases}".format_map(row["coverage"])
             lines.append((f"`{name}` {row['version']} on {row['setup']}", faults, verdict, control))
-    return format_table("program | faults injected | result | control", lines)
+    yield from format_table("program | faults injected | result | control", lines)
+    yield from format_source("./dev prove applications", "applications", newest.values())
 
 
 def _describe_findings(runs: list[Row]) -> str:
@@ -167,6 +168,7 @@ def format_effects() -> Iterator[str]:
     if not_run := [name for name in WITHOUT_RULES if name not in whole]:
         sentences.append(f"There is no complete run of {format_names(not_run)}.")
     yield from ("", " ".join(sentences))
+    yield from format_source("./dev prove effects", "effects", rows)
 
 
 def list_recorded_defects(name: str, script: str = "") -> dict[str, Row]:
@@ -199,13 +201,13 @@ def format_recordings() -> Iterator[str]:
     yield from format_table("application | writes tested | faults tried | findings | harmless | false | defects (reported earlier)", lines)
     names = {name for name, _ in runs}
     sentences = [f"In all, {sum(len(list_recorded_defects(name)) for name in names)} defects in {len(names)} applications."]
-    for title, position in (("newest", -1), ("first", 0)):
+    for title, position in (("runs in the table", -1), ("untuned runs, one for each script,", 0)):
         chosen = [(name, own[position]) for (name, _), own in runs.items()]
         counts = sum((count_judgements(*each) for each in chosen), Counter[str]())
         tested = sum(_count_tested(row) for _, row in chosen) / sum(row["writes"] for _, row in chosen)
         tried = sum(row["coverage"]["cases_tried"] for _, row in chosen) / sum(row["coverage"]["cases"] for _, row in chosen)
         sentences.append(
-            f"The {title} runs began to test {100 * tested:.0f} % of the writes, but tried only {100 * tried:.0f} % of the planned faults. "
+            f"The {title} began to test {100 * tested:.0f} % of the writes, but tried only {100 * tried:.0f} % of the planned faults. "
             f"They had {counts.total()} findings: {counts['false']} false, "
             f"{counts['harmless']} harmless ({100 * counts['harmless'] / counts.total():.0f} %) and "
             f"{counts['unconfirmed'] + counts['unjudged']} not confirmed."
@@ -213,6 +215,7 @@ def format_recordings() -> Iterator[str]:
     for name, own in ((name, own) for (name, _), own in read_recordings().items() if RECORDED[name].planted == "none"):
         sentences.append(f"`{name}` was valid in {sum(row['verdict'] == 'valid' for row in own)} of {len(own)} runs.")
     yield from ("", " ".join(sentences))
+    yield from format_source("./dev prove recordings", "recordings", (row for own in runs.values() for row in (own[0], own[-1])))
 
 
 def _count_tested(row: Row) -> int:
@@ -236,6 +239,7 @@ def format_scenarios() -> Iterator[str]:
     )
     yield from format_table("case | right | time of a run", lines)
     yield from ("", f"The relay adds to a round trip: {', '.join(f'{ms} ms for {name}' for name, ms in added.items())}.")
+    yield from format_source("./dev prove scenarios", "scenarios", rows.values())
 
 
 def format_programs() -> Iterator[str]:
