@@ -2,7 +2,8 @@
 
     ./dev bench guard_mutants --seed N --count 200
 
-It needs bubblewrap (`apt-get install bubblewrap`), and stores a row for each mutant in bench/figures/guard_mutants.jsonl.
+It needs bubblewrap (`apt-get install bubblewrap`) and mutmut (`pip install 'mutmut==3.10.*'`; its generator is not public, so the version
+matters). It stores a row for each mutant in bench/figures/guard_mutants.jsonl.
 
 1. mutmut lists every mutant of POPULATION, with all its operators, and the sample is drawn uniformly from that list.
 2. The quick tests of TESTS run once on a copy of the checkout, and coverage.py notes which of them execute each line.
@@ -34,6 +35,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -453,6 +455,8 @@ def main() -> int:
         return 0
     if not shutil.which("bwrap"):
         sys.exit("mutants run only in a sandbox: apt-get install bubblewrap")
+    if find_spec("mutmut") is None:
+        sys.exit(f"mutmut generates the mutants: {sys.executable} -m pip install 'mutmut==3.10.*'")
     with tempfile.TemporaryDirectory() as temporary:
         work = (options.work or Path(temporary)).resolve()
         if not (work / "sample.json").exists():
