@@ -138,6 +138,7 @@ class ReplayCampaign(Campaign):
         self._recorded.scope, self._recorded.shard = settings.scope, settings.shard
         self._last_stage, self._shard = LAST_STAGES[settings.scope], parse_shard(settings.shard)
         self._tasks: list[Task] = []
+        self._is_restarting = False
         self._common_points: set[Point] = set()
 
     async def run(self) -> None:
@@ -244,6 +245,7 @@ class ReplayCampaign(Campaign):
         tasks = [task for task in self._tasks if not cached.isdisjoint(task.kinds)]
         if not has_pairs:
             tasks = [task for task in tasks if len(task.kinds) == 1]
+        self._is_restarting = True
         await self._take_up(tasks, self._has_time)
         if tasks:
             await self._confirmer.confirm_rest()
@@ -436,6 +438,8 @@ class ReplayCampaign(Campaign):
         """Until all cases are known, correct the first estimate by how long its finished part has really taken."""
         if not self._recorded.unplanned:
             return self._sweep.describe_progress()
+        if self._is_restarting:  # the estimate knows nothing of restarts
+            return f"with restarts: {format_count(self._recorded.unplanned, 'request or pair', 'requests and pairs')} left"
         taken_up = len(self._tasks) - self._recorded.unplanned
         done_s = sum(task.work.seconds[Stage.LIKELY_RACE] for task in self._tasks[:taken_up])
         left_s = sum(task.work.sum_seconds(self._last_stage) for task in self._tasks) - done_s

@@ -50,6 +50,15 @@ def test_a_lost_update_in_a_cache_is_found(monkeypatch):
     assert "POST /pay depends on a cache in memory, so it is tested again, with a restart of api before each trial" in app.log.notes
 
 
+def test_trials_with_restarts_show_how_many_requests_are_left_and_no_time(monkeypatch):
+    app = RestartedApplication(claim=claim_once, pay=pay_from_cache)
+    app.test(monkeypatch, "claim", "pay", scope="races")
+    announced = next(at for at, line in enumerate(app.said) if "depends on a cache in memory, so" in line)
+    progress = {line.partition("]")[0] for line in app.said[announced:] if line.startswith("  [")}
+    assert "  [with restarts: 1 request or pair left" in progress
+    assert not any("about" in text for text in progress)
+
+
 def test_a_request_that_its_memory_refuses_is_tested_after_all(monkeypatch):
     app = RestartedApplication(claim=claim_once, pay=pay_from_cache)
     results = app.test(monkeypatch, "claim", "pay", scope="races")
