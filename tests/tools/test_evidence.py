@@ -13,7 +13,6 @@ COMMAND = re.compile(r"`(\./dev (prove|bench|test)|splitbrain) ")
 COMMIT = re.compile(r"`[0-9a-f]{7,8}\+?`")
 FIGURE = re.compile(r"<!-- figures: |\d of \d|\d ?%|\d s\b")
 SECTION = re.compile(r"^(?=#+ )", re.MULTILINE)
-PAGES_WITHOUT_SOURCES = ("applications.md", "benchmarks.md")
 
 
 @pytest.fixture
@@ -31,9 +30,7 @@ def test_the_pages_have_the_figures_of_the_stored_data(page):
     assert sorted(marked) == sorted(blocks)
 
 
-@pytest.mark.parametrize(
-    "name", sorted(path.name for path in (TOP / "docs/evidence").glob("*.md") if path.name not in PAGES_WITHOUT_SOURCES)
-)
+@pytest.mark.parametrize("name", sorted(path.name for path in (TOP / "docs/evidence").glob("*.md")))
 def test_each_section_with_figures_names_a_command_and_a_commit(name):
     sections = [" ".join(section.split()) for section in SECTION.split((TOP / "docs/evidence" / name).read_text())]
     incomplete = [text[:60] for text in sections if FIGURE.search(text) and not (COMMAND.search(text) and COMMIT.search(text))]
