@@ -35,6 +35,18 @@ def _fix_time_limits(request, monkeypatch):
         monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", "1")
 
 
+@pytest.fixture(autouse=True)
+def _forget_secrets():
+    """Forget the secrets that a test has registered. A password such as `x` would be masked in all later tests of its process."""
+    from splitbrain.harness.core.masking import clear_secrets, get_registered_secrets, register_secrets
+
+    earlier = get_registered_secrets()  # those of fixtures with a wider scope
+    yield
+    if get_registered_secrets() != earlier:
+        clear_secrets()
+        register_secrets(earlier)
+
+
 @pytest.fixture(scope="session")
 def running_lab():
     from testkit.kubernetes.lab import find_obstacle, use_lab
