@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 FILE = Path(__file__).resolve().parents[1] / "durations.tsv"
 SLOW_S = 1.0  # a function whose cases take this long together is listed, and left out of a quick run
-PARTS = 24  # the slow tests are divided into this many parts, and each CI run includes one
+PARTS = 25  # the slow tests are divided into this many parts, and each CI run includes one
 
 
 class Row(NamedTuple):
