@@ -134,7 +134,7 @@ def list_population(top: Path) -> dict[str, str]:
     for area, patterns in POPULATION.items():
         for pattern in patterns:
             paths = sorted(top.glob(pattern))
-            assert paths, f"no file matches {pattern}: mend POPULATION"
+            assert paths, f"no file matches {pattern}: correct POPULATION"
             areas.update({str(path.relative_to(top)): area for path in paths})
     return areas
 
