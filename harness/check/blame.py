@@ -65,7 +65,7 @@ def choose_stale_read(trial: TrialRecord, tables: Collection[str]) -> StaleRead 
 
 
 def _may_be_cause(candidate: StaleRead, trial: TrialRecord) -> bool:
-    """Return False for a read that shows only that the other request came first, which it may."""
+    """Return False for a read that shows only that the other request came first, which is a valid order."""
     if candidate.staleness.is_held:
         return True
     has_missed_row = candidate.read.answer.startswith("0 ")  # as a worker does that was started before the commit
@@ -73,11 +73,12 @@ def _may_be_cause(candidate: StaleRead, trial: TrialRecord) -> bool:
 
 
 def _has_writer_overtaken(trial: TrialRecord) -> bool:
-    """Return True if the held request's rivals all ended during the hold, and are not mere reads, whose answer would be the wrong thing."""
+    """Return True if the held request's rivals all write, and all ended during the hold."""
     released_s = trial.injections[0].released_s if trial.injections else None
     if released_s is None:
         return False
     rivals = [request for request in trial.requests if request.step != trial.steps[0]]
+    # If a rival only reads, its answer is what went wrong. So its stale read is the cause.
     if any(request.shown is not None and request.shown.is_read for request in rivals):
         return False
     return all(request.answered_s <= released_s for request in rivals)
