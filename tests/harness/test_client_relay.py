@@ -12,13 +12,11 @@ import pytest
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
-from splitbrain.harness.clusters.clients.relay_control import ClientRelay, client_partition_mechanism
+from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.target import Node
 
-pytestmark = pytest.mark.skipif(
-    not client_partition_mechanism().works, reason=f"clients cannot be cut off here: {client_partition_mechanism().why}"
-)
+pytestmark = pytest.mark.skipif(not can_filter_sockets(), reason="needs the right to filter TCP sockets")
 N1, N2 = Node("n1", 0), Node("n2", 1)
 BOTH = [(ALL_CLIENTS, "n1"), ("n1", ALL_CLIENTS)]
 

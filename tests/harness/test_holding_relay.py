@@ -1,12 +1,15 @@
-"""The relay between clients and nodes that is used where the controller is not Linux."""
+"""The relay between clients and nodes that is used where socket filters do not work."""
 
 import asyncio
 import contextlib
+import errno
 from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
+from splitbrain.harness.clusters.clients import socket_filter
+from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.clusters.clients.holding_relay import HoldingRelay
 from splitbrain.harness.core.protocols.target import Node
 
@@ -15,7 +18,7 @@ REQUESTS, ANSWERS = (ALL_CLIENTS, "n1"), ("n1", ALL_CLIENTS)
 
 
 @contextlib.asynccontextmanager
-async def open_node():
+async def open_node(address="127.0.0.1"):
     """Yield the site of a node that echoes. `received` has what reached it."""
     received = bytearray()
 
@@ -25,7 +28,7 @@ async def open_node():
                 received.extend(data)
                 writer.write(data)
 
-    with contextlib.closing(await asyncio.start_server(echo, "127.0.0.1", 0)) as server:
+    with contextlib.closing(await asyncio.start_server(echo, address, 0)) as server:
         yield SimpleNamespace(received=received, endpoint=lambda node, port: server.sockets[0].getsockname())
 
 
@@ -89,3 +92,37 @@ async def test_a_node_is_followed_to_its_new_address(relay, node):
         assert relay.site(node, "n1").endpoint(N1, 7) == relay.site(moved, "n1").endpoint(N1, 7)
         reader, _writer = await send(relay, moved, b"a")
         assert await reader.readexactly(1) == b"a" and (node.received, moved.received) == (b"", b"a")
+
+
+async def test_a_user_who_may_not_filter_sockets_cuts_clients_off_from_a_containers_address(monkeypatch):
+    """Clients' connections to that address are redirected to the relay. The relay's own connection to it must not be."""
+
+    def refuse(sock):
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    async def undo_nothing(token):
+        return {"exercised": False, "in_place": True}
+
+    async def ask(data):
+        plane.bind_client(site, "n1")
+        reader, writer = await asyncio.open_connection(*site.endpoint(N1, 7))
+        with contextlib.closing(writer):
+            writer.write(data)
+            return await reader.read(1)
+
+    monkeypatch.setattr(socket_filter, "attach_drop_filter", refuse)
+    plane = ClientFaultBackend(SimpleNamespace(undo=undo_nothing), lambda kind, fields: None)
+    async with open_node("127.0.0.9") as site, asyncio.timeout(10):
+        site.nodes = [N1]
+        site.address = site.listen = lambda node: "127.0.0.9"
+        await plane.start_relay()
+        try:
+            assert await asyncio.create_task(ask(b"a")) == b"a"
+            assert (await plane.cut("1", [REQUESTS]))["in_place"]
+            waiting = asyncio.create_task(ask(b"b"))
+            await asyncio.wait([waiting], timeout=0.2)
+            assert site.received == b"a"
+            assert (await plane.undo("1"))["exercised"]
+            assert await waiting == b"b"
+        finally:
+            await plane.stop_relay()

@@ -1,8 +1,8 @@
 """A fault backend that adds client partitions to a cluster's own backend.
 
-Pairs that name clients go to the client relay (`relay_control.py`, or `holding_relay.py` on macOS), and everything else to the cluster's
-backend, so a fault need not know that the two use different mechanisms. If no fault of the run can isolate clients, they connect
-directly.
+Pairs that name clients go to the client relay (`relay_control.py`, or `holding_relay.py` without socket filters), and everything else to
+the cluster's backend, so a fault need not know that the two use different mechanisms. If no fault of the run can isolate clients, they
+connect directly.
 """
 
 from __future__ import annotations
@@ -16,11 +16,10 @@ from splitbrain.harness.clusters.backends.client_names import EFFECT, involves_c
 from splitbrain.harness.clusters.backends.kills import merge_undo_evidence
 from splitbrain.harness.clusters.clients.holding_relay import HoldingRelay
 from splitbrain.harness.clusters.clients.redirect import redirect_connections, set_client_site
-from splitbrain.harness.clusters.clients.relay_control import ClientRelay, client_partition_mechanism
+from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets, client_partition_mechanism
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Mechanism, Pair, UndoEvidence
-from splitbrain.harness.core.util.platforms import is_linux
 
 
 class ClientFaultBackend:
@@ -37,9 +36,7 @@ class ClientFaultBackend:
 
     async def start_relay(self) -> None:
         """Start the client relay; call this before clients connect. Raise SetupError if it does not start."""
-        if not client_partition_mechanism().works:
-            return  # such faults are skipped
-        self._relay = ClientRelay(self._emit) if is_linux() else HoldingRelay()
+        self._relay = ClientRelay(self._emit) if can_filter_sockets() else HoldingRelay()
         try:
             await self._relay.open()
         except OSError as error:
@@ -76,8 +73,7 @@ class ClientFaultBackend:
             return await self._backend.cut(token, node_pairs)
         if self._relay is None:
             raise Unsupported(
-                client_partition_mechanism().why
-                or "clients cannot be partitioned: they were connected without the relay, because no fault requested it at the "
+                "clients cannot be partitioned: they were connected without the relay, because no fault requested it at the "
                 "start of the run"
             )
         if self._closing:

@@ -1,6 +1,8 @@
-"""Separates a run's clients from nodes where the controller is not Linux, with the relay that runs by URL use.
+"""Separates a run's clients from nodes where socket filters do not work, with the relay that runs by URL use.
 
-That relay holds a blocked link's bytes back instead of dropping packets, which a client cannot tell apart on an open connection. A new
+That is so on macOS, and for an ordinary user on a current Linux kernel (`socket_filter.py`).
+
+This relay holds a blocked link's bytes back instead of dropping packets, which a client cannot tell apart on an open connection. A new
 connection, however, is accepted and then carries nothing, and a node that is down resets it instead of refusing it. So some operations end
 with an unknown outcome that would have failed for certain.
 """
@@ -14,6 +16,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from concurrent.futures import Future
+from contextvars import Context
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
@@ -57,7 +60,9 @@ class HoldingRelay:
             if route not in self._listeners:
                 listener = socket.create_server(("127.0.0.1", 0))  # a client can connect at once, and waits in its backlog
                 self._listeners[route] = listener.getsockname()
-                self._starting.append(asyncio.run_coroutine_threadsafe(self._serve(listener, route), self._loop))
+                # In the calling client's context, the relay's connections to the node would be redirected to itself (`redirect.py`).
+                starting = Context().run(asyncio.run_coroutine_threadsafe, self._serve(listener, route), self._loop)
+                self._starting.append(starting)
             return self._listeners[route]
 
     async def _serve(self, listener: socket.socket, route: Route) -> None:

@@ -38,12 +38,14 @@ RELAY_LOST_MESSAGE = "the client relay was lost, along with all client connectio
 LAPSED_MESSAGE = "no heartbeat from the harness for too long, so the partition was healed early"
 
 
+def can_filter_sockets() -> bool:
+    """Return whether this process can use `ClientRelay`. Otherwise it must use `HoldingRelay`, which works everywhere."""
+    return is_linux() and not filter_unsupported_reason()
+
+
 def client_partition_mechanism() -> Mechanism:
     """Return the mechanism that isolates clients on this machine; it is the same for every cluster."""
-    if not is_linux():
-        return Mechanism(EFFECT, HOLDING_MECHANISM_NAME)
-    why = filter_unsupported_reason()
-    return Mechanism(EFFECT, "" if why else MECHANISM_NAME, not why, why, "use Linux 4.12 or newer, outside a sandbox" if why else "")
+    return Mechanism(EFFECT, MECHANISM_NAME if can_filter_sockets() else HOLDING_MECHANISM_NAME)
 
 
 class _Partition(NamedTuple):

@@ -1,8 +1,9 @@
 """Makes Linux drop and count all packets that arrive for one TCP socket.
 
-A blocked connection must stall as on a broken link: no answer, no error, only retransmissions. Any process may filter its own sockets,
-without privileges and without affecting other traffic. SO_ATTACH_FILTER installs a BPF program that accepts nothing, and SO_MEMINFO reports
-the drops. A listening socket with this filter does not answer connection requests either.
+A blocked connection must stall as on a broken link: no answer, no error, only retransmissions. SO_ATTACH_FILTER installs a BPF program
+that accepts nothing, and SO_MEMINFO reports the drops. A listening socket with this filter does not answer connection requests either.
+
+The filter affects no other traffic. Even so, current kernels allow it on a TCP socket only with CAP_NET_ADMIN.
 """
 
 from __future__ import annotations
