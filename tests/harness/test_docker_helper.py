@@ -1,6 +1,8 @@
 """Tests the settings with which the helper container is created."""
 
 import socket
+import subprocess
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -46,14 +48,30 @@ def test_helper_is_not_confined_by_apparmor():
     assert settings(["name=apparmor", "name=seccomp,profile=default"])["SecurityOpt"] == ["apparmor=unconfined"]
 
 
-def test_an_attached_stream_survives_when_the_sdk_closes_its_socket():
-    """The garbage collector does that at a random moment, which would end a node's log or the connection to the agent."""
-    sdk_socket, container = socket.socketpair()
-    engine = SimpleNamespace(api=SimpleNamespace(attach_socket=lambda *_, **__: sdk_socket.makefile("rb", buffering=0)))
-    with container:
-        with docker_helper.attach_stdio(engine, "c1") as stream:
-            sdk_socket.close()
-            container.sendall(b"output")
-            assert stream.recv(6) == b"output"
-        container.settimeout(10)
-        assert container.recv(1) == b""  # no other descriptor keeps the container's stdin open
+ATTACH_AND_COLLECT = """
+import gc, sys, types, docker
+from splitbrain.harness.clusters.docker.helper import attach_stdio
+with docker.APIClient(f"unix://{sys.argv[1]}", version="1.41") as api:
+    with attach_stdio(types.SimpleNamespace(api=api), "c1") as stream:
+        gc.collect()
+        stream.sendall(b"input")
+    sys.stdin.read()
+"""
+
+
+def test_an_attached_stream_survives_the_sdks_response_which_ends_quietly(tmp_path):
+    """The garbage collector finalizes the response at a random moment. `-X dev` shows its errors, as Python 3.13 always does."""
+    path = str(tmp_path / "s")
+    argv = [sys.executable, "-P", "-X", "dev", "-c", ATTACH_AND_COLLECT, path]
+    with (
+        socket.create_server(path, family=socket.AF_UNIX) as engine,
+        subprocess.Popen(argv, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process,
+    ):
+        engine.settimeout(60)
+        with engine.accept()[0] as container, container.makefile("rb") as received:
+            container.settimeout(60)
+            while received.readline().strip():
+                pass
+            container.sendall(b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
+            assert received.read() == b"input"  # it ends, so no other descriptor keeps the container's stdin open
+        assert "Traceback" not in process.communicate()[1]

@@ -6,7 +6,6 @@ when stdin closes (`commands.py`), and Docker closes stdin together with our con
 
 from __future__ import annotations
 
-import contextlib
 import socket
 import threading
 import time
@@ -15,7 +14,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.commands import EXIT_TIMEOUT_S, MAX_OUTPUT_BYTES, POLL_INTERVAL_S, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.helper import STDERR, FrameParser
+from splitbrain.harness.clusters.docker.helper import STDERR, FrameParser, unwrap_socket
 from splitbrain.harness.core.protocols.cluster import Completed
 
 CHUNK = 1 << 16
@@ -30,11 +29,10 @@ def exec_in_container(
     with engine.watch_for_stall():
         exec_id = api.exec_create(container, wrap_kill_on_eof(argv), stdin=True, environment=dict(env))["Id"]
         stream = api.exec_start(exec_id, socket=True)
-    raw: Any = getattr(stream, "_sock", stream)
-    raw.settimeout(POLL_INTERVAL_S)
     output, frames = {1: b"", STDERR: b""}, FrameParser()
     give_up_at, timed_out, quiet_polls = time.monotonic() + limit_s, False, 0
-    with contextlib.closing(stream), contextlib.closing(raw):
+    with unwrap_socket(stream) as raw:
+        raw.settimeout(POLL_INTERVAL_S)
         while True:
             try:
                 if not (data := raw.recv(CHUNK)):

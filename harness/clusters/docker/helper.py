@@ -13,7 +13,7 @@ import secrets
 import socket
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import requests
@@ -73,12 +73,22 @@ def create_helper(engine: Engine, name: str, command: Sequence[str] | None, labe
 def attach_stdio(engine: Engine, container: str, stdin: bool = True) -> socket.socket:
     """Return the container's stdin, stdout and stderr as one socket. Attach before starting it to get all output."""
     stream = engine.api.attach_socket(container, params={"stdin": int(stdin), "stdout": 1, "stderr": 1, "stream": 1})
-    raw: socket.socket = getattr(stream, "_sock", stream)
     # The SDK's socket belongs to an HTTP response, which may close it whenever the garbage collector runs. A duplicate is ours alone.
-    with contextlib.closing(stream), contextlib.closing(raw):
+    with unwrap_socket(stream) as raw:
         own = raw.dup()
     own.settimeout(None)
     return own
+
+
+@contextlib.contextmanager
+def unwrap_socket(stream: Any) -> Iterator[socket.socket]:
+    """Yield the socket of a stream that the SDK has attached. Afterwards close both, and the HTTP response that they belong to.
+
+    The response is closed first. Otherwise its finalizer would flush a closed stream, and Python 3.13 prints that error.
+    """
+    raw, response = getattr(stream, "_sock", stream), getattr(stream, "_response", stream)
+    with contextlib.closing(stream), contextlib.closing(raw), contextlib.closing(response):
+        yield raw
 
 
 class FrameParser:
