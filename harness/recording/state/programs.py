@@ -9,13 +9,13 @@ import contextlib
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import CHUNK, wait_for_exit_code
-from splitbrain.harness.clusters.docker.helper import STDERR, FrameParser
+from splitbrain.harness.clusters.docker.helper import STDERR, FrameParser, unwrap_socket
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 NOT_FOUND_CODES = (126, 127)
@@ -50,9 +50,8 @@ def run_in_container(
     try:
         exec_id = engine.api.exec_create(container, list(argv), stdin=True, environment=dict(env))["Id"]
         stream = engine.api.exec_start(exec_id, socket=True)
-        raw: Any = getattr(stream, "_sock", stream)
-        raw.settimeout(scale_limit(SILENCE_S))
-        with contextlib.closing(stream), contextlib.closing(raw), ThreadPoolExecutor(1) as pool:
+        with unwrap_socket(stream) as raw, ThreadPoolExecutor(1) as pool:
+            raw.settimeout(scale_limit(SILENCE_S))
             sending = pool.submit(_send, raw, stdin)
             try:
                 errors = _receive(raw, write)
