@@ -48,6 +48,15 @@ def _forget_secrets():
 
 
 @pytest.fixture(scope="session")
+def ordinary_user():
+    """Runs commands without root, on the newest Python with Splitbrain installed."""
+    from testkit.ordinary_user import install_for_ordinary_user
+
+    with install_for_ordinary_user() as user:
+        yield user
+
+
+@pytest.fixture(scope="session")
 def running_lab():
     from testkit.kubernetes.lab import find_obstacle, use_lab
 
