@@ -16,6 +16,7 @@ from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
 
 RANGE_SEPARATOR = ".."
+NUMBER_CHARS = "-.0123456789"
 
 
 class ValueRange(msgspec.Struct, frozen=True):
@@ -45,7 +46,11 @@ def parse_time_or_range(value: Any, failover_s: float, location: str, signed: bo
         return value
     if not (isinstance(value, str) and RANGE_SEPARATOR in value):
         return parse_seconds(value, failover_s, location, signed)
-    low, high = (parse_seconds(part, failover_s, location, signed) for part in _split_range(value, location))
+    bounds = _split_range(value, location)
+    as_written = [parse_seconds(bound, failover_s, location, signed) for bound in bounds]
+    low, high = (parse_seconds(bound, failover_s, location, signed) for bound in _share_unit(*bounds))
+    if low > high:  # in "30..2m", the plain number can only be seconds
+        low, high = as_written
     return _make_range(low, high, value, location)
 
 
@@ -82,6 +87,16 @@ def _split_range(value: str, location: str) -> tuple[str, str]:
     if len(parts) != 2:
         raise UsageError(f"{location} = {value!r} is not a range", way_out='write both bounds: "3s..6s", "0.5..2"')
     return parts[0].strip(), parts[1].strip()
+
+
+def _share_unit(low: str, high: str) -> tuple[str, str]:
+    """Give a bound without a unit that of the other one: "-100..100ms" begins at -100 ms."""
+    low_unit, high_unit = low.lstrip(NUMBER_CHARS), high.lstrip(NUMBER_CHARS)
+    if not low_unit:
+        return low + high_unit, high
+    if not high_unit:
+        return low, high + low_unit
+    return low, high
 
 
 def _make_range(low: float, high: float, value: str, location: str, whole: bool = False) -> ValueRange:
