@@ -12,6 +12,7 @@ Cannot reach  containers without /bin/sh: run it beside them.
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -31,6 +32,8 @@ from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 MAX_OUTPUT_CHARS = 4000  # the evidence keeps the last this many characters of stdout and of stderr
 MAX_LINE_CHARS = 200
 REDACTED = "***"
+# How runc and crun report that they cannot start the shell.
+NO_SHELL = re.compile(r"""(exec:|executable file) \\?["`'](/bin/)?sh\\?["`'].*(no such file|not found)""", re.IGNORECASE)
 
 
 class Command(Fault):
@@ -87,7 +90,7 @@ class Command(Fault):
         }
         if evidence["in_place"]:
             return Outcome("injected", evidence=evidence)
-        why = "; ".join(_failure_message(node, node_evidence) for node, node_evidence in nodes.items() if node_evidence["code"])
+        why = "; ".join(_failure_message(node, node_evidence, beside) for node, node_evidence in nodes.items() if node_evidence["code"])
         return Outcome("failed", why, evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
@@ -142,8 +145,10 @@ def _node_evidence(completed: Completed, secrets: Sequence[str]) -> NodeEvidence
     return {"code": completed.code, "out": out[-MAX_OUTPUT_CHARS:], "err": err[-MAX_OUTPUT_CHARS:], "in_place": completed.code == 0}
 
 
-def _failure_message(node: str, node_evidence: NodeEvidence) -> str:
+def _failure_message(node: str, node_evidence: NodeEvidence, beside: bool = False) -> str:
     """Return an error message with the exit code and the last line of output."""
+    if not beside and NO_SHELL.search(node_evidence["out"] + node_evidence["err"]):
+        return f'{node} has no /bin/sh; add where = "beside" to the line, to run the command on this machine'
     last = (node_evidence["err"].strip() or node_evidence["out"].strip()).rpartition("\n")[2]
     return f"exit code {node_evidence['code']} in {node}" + (
         f"; {LAST_OUTPUT_MARKER}{escape_file_name(last)[:MAX_LINE_CHARS]}" if last else ""

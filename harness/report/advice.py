@@ -155,6 +155,9 @@ def _advise_on_untested_faults(results: Results) -> str:
     faults = _get_faults(results)
     if any(facts.get("unverified") and not facts["exercised"] for facts in faults):
         return "resolve the reason above and run again, or choose another fault (--nemesis)"
+    command = (results.coverage.get("faults") or {}).get("command")
+    if command and command["possible"] and command.get("asked") and not command["in_place"]:  # `doctor` knows nothing about it
+        return "correct the command's line in the schedule for the reason above, and run again"
     if any(not facts["possible"] or (facts.get("asked") and not facts["in_place"]) for facts in faults):
         return "`splitbrain doctor` shows which faults work here; run again where this one does, or choose another (--nemesis)"
     for kind, facts in (results.coverage.get("faults") or {}).items():

@@ -137,3 +137,16 @@ def test_schedule_lists_its_commands(tmp_path):
     text = '[[line]]\nat = 1\nfault = "kill"\n[[line]]\nat = "2s"\nname = "go"\nfault = "command"\ntarget = "n1|n2"\nrun = "a | b"'
     (command,) = driver(tmp_path, text).commands
     assert command == {"line": 2, "name": "go", "target": "n1|n2", "run": "a | b", "where": "node", "limit": 10.0, "leaves": ""}
+
+
+@pytest.mark.parametrize(
+    ("output", "lacks_shell"),
+    [
+        ('OCI runtime exec failed: exec failed: exec: "/bin/sh": stat /bin/sh: no such file or directory: unknown', True),
+        ("crun: executable file `/bin/sh` not found in $PATH: No such file or directory", True),
+        ("/bin/sh: 1: promote: not found", False),
+    ],
+)
+async def test_an_image_without_a_shell_is_told_from_a_missing_program(output, lacks_shell):
+    _, completion = await run_command(Cluster(Completed(126, output, "")))
+    assert ('where = "beside"' in str(completion.error)) is lacks_shell
