@@ -11,6 +11,7 @@ from splitbrain.harness.check.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.role_poll import note_role_answer
+from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run import primary_watcher
 from splitbrain.harness.run.active_faults import ActiveFaults
@@ -167,3 +168,9 @@ async def test_poll_that_hangs_on_a_dead_node_does_not_postdate_the_new_primary(
         await asyncio.wait_for(watcher.watch(0.25), 1.9)
     [(node, start_s, _)] = list_terms(events.seen)
     assert node == "n2" and start_s < 0.9
+
+
+def test_a_service_that_is_named_after_its_role_is_not_named_twice():
+    clause = describe_fault_clause(make_fault("partition", cut(["n2"], ["n1", "n3"])), 3, ["n2"])
+    assert label_nodes(clause, {"n2": "primary"}).count("primary") == 1
+    assert "replica, the primary," in label_nodes(clause, {"n1": "primary", "n2": "replica"})

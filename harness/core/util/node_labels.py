@@ -39,7 +39,18 @@ def _label_line(line: str, names: Names) -> str:
     message, marker, quoted_output = split_quoted_output(line)
     for node, name in names.items():
         message = message.replace(f"{node} ({name})", node)  # avoid repeating the name
+        if name.lower() == "primary":
+            message = _merge_name_and_role(message, node)
     return _NODE.sub(lambda match: names.get(match[0], match[0]), message) + marker + quoted_output
+
+
+def _merge_name_and_role(message: str, node: str) -> str:
+    """Avoid "primary, the primary," for a node that is named after its role."""
+    for phrase in (f"{node}, the primary,", f"{node} (the primary)"):
+        message = message.replace(phrase, "the primary")
+    for phrase in (f"{node}, a primary,", f"{node} (a primary)"):
+        message = message.replace(phrase, node)
+    return message.replace(f"{node} was the primary", f"{node} had that role")
 
 
 def label_nodes_in_data(value: Any, names: Names, texts: bool = True) -> Any:
