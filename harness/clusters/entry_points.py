@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 import msgspec
 
 from splitbrain.harness.clusters.detection import DetectedSystem, find_proxy_program
-from splitbrain.harness.clusters.services import IDLE_PROGRAMS, WEB_PROXIES, get_service_name
+from splitbrain.harness.clusters.services import IDLE_PROGRAMS, WEB_PROXIES, get_service_name, list_lasting_programs
 from splitbrain.harness.core.aliases import list_node_aliases, normalize_name, resolve_name
 from splitbrain.harness.core.errors import StartingError, UsageError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
@@ -56,8 +56,8 @@ def parse_via(text: str) -> Via:
 
 
 def find_entry_program(container: Container) -> str:
-    """Return the known proxy or router that runs in the container, or "". A web server counts only if nothing else runs there."""
-    programs = {os.path.basename(argv[0]).rstrip(":") for argv in container.processes if argv} - IDLE_PROGRAMS
+    """Return the known proxy or router that runs in the container, or "". A web server counts only if nothing else works there."""
+    programs = list_lasting_programs(container)
     if len(programs) == 1 and programs <= {*WEB_PROXIES, "mongos"}:
         return programs.pop()
     return find_proxy_program(container)

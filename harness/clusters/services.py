@@ -23,6 +23,11 @@ OTHER_DATABASES = (  # also brokers and caches; a target may not exist for them,
 JAVA_DATABASES = re.compile(r"kafka\.Kafka|org\.(elasticsearch|opensearch|apache\.(cassandra|zookeeper))\..*")
 TOOLS = re.compile(r"exporter|prometheus|grafana|adminer|pgadmin|phpmyadmin|redisinsight|redis-commander|mailhog|mailpit|jaeger|otelcol")
 IDLE_PROGRAMS = {"sh", "bash", "dash", "busybox", "sleep", "tail", "tini", "docker-init", "dumb-init", "psql", "redis-cli", "mysql"}
+PROBE_PROGRAMS = {  # what health checks run; `runc` is any of them just before it starts
+    *("curl", "wget", "nc", "ncat", "netcat", "openssl", "mongosh", "mongo", "pg_isready", "mysqladmin", "mariadb-admin", "varnishadm"),
+    *("grep", "pgrep", "pidof", "ps", "cat", "head", "awk", "jq", "echo", "test", "timeout", "service", "ash", "runc"),
+}
+PROBE_SCRIPT = re.compile(r"health[-_]?(check|probe)|liveness|readiness", re.IGNORECASE)
 HOST_VARIABLE = re.compile(r"HOST|ADDR|SERVER|URL|URI|BROKER|UPSTREAM|BACKEND|ENDPOINT", re.IGNORECASE)
 HOST_IN_TEXT = re.compile(r"(?://(?:[^/\s]*@)?|\bhost[= ]|(?:^|\s)-h )([\w.-]+)|(?:^|[\s,=])([\w.-]+):\d{2,5}(?![\w@])", re.IGNORECASE)
 APPLICATION_KINDS = ("http", "server", "worker")
@@ -80,6 +85,19 @@ def map_services(
     return list(services.values()), links
 
 
+def list_lasting_programs(container: Container) -> set[str]:
+    """Return the programs that do a container's work: no shells, and nothing that a health check happens to be running."""
+    programs = set()
+    for argv in container.processes:
+        words = " ".join(argv).split()  # a process may have set its title, as mongosh does
+        if not words or words[-1] == "<defunct>":
+            continue
+        names = [os.path.basename(word) for word in words[:2] if not word.startswith("-")]  # the program, and its script
+        if not any(map(PROBE_SCRIPT.search, names)):
+            programs.add(os.path.basename(words[0]).rstrip(":"))
+    return programs - IDLE_PROGRAMS - PROBE_PROGRAMS
+
+
 def _classify(container: Container, talks: bool) -> tuple[str, str]:
     """Return the kind of a container that no target detects, and its program."""
     programs = [os.path.basename(argv[0]).rstrip(":") for argv in container.processes if argv]
@@ -92,7 +110,8 @@ def _classify(container: Container, talks: bool) -> tuple[str, str]:
         return "database", "rabbitmq" if "rabbit" in words else program
     if TOOLS.search(f"{container.service} {container.image} {program}".lower()):
         return "tool", program
-    if active and all(each in (*WEB_PROXIES, *PROXIES) for each in active):
+    lasting = list_lasting_programs(container)
+    if lasting and lasting <= {*WEB_PROXIES, *PROXIES}:
         return "proxy", program
     return "server" if container.ports else "worker" if talks and active else "other", program
 
