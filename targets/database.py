@@ -24,6 +24,7 @@ import asyncio
 import contextlib
 import importlib
 import re
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
@@ -31,8 +32,9 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
-from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer
+from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer, record_role_answers
 from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.preflight_errors import run_preflight
 from splitbrain.targets.tls import build_context
@@ -42,6 +44,7 @@ IMAGE_OPTION = Option("", "Docker image to start instead of conda-forge's build,
 IMAGE_NAME = re.compile(r"[A-Za-z0-9\[][\w.:/@\[\]-]*", re.ASCII)
 REQUEST_ERRORS = (OSError, Definite, Indefinite)  # raised when a server is unreachable, refuses a request, or does not answer
 TIDY_TIMEOUT_S, URL_ROLE_TIMEOUT_S = 5.0, 1.5
+TIMED_OUT_SHARE = 0.9  # a query that fails after this much of its timeout has timed out, whatever its library calls that
 
 
 class Database(Target):
@@ -125,17 +128,15 @@ class Database(Target):
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Remove a run's data on every primary; replicas follow. Raise Definite if there is no primary: then nothing was removed."""
-        primaries = await self.find_primaries(site, self.opt)
-        if not primaries:
-            raise Definite("no node is the primary")
-        return sum([await self.remove_run(Access(node, site, self.opt, TIDY_TIMEOUT_S), prefix) for node in primaries])
+        primaries = await require_primaries(self.find_primaries(site, self.opt))
+        return sum([await self.remove_run(Access(node, site, self.opt, scale_limit(TIDY_TIMEOUT_S)), prefix) for node in primaries])
 
     async def tidy_on_any_server(self, site: Site, prefix: str, no_servers_message: str) -> int:
         """Remove a run's data through the first server that succeeds. If none does, raise the last error."""
         last_error: Exception = Definite(no_servers_message)
         for node in serving_nodes(site):
             try:
-                return await self.remove_run(Access(node, site, self.opt, TIDY_TIMEOUT_S), prefix)
+                return await self.remove_run(Access(node, site, self.opt, scale_limit(TIDY_TIMEOUT_S)), prefix)
             except REQUEST_ERRORS as error:
                 last_error = error
         raise last_error
@@ -209,19 +210,44 @@ async def filter_servers(
     site: Site, options: Mapping[str, Any], timeout_s: float, predicate: Callable[[Access], Awaitable[bool]]
 ) -> list[Node]:
     """Query all serving nodes concurrently, and return those for which the predicate holds. A node that fails to answer is left out."""
-
-    async def matches(node: Node) -> bool:
-        try:
-            holds = await predicate(Access(node, site, options, choose_role_timeout(site, options, timeout_s)))
-        except REQUEST_ERRORS:
-            note_role_answer(node.name, False)
-            return False
-        note_role_answer(node.name, True)
-        return holds
-
     nodes = serving_nodes(site)
-    results = await asyncio.gather(*map(matches, nodes))
-    return [node for node, result in zip(nodes, results, strict=True) if result]
+    answers = await ask_roles(nodes, site, options, timeout_s, predicate)
+    return [node for node in nodes if answers.get(node.name)]
+
+
+async def ask_roles(
+    nodes: Sequence[Node], site: Site, options: Mapping[str, Any], usual_s: float, query: Callable[[Access], Awaitable[Any]]
+) -> dict[str, Any]:
+    """Query the nodes concurrently, and return node -> answer for those that give one.
+
+    The timeout is short, because every caller spends all of it on a paused node. Only if no node answers is the machine taken to be slow,
+    and they are asked again with a timeout that is scaled for that.
+    """
+    answers: dict[str, Any] = {}
+
+    async def ask_one(node: Node, timeout_s: float) -> None:
+        began_s = time.monotonic()
+        try:
+            answers[node.name] = await query(Access(node, site, options, timeout_s))
+        except REQUEST_ERRORS:
+            note_role_answer(node.name, False, is_late=time.monotonic() - began_s >= TIMED_OUT_SHARE * timeout_s)
+        else:
+            note_role_answer(node.name, True)
+
+    short_s = choose_role_timeout(site, options, usual_s)
+    await asyncio.gather(*(ask_one(node, short_s) for node in nodes))
+    if not answers and (scaled_s := scale_limit(usual_s)) > short_s:
+        await asyncio.gather(*(ask_one(node, scaled_s) for node in nodes))
+    return {node.name: answers[node.name] for node in nodes if node.name in answers}
+
+
+async def require_primaries(search: Awaitable[Sequence[Node]], prefix: str = "") -> Sequence[Node]:
+    """Return the primaries that a search finds. If it finds none, raise Definite with the prefix and the reason."""
+    with record_role_answers() as poll:
+        primaries = await search
+    if not primaries:
+        raise Definite(prefix + poll.explain_no_primary())
+    return primaries
 
 
 def display_name(node: Node) -> str:

@@ -9,6 +9,7 @@ import json
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 TIMEOUT_S = 3.0
 
@@ -25,7 +26,7 @@ async def get_json_object(address: tuple[str, int], path: str) -> dict[str, Any]
 
 
 def _get_json(address: tuple[str, int], path: str) -> Any:
-    with contextlib.closing(http.client.HTTPConnection(*address, timeout=TIMEOUT_S)) as connection:
+    with contextlib.closing(http.client.HTTPConnection(*address, timeout=scale_limit(TIMEOUT_S))) as connection:
         connection.request("GET", path)
         response = connection.getresponse()
         if response.status != http.client.OK:

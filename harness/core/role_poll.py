@@ -5,9 +5,13 @@ The hook returns only after its slowest node, and leaves out a silent node just 
 
 from __future__ import annotations
 
+import contextlib
 import time
+from collections.abc import Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+
+NO_TIMELY_ANSWER = "no node answered in time when asked for its role"
 
 
 @dataclass
@@ -17,14 +21,35 @@ class RolePoll:
     patience  the factor for its timeouts; above 1 if an earlier call went unanswered
     answered  node -> time.monotonic_ns() of its answer
     silent    the nodes that gave none
+    late      those of them whose time ran out
     """
 
     patience: float = 1.0
     answered: dict[str, int] = field(default_factory=dict)
     silent: set[str] = field(default_factory=set)
+    late: set[str] = field(default_factory=set)
+
+    def explain_no_primary(self) -> str:
+        """Say why this poll found no primary. A node that was too slow may well be one."""
+        if not self.late:
+            return "no node is the primary"
+        if not self.answered:
+            return NO_TIMELY_ANSWER
+        return f"no node is the primary, unless it is {' or '.join(sorted(self.late))}, which did not answer in time"
 
 
 CURRENT_POLL: ContextVar[RolePoll | None] = ContextVar("role_poll", default=None)
+
+
+@contextlib.contextmanager
+def record_role_answers() -> Iterator[RolePoll]:
+    """Record which nodes tell their role within the block, for a caller that must explain why it found no primary."""
+    poll = RolePoll()
+    token = CURRENT_POLL.set(poll)
+    try:
+        yield poll
+    finally:
+        CURRENT_POLL.reset(token)
 
 
 def extend_role_timeout(timeout_s: float) -> float:
@@ -33,12 +58,16 @@ def extend_role_timeout(timeout_s: float) -> float:
     return timeout_s if poll is None else timeout_s * poll.patience
 
 
-def note_role_answer(node: str, has_answered: bool) -> None:
+def note_role_answer(node: str, has_answered: bool, is_late: bool = False) -> None:
     """Record that a node has just told its role, or failed to."""
     poll = CURRENT_POLL.get()
     if poll is None:
         return
     if has_answered:
         poll.answered[node] = time.monotonic_ns()
+        poll.silent.discard(node)  # this may be a second try
+        poll.late.discard(node)
     else:
         poll.silent.add(node)
+        if is_late:
+            poll.late.add(node)

@@ -14,7 +14,8 @@ from typing import TypeVar
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target
-from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.role_poll import NO_TIMELY_ANSWER
+from splitbrain.harness.core.util.deadlines import SLOWDOWN_VARIABLE, scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 
 T = TypeVar("T")
@@ -50,6 +51,8 @@ class FailureWatch:
         if self._has_succeeded or self._errors.total() < MIN_FAILURES:
             return None
         message = f"no {'write' if self._has_read else 'operation'} succeeded, even before any fault: {self._errors.most_common(1)[0][0]}"
+        if NO_TIMELY_ANSWER in message:
+            return SetupError(message, way_out=f"if the nodes are only slow, export {SLOWDOWN_VARIABLE}=10 and add --op-timeout 10")
         return SetupError(message, way_out="resolve that error, or choose a --workload that this set-up supports")
 
     async def stop_if_hopeless(self, stop_load: asyncio.Event) -> None:

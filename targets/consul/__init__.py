@@ -19,6 +19,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.consul import detect, fixes, preflight, start
 from splitbrain.targets.consul.client import ConsulClient
 from splitbrain.targets.consul.connection import ROOT, get_run_folder, load_library, use_agent
@@ -138,7 +139,7 @@ class Consul(Database):
     async def find_runs(self, site: Site) -> Sequence[str]:
         """Return the ids of the runs that have keys."""
         root = self.opt.get("folder", "") + ROOT
-        access = self.access(site.nodes[0], site, TIDY_TIMEOUT_S)
+        access = self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S))
         return find_run_ids(await use_agent(access, lambda agent: agent.kv.get(root, keys=True, separator="/")[1] or []), root)
 
     async def tidy(self, site: Site, prefix: str) -> int:

@@ -21,6 +21,7 @@ from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
 from splitbrain.targets.mariadb import detect, fixes, preflight, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
@@ -137,7 +138,7 @@ class Mariadb(SqlDatabase):
 
     async def find_runs(self, site: Site) -> Sequence[str]:
         """Return the runs that have a database or tables."""
-        async with topology.connect(self.access(site.nodes[0], site, TIDY_TIMEOUT_S)) as connection:
+        async with topology.connect(self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S))) as connection:
             return await tables.find_runs(connection, self.opt["database"])
 
     async def keeps_idle_connection(self, access: Access, idle_s: float) -> bool:
@@ -235,5 +236,5 @@ class Mariadb(SqlDatabase):
         primaries = await topology.find_primaries(site, self.opt)
         if not primaries:
             raise Definite("no node accepts writes")
-        async with topology.connect(Access(primaries[0], site, self.opt, TIDY_TIMEOUT_S)) as connection:
+        async with topology.connect(Access(primaries[0], site, self.opt, scale_limit(TIDY_TIMEOUT_S))) as connection:
             return await tables.drop_tables(connection, schema_name(prefix), self.opt["database"])

@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.targets.database import require_primaries
 from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.mariadb.dialect import DIALECT
@@ -82,9 +83,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
 
     async def _create_tables_in_group(self, name: str) -> None:
         """Create the tables on one member, one client at a time: a multi-primary group does not detect conflicting DDL statements."""
-        primaries = await self.find_primaries()
-        if not primaries:
-            raise Definite("not sent: no node is the primary")
+        primaries = await require_primaries(self.find_primaries(), "not sent: ")
         async with topology.connect(self.access._replace(node=primaries[0])) as primary_connection:
             await tables.create_tables(primary_connection, name, self.access.options["database"], locks=True, varied=self.varied)
 

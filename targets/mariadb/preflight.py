@@ -16,6 +16,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, Usa
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.mariadb.client import configure_session
 from splitbrain.targets.mariadb.connection import MariadbConnection
@@ -124,7 +125,9 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         roles = [node.instance.role for node in nodes if node.instance is not None]
         destructive = list_failover_damage(next((role for role in roles if role in OPERATOR_MARKS.values()), "")) | destructive
     reach = Reach()
-    replica_counts = [await _find_reach(Access(node, site, options, QUERY_TIMEOUT_S), states[node.name], reach) for node in nodes]
+    replica_counts = [
+        await _find_reach(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), states[node.name], reach) for node in nodes
+    ]
     if None in replica_counts or sum(filter(None, replica_counts)) > sum(bool(each.source) for each in server_states):
         reach.risks.append(UNSEEN_FILTERS)
     expel_s = [member.expel_s for member in members] + [each.suspect_s + 1 for each in server_states if each.member]
@@ -205,7 +208,7 @@ def _check_privileges(node: Node, server: ServerState, options: Mapping[str, Any
 
 async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any], timeout_s: float = QUERY_TIMEOUT_S) -> ServerState:
     node_name = display_name(node)
-    access = Access(node, site, options, timeout_s)
+    access = Access(node, site, options, scale_limit(timeout_s))
     try:
         async with connect(access) as connection:
             await configure_session(connection, access)
@@ -310,7 +313,7 @@ def _allows_create(grant: str, database: str = f"{SCHEMA_PREFIX}x", privilege: s
 
 async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, Any]) -> str:
     """Describe the tables that do not belong to a run, with their estimated row count."""
-    async with connect(Access(node, site, options, QUERY_TIMEOUT_S)) as connection:
+    async with connect(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))) as connection:
         tables, rows = (await connection.ask(f"select count(*), coalesce(sum(table_rows), 0) {USER_TABLES_SQL}"))[0]
     return f"{tables} table{'s' * (tables > 1)} with about {rows} rows" if tables else ""
 

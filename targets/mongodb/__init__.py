@@ -15,14 +15,15 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
-from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids, require_primaries
 from splitbrain.targets.mongodb import collection, detect, fixes, preflight, reach, sharded_preflight, sharding, start, topology
 from splitbrain.targets.mongodb.client import DocumentClient, MongoClient, RouterOnlyClient
 from splitbrain.targets.mongodb.connection import PORT, load_library
@@ -116,7 +117,7 @@ class Mongodb(Database):
         """Read the default read and write concerns."""
         if topology.list_routers(access.site):
             access = await self._access_primary(access.site)
-        async with topology.connect(access._replace(timeout_s=ADMIN_TIMEOUT_S)) as connection:
+        async with topology.connect(access._replace(timeout_s=scale_limit(ADMIN_TIMEOUT_S))) as connection:
             self._default_concerns = await reach.read_default_concerns(connection)
 
     def list_overrides(self) -> list[str]:
@@ -130,7 +131,7 @@ class Mongodb(Database):
 
     async def form_cluster(self, site: Site) -> None:
         """Initiate the replica set through the first node."""
-        await start.initiate_replica_set(self.access(site.nodes[0], site, ADMIN_TIMEOUT_S))
+        await start.initiate_replica_set(self.access(site.nodes[0], site, scale_limit(ADMIN_TIMEOUT_S)))
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node is standalone, or a working member that knows the primary."""
@@ -210,8 +211,6 @@ class Mongodb(Database):
     async def _access_primary(self, site: Site) -> Access:
         """Return the access to the primary, or to a router of a sharded cluster. Raise Definite if there is none."""
         if topology.list_routers(site):
-            return await topology.find_router(site, self.opt, ADMIN_TIMEOUT_S)
-        primaries = await topology.find_primaries(site, self.opt)
-        if not primaries:
-            raise Definite("no node is the primary")
-        return self.access(primaries[0], site, ADMIN_TIMEOUT_S)
+            return await topology.find_router(site, self.opt, scale_limit(ADMIN_TIMEOUT_S))
+        primaries = await require_primaries(topology.find_primaries(site, self.opt))
+        return self.access(primaries[0], site, scale_limit(ADMIN_TIMEOUT_S))

@@ -24,6 +24,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.role_poll import record_role_answers
 from splitbrain.targets.mongodb import collection, topology
 from splitbrain.targets.mongodb.connection import ABORTED_CODES, ARBITER, DUPLICATE_KEY, ROUTER, STANDALONE, MongoConnection, Refused
 
@@ -78,11 +79,13 @@ class DocumentClient:
             return await self._connect_to_router()
         connection = await self._reconnect(route, self.access)
         if route == "primary" and connection.role not in ACCEPTS_WRITES:
-            if primaries := await topology.find_primaries(self.access.site, self.options):
+            with record_role_answers() as poll:
+                primaries = await topology.find_primaries(self.access.site, self.options)
+            if primaries:
                 connection = await self._reconnect(route, self.access._replace(node=primaries[0]))
             if connection.role not in topology.WRITABLE_ROLES:
                 connection.broken = True
-                raise ConnectionRefusedError("not sent: no node is the primary")  # unlike Definite, it makes the worker back off
+                raise ConnectionRefusedError(f"not sent: {poll.explain_no_primary()}")  # unlike Definite, it makes the worker back off
         return connection
 
     async def _connect_to_router(self) -> MongoConnection:

@@ -13,6 +13,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, filter_servers, opening
 from splitbrain.targets.mongodb.connection import ARBITER, PORT, PRIMARY, ROUTER, SECONDARY, STANDALONE, Member, MongoConnection
 
@@ -31,7 +32,7 @@ async def find_router(site: Site, options: Mapping[str, Any], timeout_s: float) 
     """Return the access to the first router that answers. Raise Definite if none does."""
     for node in list_routers(site):
         try:
-            await describe_server(Access(node, site, options, ROLE_TIMEOUT_S))
+            await describe_server(Access(node, site, options, scale_limit(ROLE_TIMEOUT_S)))
         except REQUEST_ERRORS:
             continue
         return Access(node, site, options, timeout_s)

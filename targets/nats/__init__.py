@@ -19,6 +19,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
 from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, Database, find_run_ids
 from splitbrain.targets.nats import detect, fixes, preflight, start, streams, topology
 from splitbrain.targets.nats.client import NatsClient
@@ -116,7 +117,7 @@ class Nats(Database):
 
     async def find_runs(self, site: Site) -> Sequence[str]:
         """Return the runs that have streams."""
-        async with topology.connect(self.access(site.nodes[0], site, TIDY_TIMEOUT_S)) as connection:
+        async with topology.connect(self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S))) as connection:
             names = [each["config"]["name"].removeprefix("KV_") for each in await streams.list_streams(connection)]
         return find_run_ids(names, streams.STREAM_PREFIX)
 

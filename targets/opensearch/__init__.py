@@ -18,6 +18,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url, is_by_url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids, serving_nodes
 from splitbrain.targets.opensearch import detect, fixes, limits, preflight, start, topology
 from splitbrain.targets.opensearch.client import OpensearchClient
@@ -142,7 +143,7 @@ class Opensearch(Database):
     async def set_up(self, site: Site) -> None:
         """Create the run's index. On an attached cluster, also find out in which settings it differs from the owner's."""
         node, index = serving_nodes(site)[0], topology.index_name(site.run_id)
-        async with topology.connect(self.access(node, site, ADMIN_TIMEOUT_S)) as connection:
+        async with topology.connect(self.access(node, site, scale_limit(ADMIN_TIMEOUT_S))) as connection:
             await topology.check_may_delete(connection)
             if node.instance is not None:
                 self._overrides = await limits.list_overrides(connection, index, await preflight.list_durabilities(connection))
@@ -179,7 +180,7 @@ class Opensearch(Database):
 
     async def find_runs(self, site: Site) -> list[str]:
         """Return the ids of the runs whose index exists."""
-        async with topology.connect(self.access(serving_nodes(site)[0], site, ADMIN_TIMEOUT_S)) as connection:
+        async with topology.connect(self.access(serving_nodes(site)[0], site, scale_limit(ADMIN_TIMEOUT_S))) as connection:
             return find_run_ids(await preflight.list_indexes(connection, f"{topology.INDEX_PREFIX}*", "all"), topology.INDEX_PREFIX)
 
     async def tidy(self, site: Site, prefix: str) -> int:

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause, serving_nodes
 from splitbrain.targets.postgres import detect, fixes, preflight, start, tables, topology
 from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
@@ -123,7 +124,7 @@ class Postgres(SqlDatabase):
         """Inspect the servers, and remember where this user's runs create their tables."""
         survey = await super().survey(site)
         for node in (each for each in site.nodes if survey.roles.get(each.name) == "primary"):
-            async with topology.connect(self.access(node, site, TIDY_TIMEOUT_S)) as connection:
+            async with topology.connect(self.access(node, site, scale_limit(TIDY_TIMEOUT_S))) as connection:
                 self._prefix_format = await tables.choose_prefix(connection, "{}")
         return survey
 
@@ -134,7 +135,7 @@ class Postgres(SqlDatabase):
 
     async def find_runs(self, site: Site) -> Sequence[str]:
         """Return the runs that have tables in the database."""
-        async with topology.connect(self.access(serving_nodes(site)[0], site, TIDY_TIMEOUT_S)) as connection:
+        async with topology.connect(self.access(serving_nodes(site)[0], site, scale_limit(TIDY_TIMEOUT_S))) as connection:
             return await tables.find_runs(connection)
 
     async def keeps_idle_connection(self, access: Access, idle_s: float) -> bool:
@@ -214,7 +215,7 @@ class Postgres(SqlDatabase):
         """Remove a run's data on every primary, also on a former one that `splitbrain heal` takes for a witness."""
         removed = await super().tidy(site, prefix)
         for node in await preflight.find_false_witnesses(site, self.opt):
-            removed += await self.remove_run(self.access(node, site, TIDY_TIMEOUT_S), prefix)
+            removed += await self.remove_run(self.access(node, site, scale_limit(TIDY_TIMEOUT_S)), prefix)
         return removed
 
     async def remove_run(self, access: Access, prefix: str) -> int:

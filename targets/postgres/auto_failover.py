@@ -11,6 +11,7 @@ from typing import Any
 
 from splitbrain.harness.core.protocols.containers import Container, find_option_value
 from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.postgres.topology import ask
 
@@ -42,7 +43,7 @@ async def read_failover_s(site: Site, options: Mapping[str, Any]) -> float | Non
     for node in site.nodes:
         if node.instance is not None and node.instance.role == MONITOR_ROLE:
             try:
-                ((timeouts_ms,),) = await ask(Access(node, site, {**options, **MONITOR_LOGIN}, QUERY_TIMEOUT_S), TIMEOUTS_SQL)
+                ((timeouts_ms,),) = await ask(Access(node, site, {**options, **MONITOR_LOGIN}, scale_limit(QUERY_TIMEOUT_S)), TIMEOUTS_SQL)
             except REQUEST_ERRORS:
                 return None
             return None if timeouts_ms is None else float(timeouts_ms) / 1000 + PROMOTION_S

@@ -9,7 +9,7 @@ from __future__ import annotations
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.database import serving_nodes
+from splitbrain.targets.database import require_primaries, serving_nodes
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.postgres import topology
 
@@ -87,9 +87,7 @@ async def _read_replication_risks(access: Access) -> list[Risk]:
     if manager not in ACTIONS_BY_MANAGER:
         return [] if await _names_synchronous_standbys(access) else [ASYNCHRONOUS_REPLICATION]
     # A manager sets the names when it promotes a node, so only the primary's value shows its policy.
-    primaries = await topology.find_primaries(access.site, access.options)
-    if not primaries:
-        raise Definite("no node is the primary")
+    primaries = await require_primaries(topology.find_primaries(access.site, access.options))
     if await _names_synchronous_standbys(access._replace(node=primaries[0])):
         return []
     return [Risk(("failover",), NO_SYNCHRONOUS_STANDBY, ACTIONS_BY_MANAGER[manager])]

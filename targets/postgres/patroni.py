@@ -12,6 +12,7 @@ import json
 from typing import Any
 
 from splitbrain.harness.core.protocols.target import Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 QUERY_TIMEOUT_S = 3.0
 DEFAULT_TTL_S = 30.0
@@ -33,7 +34,7 @@ async def can_rejoin(node: Node, site: Site) -> bool:
 
 def _get_json(address: tuple[str, int], path: str) -> dict[str, Any]:
     """Return the JSON object at this path, or {} if the request fails."""
-    connection = http.client.HTTPConnection(*address, timeout=QUERY_TIMEOUT_S)
+    connection = http.client.HTTPConnection(*address, timeout=scale_limit(QUERY_TIMEOUT_S))
     try:
         connection.request("GET", path)
         found = json.loads(connection.getresponse().read())

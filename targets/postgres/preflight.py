@@ -16,6 +16,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, Usa
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, display_name, display_names, serving_nodes
 from splitbrain.targets.postgres import repmgr
 from splitbrain.targets.postgres.managers import inspect_manager
@@ -89,7 +90,7 @@ async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
     if len(nodes) > 1 and any(each.system is None for each in answers):
         reach.hidden.append("this user cannot see whether the servers are one system; that needs EXECUTE on pg_control_system()")
     for node in nodes:
-        await _find_reach(Access(node, site, options, QUERY_TIMEOUT_S), node in primaries, reach)
+        await _find_reach(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node in primaries, reach)
     existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
     manager = await inspect_manager(site, options)
     reach.hidden.extend(manager.hidden)
@@ -124,8 +125,8 @@ async def find_false_witnesses(site: Site, options: Mapping[str, Any]) -> list[N
         if node.instance is None or node.instance.role != repmgr.WITNESS_ROLE:
             continue
         with contextlib.suppress(*REQUEST_ERRORS):  # a copy would accept the same login
-            own = await ask(Access(node, site, options, QUERY_TIMEOUT_S), SYSTEM_SQL)
-            if own == await ask(Access(serving_nodes(site)[0], site, options, QUERY_TIMEOUT_S), SYSTEM_SQL):
+            own = await ask(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), SYSTEM_SQL)
+            if own == await ask(Access(serving_nodes(site)[0], site, options, scale_limit(QUERY_TIMEOUT_S)), SYSTEM_SQL):
                 copies.append(node)
     return copies
 
@@ -162,7 +163,7 @@ async def _ask_if_allowed(access: Access, statement: str) -> Any:
 
 async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> ServerState:
     node_name = display_name(node)
-    access = Access(node, site, options, QUERY_TIMEOUT_S)
+    access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     try:
         state = ServerState._make([*(await ask(access, STATE_SQL))[0], None, False])
         if len(serving_nodes(site)) > 1:
@@ -198,7 +199,7 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
 
 async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, Any]) -> str:
     """Describe the tables that do not belong to a run, with their estimated row count, and the other databases."""
-    access = Access(node, site, options, QUERY_TIMEOUT_S)
+    access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     try:
         tables, rows = (await ask(access, USER_TABLES_SQL))[0]
         others = [name for (name,) in await ask(access, OTHER_DATABASES_SQL)]
@@ -214,7 +215,7 @@ async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, 
 
 async def _has_other_writers(node: Node, site: Site, options: Mapping[str, Any]) -> bool:
     """Return whether rows are changing in any database, or another client is connected and so might write later."""
-    access = Access(node, site, options, QUERY_TIMEOUT_S)
+    access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     before = await ask(access, CHANGED_ROWS_SQL)
     await asyncio.sleep(WRITE_SAMPLE_S)
     return before != await ask(access, CHANGED_ROWS_SQL) or (await ask(access, OTHER_CLIENTS_SQL))[0][0] > 0

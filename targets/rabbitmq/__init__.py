@@ -162,7 +162,7 @@ class RabbitMQ(Database):
         """On an attached system, create the queue for the messages that a policy drops."""
         node = serving_nodes(site)[0]
         if node.instance is not None:
-            async with topology.connect(self.access(node, site, TIDY_TIMEOUT_S)) as connection:
+            async with topology.connect(self.access(node, site, scale_limit(TIDY_TIMEOUT_S))) as connection:
                 await topology.create_dead_letter_queue(
                     connection, f"{site.run_id}-", "classic" if self.opt["queue"] == "classic" else "quorum"
                 )

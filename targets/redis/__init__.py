@@ -19,6 +19,7 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url, is_by_url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, answers_after_pause, find_run_ids, serving_nodes
 from splitbrain.targets.redis import detect, fixes, start, topology
@@ -132,7 +133,7 @@ class Redis(Database):
 
     async def find_runs(self, site: Site) -> Sequence[str]:
         """Return the runs that have keys."""
-        async with topology.connect(self.access(site.nodes[0], site, TIDY_TIMEOUT_S)) as connection:
+        async with topology.connect(self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S))) as connection:
             return find_run_ids([key async for keys in _scan_keys(connection, topology.KEY_PREFIX) for key in keys], topology.KEY_PREFIX)
 
     async def keeps_idle_connection(self, access: Access, idle_s: float) -> bool:
@@ -255,7 +256,7 @@ class Redis(Database):
         infos = await topology.ask_all(serving_nodes(site), site, self.opt, "INFO", "replication")
         for node in serving_nodes(site):
             if self.opt["topology"] != "cluster" and topology.parse_info(infos.get(node.name)).get("slave_read_only") == "0":
-                await self.remove_run(self.access(node, site, TIDY_TIMEOUT_S), prefix)
+                await self.remove_run(self.access(node, site, scale_limit(TIDY_TIMEOUT_S)), prefix)
         return removed
 
     async def remove_run(self, access: Access, prefix: str) -> int:

@@ -20,6 +20,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis.client import RedisClient
 from splitbrain.targets.redis.connection import RedisConnection
@@ -34,7 +35,7 @@ async def read_slots(access: Access) -> Slots:
     nodes = sorted(serving_nodes(access.site), key=lambda each: each.name != access.node.name)
     reason = ""
     for node in nodes:
-        node_access = access._replace(node=node, timeout_s=min(ROLE_TIMEOUT_S, access.timeout_s))
+        node_access = access._replace(node=node, timeout_s=min(scale_limit(ROLE_TIMEOUT_S), access.timeout_s))
         try:
             if (state := parse_info(await ask(node_access, "CLUSTER", "INFO")).get("cluster_state")) == "ok":
                 return [

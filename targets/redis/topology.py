@@ -6,16 +6,14 @@ With topology=sentinel, the nodes that a run starts have both programs.
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any
 
-from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.protocols.target import Access, Node, Site
-from splitbrain.harness.core.role_poll import note_role_answer
-from splitbrain.targets.database import choose_role_timeout, opening, serving_nodes
+from splitbrain.targets.database import ask_roles, opening, require_primaries, serving_nodes
 from splitbrain.targets.redis.connection import RedisConnection
 
 PORT, SENTINEL_PORT = 6379, 26379
@@ -64,18 +62,8 @@ async def ask(access: Access, *words: Any, sentinel: bool = False) -> Any:
 
 async def ask_all(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], *words: Any, sentinel: bool = False) -> dict[str, Any]:
     """Send a command to several nodes concurrently. Return node -> reply for those that answer."""
-
-    async def ask_one(node: Node) -> Any:
-        try:
-            reply = await ask(Access(node, site, options, choose_role_timeout(site, options, ROLE_TIMEOUT_S)), *words, sentinel=sentinel)
-        except (OSError, Definite, Indefinite):
-            note_role_answer(node.name, False)
-            return None
-        note_role_answer(node.name, True)
-        return reply
-
-    answers = await asyncio.gather(*(ask_one(node) for node in nodes))
-    return {node.name: answer for node, answer in zip(nodes, answers, strict=True) if answer is not None}
+    answers = await ask_roles(nodes, site, options, ROLE_TIMEOUT_S, lambda access: ask(access, *words, sentinel=sentinel))
+    return {name: answer for name, answer in answers.items() if answer is not None}
 
 
 async def read_info(access: Access, section: str) -> dict[str, str]:
@@ -122,7 +110,7 @@ async def locate_primary(access: Access) -> Node:
             if len(matches) == 1:
                 return matches[0]
             break
-    primaries = await find_primaries(site, options)
-    if len(primaries) != 1:
-        raise Definite(f"not sent: {len(primaries) or 'no'} nodes claim to be the primary")
+    primaries = await require_primaries(find_primaries(site, options), "not sent: ")
+    if len(primaries) > 1:
+        raise Definite(f"not sent: {len(primaries)} nodes claim to be the primary")
     return primaries[0]

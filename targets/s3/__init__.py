@@ -19,6 +19,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
 from splitbrain.harness.core.urls import Server, Url, is_by_url
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, TIDY_TIMEOUT_S, Database, choose_recipe, display_name
 from splitbrain.targets.s3 import detect, objects, preflight, start
 from splitbrain.targets.s3.client import S3Client
@@ -170,7 +171,7 @@ class S3(Database):
         """Write the first object, try conditions on it, and check that all nodes have it: unrelated stores would seem to lose data."""
         first, *others = filter(self.serves, site.nodes)
         await use_bucket(self.access(first, site, FIRST_WRITE_TIMEOUT_S), objects.write_marker)
-        self._condition_defect = await use_bucket(self.access(first, site, TIDY_TIMEOUT_S), objects.find_condition_defect)
+        self._condition_defect = await use_bucket(self.access(first, site, scale_limit(TIDY_TIMEOUT_S)), objects.find_condition_defect)
         for node in others:
             try:
                 await use_bucket(self.access(node, site), lambda bucket: bucket.call("head_object", Key=bucket.prefix + objects.MARKER))
@@ -185,7 +186,7 @@ class S3(Database):
 
     async def find_runs(self, site: Site) -> Sequence[str]:
         """Return the ids of the runs that have objects in the bucket."""
-        return await use_bucket(self.access(site.nodes[0], site, TIDY_TIMEOUT_S), objects.find_runs, "check")
+        return await use_bucket(self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S)), objects.find_runs, "check")
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Remove the run's objects through the first node that answers."""

@@ -27,7 +27,7 @@ from splitbrain.harness.core.protocols.capabilities import Answer, Counter, Erro
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.core.protocols.target import Access, Node
-from splitbrain.targets.database import display_name
+from splitbrain.targets.database import display_name, require_primaries
 from splitbrain.targets.sql import objects
 from splitbrain.targets.sql.objects import Rows, SqlObjects
 from splitbrain.targets.sql.statements import Dialect, Statements, build_statements
@@ -212,9 +212,7 @@ class SqlClient(SqlObjects):
             self.own_is_replica = await self.is_replica(connection)
         elif await self.is_replica(connection):
             await self._disconnect(route)
-            primaries = await self.find_primaries()
-            if not primaries:
-                raise Definite("not sent: no node is the primary")
+            primaries = await require_primaries(self.find_primaries(), "not sent: ")
             connection = self._connections[route] = await self.connect(self.access._replace(node=primaries[0]))
         await self.use_run_tables(connection, route == "primary")
         return connection
