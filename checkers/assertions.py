@@ -17,7 +17,7 @@ from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store.assertions import ASSERTIONS_FILE, AssertionRecord, find_unmet_goals
+from splitbrain.harness.store.assertions import ASSERTIONS_FILE, AssertionRecord, explain_unreadable, find_unmet_goals
 
 RUNS = frozenset({ASSERTIONS_RUN})
 MEANS = {FAILED_ASSERTION: "an assertion in the program's own code failed"}
@@ -57,6 +57,9 @@ class Assertions:
         if damaged := context.assertions.damaged:  # each may have been a failure
             reason = Reason("damaged-assertions", f"{ASSERTIONS_FILE} has {format_count(damaged, 'damaged line')}")
             return Verdict("unknown", reasons=[reason], facts=facts)
+        for record in records:
+            if record.unreadable and not _find_excuse(record, context.events):
+                return Verdict("unknown", reasons=[explain_unreadable(record)], facts=facts)
         return Verdict(True, facts=facts)
 
 

@@ -34,7 +34,7 @@ from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.run.supervise import ProcessExit
-from splitbrain.harness.store.assertions import ASSERTIONS_FILE, read_assertions
+from splitbrain.harness.store.assertions import ASSERTIONS_FILE, explain_unreadable, read_assertions
 from splitbrain.harness.store.crashes import (
     FAULTS,
     LOG_FILE,
@@ -148,9 +148,10 @@ class SweepRun(HistoryRun):
 
 def explain_failed_assertions(folder: Path) -> list[Reason]:
     """Return why a sweep is not valid if a node's assertion failed in its run. No crash is confirmed as the cause, so it is not a bug."""
-    failure = next((record for record in read_assertions(folder).records if record.is_failure), None)
+    records = read_assertions(folder).records
+    failure = next((record for record in records if record.is_failure), None)
     if failure is None:
-        return []
+        return [explain_unreadable(record) for record in records if record.unreadable][:1]
     detail = f"at {failure.source or 'an unknown line'}; {folder / ASSERTIONS_FILE} has the details"
     return [Reason(FAILED_ASSERTION, f'the assertion "{failure.message}" failed during the sweep', detail)]
 

@@ -20,8 +20,8 @@ from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, SdkOutput
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count, shorten
-from splitbrain.harness.core.util.sdk_output import CHUNK_BYTES
-from splitbrain.harness.run.sdk_records import Report, Unclear, parse_line
+from splitbrain.harness.core.util.sdk_output import CHUNK_BYTES, VARIABLE
+from splitbrain.harness.run.sdk_records import MAX_DETAILS_CHARS, Report, Unclear, parse_line
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE, GOAL_KINDS, AssertionRecord
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.records import append_record
@@ -64,6 +64,8 @@ class AssertionReader:
         self._partial_lines: dict[tuple[tuple[str, ...], str], tuple[int, bytes]] = {}  # (nodes, file) -> (the next offset, a line's start)
         self._stored: Counter[tuple[object, ...]] = Counter()
         self._totals: Counter[bool] = Counter()  # by whether they are failures
+        self._bytes_read: Counter[tuple[str, ...]] = Counter()  # for the nodes that have a file, or name one
+        self._unreadable_failures: Counter[tuple[str, ...]] = Counter()
         self._unclear_count = self._dropped_count = 0
         self._first_unclear = ""
         self._has_output = self._is_behind = False
@@ -97,12 +99,17 @@ class AssertionReader:
         """Parse the lines that were never ended, and report what was not understood, stored or read."""
         with contextlib.suppress(OSError):  # a full disk; the run ends with that error
             for (nodes, _), (_, line) in self._partial_lines.items():
-                self._take_line(line, nodes, is_earlier=False)
+                self._take_records(parse_line(line), nodes, is_earlier=False)
         if self._unclear_count:
             amount = format_count(self._unclear_count, "record")
             self._warn(f"{amount} in the output of an Antithesis SDK could not be used; the first is {self._first_unclear}")
         if self._dropped_count:
             self._warn(f"{format_count(self._dropped_count, 'report')} of assertions did not fit into {ASSERTIONS_FILE}")
+        if silent := sorted(node for nodes, size in self._bytes_read.items() if not size for node in nodes):
+            self._warn(
+                f"no assertion of {', '.join(silent)} was checked: nothing was written to the file that {VARIABLE} names; "
+                "its folder must exist and be writable, and the SDK must be enabled and not buffer its output"
+            )
         if self.problem and self._has_output:
             self._warn(f"the nodes' last assertions were not read, so a failed one may be missing: {self.problem}")
 
@@ -116,21 +123,22 @@ class AssertionReader:
         for output in outputs:
             piece, key = output.piece, (output.nodes, output.piece["file"])
             data = base64.b64decode(piece["data"])
+            self._bytes_read[output.nodes] += len(data)
             is_behind = is_behind or len(data) >= CHUNK_BYTES
             next_offset, partial_line = self._partial_lines.pop(key, (0, b""))
             if piece["offset"] != next_offset:  # the file was emptied or overwritten, so that line will never be ended
                 partial_line += b"\n"
-            *lines, rest = (partial_line + data).split(b"\n")
-            if piece["is_last"] or len(rest) > MAX_LINE_BYTES:
-                lines.append(rest)
+            text = partial_line + data
+            if piece["is_last"] or len(text) > MAX_LINE_BYTES:
+                records = parse_line(text)
             else:
+                records, rest = _parse_finished(text)
                 self._partial_lines[key] = piece["offset"] + len(data), rest
-            for line in lines:
-                self._take_line(line, output.nodes, output.is_earlier)
+            self._take_records(records, output.nodes, output.is_earlier)
         return is_behind
 
-    def _take_line(self, line: bytes, nodes: tuple[str, ...], is_earlier: bool) -> None:
-        for parsed in parse_line(line):
+    def _take_records(self, records: Sequence[Report | Unclear], nodes: tuple[str, ...], is_earlier: bool) -> None:
+        for parsed in records:
             if isinstance(parsed, Report):
                 self._store(parsed, nodes, is_earlier)
             elif not is_earlier:
@@ -139,8 +147,13 @@ class AssertionReader:
     def _note_unclear(self, unclear: Unclear, nodes: tuple[str, ...]) -> None:
         self._unclear_count += 1
         if not self._first_unclear:
-            quote = shorten(mask(unclear.text), MAX_QUOTED_CHARS)
+            quote = _quote(unclear, MAX_QUOTED_CHARS)
             self._first_unclear = f"from {' or '.join(nodes)} at {self._now / 1e9:.1f} s ({unclear.why}): {quote}"
+        if self._unreadable_failures[nodes] < MAX_FAILURES and unclear.may_be_failure:
+            self._unreadable_failures[nodes] += 1
+            text = _quote(unclear, MAX_DETAILS_CHARS)
+            record = AssertionRecord("always_or_unreachable", "", None, list(nodes), self._since, self._now, unreadable=text)
+            append_record(self._path, record)
 
     def _store(self, report: Report, nodes: tuple[str, ...], is_earlier: bool) -> None:
         is_failure = report.held is False and report.kind not in GOAL_KINDS
@@ -154,3 +167,16 @@ class AssertionReader:
         self._totals[is_failure] += 1
         fields = (report if is_failure else report._replace(details=""))._asdict()
         append_record(self._path, AssertionRecord(**fields, nodes=list(nodes), since=self._since, time=self._now, is_earlier=is_earlier))
+
+
+def _parse_finished(text: bytes) -> tuple[list[Report | Unclear], bytes]:
+    """Return the records that are finished, and the rest: a line without an end, and a record that may go on in the next line."""
+    lines, _, rest = text.rpartition(b"\n")
+    records = parse_line(lines)
+    if records and isinstance(last := records[-1], Unclear) and last.may_continue:
+        return records[:-1], last.text.encode() + b"\n" + rest
+    return records, rest
+
+
+def _quote(unclear: Unclear, max_chars: int) -> str:
+    return shorten(" ".join(mask(unclear.text).split()), max_chars)

@@ -4,6 +4,8 @@
 
 With `"hit": false` the program only declares an assertion, so that one which is never reached is known too. The other kinds of record, such
 as the SDK's version or a program's own events, have no bearing on the verdict.
+
+Not every writer produces strict JSON. Scripts spread a record over several lines, and the C++ SDK 0.4.5 prints numbers such as `-nan`.
 """
 
 from __future__ import annotations
@@ -20,9 +22,11 @@ from splitbrain.harness.store.assertions import Kind
 
 ASSERTION_KEY, ERROR_KEY, SDK_PREFIX = "antithesis_assert", "antithesis_error", "antithesis_"
 IGNORED_KEYS = frozenset({"antithesis_sdk", "antithesis_setup", "antithesis_guidance"})
-RECORD_START = re.compile(r'(?=\{\s*"antithesis_\w+"\s*:)')
+RECORD_START = re.compile(r'(?=\{\s*"antithesis_\w+"\s*:)|(?<=\n)(?=\{)')
+STRING_OR_NON_NUMBER = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?P<number>[-+]?\b(?:nan|inf)\b)', re.IGNORECASE)
+NOT_JSON = "it is incomplete, or not JSON"
 MAX_MESSAGE_CHARS, MAX_DETAILS_CHARS, MAX_SOURCE_CHARS = 500, 2000, 200
-_decoder = json.JSONDecoder()  # unlike msgspec it accepts NaN, which Python's SDK may write in the details
+_decoder = json.JSONDecoder(strict=False)  # unlike msgspec it accepts NaN, which Python's SDK may write in the details
 
 
 class _Location(msgspec.Struct):
@@ -58,13 +62,39 @@ class Unclear(NamedTuple):
     text: str
     why: str
 
+    @property
+    def may_continue(self) -> bool:
+        """Whether more lines could complete it."""
+        return self.why == NOT_JSON and self.text.startswith("{")
+
+    @property
+    def may_be_failure(self) -> bool:
+        """Whether it shows an assertion that was evaluated or is false, and nothing that rules out a failure."""
+        hit, condition, kind, must_hit = map(self._find_values, ("hit", "condition", "assert_type", "must_hit"))
+        if hit == {"false"} or kind == {"sometimes"}:
+            return False
+        if kind == {"reachability"}:
+            if must_hit == {"true"}:
+                return False
+        elif condition == {"true"}:
+            return False
+        return "true" in hit or (ASSERTION_KEY in self.text and not condition.isdisjoint({"false", "0"}))
+
+    def _find_values(self, key: str) -> set[str]:
+        """Return the words that follow a key, however it is quoted. There may be several, since the details can have the same key."""
+        return set(re.findall(rf"""\b{key}[\\"']*\s*:[\s\\"']*(\w+)""", self.text.lower()))
+
 
 def parse_line(line: bytes) -> list[Report | Unclear]:
-    """Return the assertions on a line, and its parts that are not understood.
+    """Return the assertions on one or more lines, and the parts that are not understood.
 
     A line may hold several records, or whole ones after a torn one, if a process was killed in a write or several wrote at once.
     """
-    text = line.decode(errors="replace").replace("\0", "").strip()  # a write to an emptied file leaves zeros before it
+    text = line.decode(errors="replace").replace("\0", "")  # a write to an emptied file leaves zeros before it
+    return _parse_text(text.removeprefix("\ufeff").strip())
+
+
+def _parse_text(text: str, may_repair: bool = True) -> list[Report | Unclear]:
     parsed: list[Report | Unclear] = []
     position = 0
     while position < len(text):
@@ -73,13 +103,22 @@ def parse_line(line: bytes) -> list[Report | Unclear]:
         except (ValueError, RecursionError):
             next_record = RECORD_START.search(text, position + 1)
             end = next_record.start() if next_record else len(text)
-            parsed.append(Unclear(text[position:end], "it is incomplete, or not JSON"))
+            part = text[position:end].rstrip()
+            if may_repair:
+                parsed += _parse_text(_quote_non_numbers(part), may_repair=False)
+            else:
+                parsed.append(Unclear(part, NOT_JSON))
         else:
             parsed += _interpret(value, text[position:end])
         position = end
         while text[position : position + 1].isspace():
             position += 1
     return parsed
+
+
+def _quote_non_numbers(text: str) -> str:
+    """Turn each `nan` and `inf` outside a string into a string."""
+    return STRING_OR_NON_NUMBER.sub(lambda match: f'"{match[0]}"' if match["number"] else match[0], text)
 
 
 def _interpret(value: Any, text: str) -> list[Report | Unclear]:

@@ -11,6 +11,7 @@ from typing import Literal
 
 import msgspec
 
+from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.store.records import Records, read_records
 
 ASSERTIONS_FILE = "assertions.jsonl"
@@ -27,6 +28,7 @@ class AssertionRecord(msgspec.Struct, omit_defaults=True):
     source        its file and line
     details       the program's details as JSON text, shortened if they are long
     is_earlier    an attached container wrote it before the run began
+    unreadable    the text of a record that could not be parsed, and may be a failure; `kind`, `message` and `held` then say nothing
     """
 
     kind: Kind
@@ -39,6 +41,7 @@ class AssertionRecord(msgspec.Struct, omit_defaults=True):
     function: str = ""
     details: str = ""
     is_earlier: bool = False
+    unreadable: str = ""
 
     @property
     def is_failure(self) -> bool:
@@ -71,3 +74,12 @@ def find_unmet_goals(records: Iterable[AssertionRecord]) -> list[AssertionRecord
     met = {record.message for record in goals if record.held}
     unmet = {record.message: record for record in goals if record.message not in met}
     return [unmet[message] for message in sorted(unmet)]
+
+
+def explain_unreadable(record: AssertionRecord) -> Reason:
+    """Return why a run with this unreadable record is not valid."""
+    return Reason(
+        "unreadable-assertion",
+        f"an assertion may have failed on {' or '.join(record.nodes)}, but its record is unreadable",
+        hint=f"read its text in the run's {ASSERTIONS_FILE}, and make the program write complete JSON records",
+    )

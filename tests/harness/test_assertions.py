@@ -299,3 +299,67 @@ async def test_damage_excuses_no_failure_that_came_before_it(node):
     await node.reader.poll()
     node.events.emit("may-exit", {"token": "1", "nodes": ["n1"], "for_good": True})
     assert (await node.judge()).valid is False
+
+
+def spread(record):
+    return json.dumps(json.loads(record), indent=2).encode() + b"\n"
+
+
+@pytest.mark.parametrize(
+    "record",
+    [
+        *(line("is nan", details={"lag": 77}).replace(b"77", text) for text in (b"-nan", b"inf", b"[-inf, nan]", b'"a\n\tb"')),
+        line("is nan").replace(b",", b",\r\n  "),
+        spread(line("is nan")),
+    ],
+    ids=range(6),
+)
+@pytest.mark.parametrize("step", [7, 10_000])
+async def test_a_failure_need_not_be_strict_json_on_one_line(node, record, step):
+    content = record + spread(line("fine", True))
+    with node.open("ab") as file:
+        for at in range(0, len(content), step):
+            file.write(content[at : at + step])
+            await node.reader.poll()
+    verdict = await node.judge()
+    assert (verdict.valid, verdict.facts["failed"], verdict.facts["held"], node.warnings) == (False, ["is nan"], ["fine"], [])
+
+
+@pytest.mark.parametrize(
+    ("record", "valid"),
+    [
+        (line("torn")[:-20], "unknown"),
+        (line("cache", details={"hit": False})[:-2], "unknown"),
+        (line("text", condition="false"), "unknown"),
+        (line('a "quote"').replace(b"\\", b""), "unknown"),
+        (repr(json.loads(line("printed by Python"))).encode(), "unknown"),
+        (line("unreachable", True, "reachability", must_hit=False)[:-20], "unknown"),
+        (line("reachable", True, "reachability")[:-20], True),
+        (line("declared", hit=False)[:-20], True),
+        (line("held", True)[:-20], True),
+        (line("goal", False, "sometimes")[:-20], True),
+    ],
+    ids=range(10),
+)
+async def test_an_unreadable_record_prevents_valid_if_it_may_be_a_failure(node, record, valid):
+    node.write(record + b"\n" + line("fine", True))
+    verdict = await node.judge()
+    assert (verdict.valid, verdict.facts["held"], len(node.warnings)) == (valid, ["fine"], 1)
+    assert bool(explain_failed_assertions(node.run)) == (valid == "unknown")
+
+
+@pytest.mark.parametrize("later", [b"", VERSION])
+async def test_a_file_that_stays_empty_is_reported(node, later):
+    with node.open("wb") as file:
+        await node.reader.poll()
+        file.write(later)
+    await node.judge()
+    assert [VARIABLE in warning for warning in node.warnings] == ([] if later else [True])
+
+
+async def test_a_file_that_a_container_names_but_never_creates_is_reported(tmp_path):
+    node = AttachedNode(tmp_path, b"")
+    node.head = lambda url, params, timeout: SimpleNamespace(status_code=404, headers={})
+    await node.judge_contents([])
+    (warning,) = node.warnings
+    assert "n1" in warning and VARIABLE in warning

@@ -125,7 +125,9 @@ class AttachedOutput:
                 files.setdefault(identify_file(path, inspection), AttachedFile(self._engine, node.label, path)).nodes += (node.name,)
         for file in files.values():
             try:
-                self._unread += await asyncio.to_thread(file.read, True)
+                earlier = await asyncio.to_thread(file.read, True)
+                # An empty piece tells the reader to expect output, so that it can report a file that is never written.
+                self._unread += earlier or [SdkOutput(file.nodes, make_piece(file.path, 0, b""), is_earlier=True)]
                 self._files.append(file)
             except READ_ERRORS as error:
                 self._warn(file.nodes, f"{file.path}: {summarize_error(error)}")

@@ -59,6 +59,7 @@ class OutputFolder:
         self.folder, self.path = folder, os.path.join(folder, FILE_NAME)
         self._tails: dict[str, Tail] = {}
         self._finished: set[str] = set()  # files of earlier starts, which nothing writes to any more
+        self._has_shown_file = False
 
     def prepare_start(self) -> None:
         """Make way for a new start of the node. None of its processes may be running."""
@@ -78,7 +79,8 @@ class OutputFolder:
         for name in sorted(names):
             offset, data = self._read_file(name)
             is_last = name in self._finished and len(data) < CHUNK_BYTES
-            if data or is_last:
+            if data or is_last or not self._has_shown_file:  # an empty file tells that the program has an SDK
+                self._has_shown_file = True
                 pieces.append(make_piece(name, offset, data, is_last))
             if is_last:
                 self._remove_file(name)
