@@ -90,13 +90,14 @@ class ContainerApplication(Application):
             if not (snapshot and snapshot.running):
                 raise ConnectionError(f"{name} is not running")
             self._located[name] = time.monotonic() + ADDRESS_TTL_S, snapshot
-        return self._endpoints.endpoint(name, port, self._located[name][1])
+            self._endpoints.follow(name, snapshot)
+        return self._endpoints.endpoint(name, port)
 
     def _find_endpoint(self, name: str, port: int) -> tuple[str, int]:
         if (name, port) not in self._endpoints.routes:
             choosing = self._endpoints.choose({name: self._snapshots[name]}, [port], patient=False)
             asyncio.run_coroutine_threadsafe(choosing, self._loop).result()
-        return self._endpoints.endpoint(name, port, self._snapshots[name])
+        return self._endpoints.endpoint(name, port)
 
     def _explain_no_restart(self, name: str) -> str:
         dependents = self._shared.dependents(name)
@@ -110,6 +111,7 @@ class ContainerApplication(Application):
                 return int(self._engine.api.wait(name, timeout=START_TIMEOUT_S)["StatusCode"])
 
         code = await asyncio.to_thread(kill)
+        self._note_down(name)
         await self.call("detach", name=name, killed=True)
         return f"{name} was killed and exited with code {code}"
 
@@ -131,7 +133,7 @@ class ContainerApplication(Application):
                 inspected = self._engine.api.inspect_container(name)
                 if inspected["Id"] != self._ids[name]:
                     self._ids[name] = inspected["Id"]
-                    self._snapshots[name] = self._inspector.inspect(name)
+                    self._refresh(name)
                     self._homes[name] = self._snapshots[name].homes
                     self._host_ports[name] = read_host_ports(inspected)
 
@@ -191,7 +193,12 @@ class ContainerApplication(Application):
 
     async def _note_exit(self, name: str) -> None:
         self._last_look_s = LONG_LAST_LOOK_S
+        self._note_down(name)
         await self.call("detach", name=name)
+
+    def _note_down(self, name: str) -> None:
+        """Send nothing more to a container's address, which another one may get."""
+        self._endpoints.follow(name, self._snapshots[name]._replace(running=False))
 
     async def _bring_back(self, name: str, ports: list[int]) -> None:
         """Start a container at its old addresses."""
@@ -219,7 +226,11 @@ class ContainerApplication(Application):
                 restorer = AddressRestorer(engine, run_labels(self._run_id, 0, "holds"), helper_tag())
                 for error in restorer.start({name: self._homes[name]}, engine.api.start).values():
                     raise error
-            self._snapshots[name] = self._inspector.inspect(name)
+            self._refresh(name)
+
+    def _refresh(self, name: str) -> None:
+        self._snapshots[name] = self._inspector.inspect(name)
+        self._endpoints.follow(name, self._snapshots[name])
 
     async def open(self, allow: Sequence[str]) -> None:
         """Record the containers' state and start the relay."""

@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from datetime import UTC, datetime, timedelta
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -30,18 +30,17 @@ class FakeEndpoints:
         for node, open_ in nodes.items():
             if not open_:
                 self.shut(node)
-        started = (datetime.now(UTC) - timedelta(seconds=ago)).isoformat()
-        self.seen = {node: SimpleNamespace(started=started) for node in nodes}
+        self.starts = dict.fromkeys(nodes, time.time() - ago)
 
     def shut(self, node):
         self.sockets.pop(node).close()
 
-    async def is_listening(self, node, port, seen):
+    async def is_listening(self, node, port):
         return await try_connect("127.0.0.1", self.ports[node]) == "open"
 
     async def apart(self, limit_s=30.0):
         self.said = []
-        return await find_non_members(self, self.seen, str.upper, [6379], limit_s, self.said.append)
+        return await find_non_members(self, self.starts, str.upper, [6379], limit_s, self.said.append)
 
 
 async def test_old_container_that_does_not_listen_is_a_non_member():

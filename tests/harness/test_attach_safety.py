@@ -114,7 +114,7 @@ def test_labels_with_shell_syntax_are_only_compared():
         find_nodes(Engine(), Attach(containers=(EVIL,)))
 
 
-def test_removed_container_counts_as_down_and_may_be_recreated():
+def test_removed_container_counts_as_down_and_may_be_recreated(tmp_path):
     """During `docker compose up --force-recreate` the container is briefly missing, and that must not end the run."""
     there = ContainerSnapshot("c1", True, False, 7, None, "running", False, (), {}, {}, False, "")
     answers = [there, NotFound("no such container"), there]
@@ -125,8 +125,8 @@ def test_removed_container_counts_as_down_and_may_be_recreated():
             raise found
         return found
 
-    nodes, node = object.__new__(NodeContainers), Node("n1", 0, label="web-1")
-    nodes._engine, nodes._created, nodes.snapshots = SimpleNamespace(translate_errors=lambda what: contextlib.nullcontext()), None, {}
+    node, engine = Node("n1", 0, label="web-1"), SimpleNamespace(translate_errors=lambda what: contextlib.nullcontext())
+    nodes = NodeContainers(engine, [node, Node("n2", 1, label="web-2")], None, None, tmp_path, None)
     nodes._inspector = SimpleNamespace(inspect=look)
     assert nodes.inspect(node).running
     gone = nodes.inspect(node)

@@ -16,7 +16,6 @@ import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.endpoints import Forwarder
 from splitbrain.harness.clusters.docker.engine import Engine, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag, recipe_tag
 from splitbrain.harness.clusters.reachability import try_connect
@@ -198,18 +197,6 @@ async def test_forwarder_is_used_when_addresses_are_unreachable(tmp_path, client
         nft("delete", "table", "inet", table)
         await made.down()
     assert leftovers_of(client, made.run_id) == []
-
-
-async def test_a_forwarder_can_publish_its_ports(cluster):
-    engine = Engine()
-    forwarder = Forwarder(engine, cluster.run_id, 0)
-    try:
-        container = cluster._containers.snapshots["n1"].container
-        await asyncio.to_thread(forwarder.open, [("n1", container, PORT)], True)
-        assert await try_connect(*forwarder.addresses["n1", PORT], stays_s=0.2) == "open"
-    finally:
-        forwarder.close()
-        engine.close()
 
 
 @pytest.fixture

@@ -99,7 +99,7 @@ async def test_a_slow_forwarder_does_not_make_a_closed_port_look_open(start):
         engine.api.pause(forwarder["Id"])
         resume = threading.Timer(1.0, engine.api.unpause, [forwarder["Id"]])
         resume.start()
-        apart = await find_non_members(endpoints, seen, str, [4100], 0.0, print)
+        apart = await find_non_members(endpoints, dict.fromkeys(seen, 0.0), str, [4100], 0.0, print)
         resume.join()
     finally:
         endpoints.close()

@@ -25,12 +25,6 @@ ROOTLESS = Diagnosis(
     "rootless: the fault agent has no rights on the host, whatever its capabilities",
     "for the faults marked below, use an Engine that runs as root",
 )
-NO_FORWARDER = Diagnosis(
-    "unpublished ports",
-    False,
-    "the forwarder finds containers by their control groups, which a rootless Engine lacks with cgroup v1",
-    "use an Engine that runs as root",
-)
 
 
 @pytest.fixture
@@ -72,7 +66,7 @@ def test_an_engine_that_fails_after_connecting_is_not_good(engine):
 
 @pytest.mark.parametrize(
     ("is_rootless", "cgroup_version", "limits"),
-    [(False, "1", []), (True, "2", [ROOTLESS]), (True, "1", [ROOTLESS, NO_FORWARDER]), (True, 1, [ROOTLESS, NO_FORWARDER])],
+    [(False, "1", []), (True, "2", [ROOTLESS]), (True, "1", [ROOTLESS])],
 )
 def test_the_limits_of_a_rootless_engine_are_named(engine, is_rootless, cgroup_version, limits):
     engine.is_rootless = is_rootless

@@ -10,6 +10,7 @@ with an unknown outcome that would have failed for certain.
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import sys
 import threading
@@ -20,6 +21,7 @@ from contextvars import Context
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
+from splitbrain.harness.clusters.clients.own_callers import OwnCallers
 from splitbrain.harness.clusters.clients.relay_control import HOLDING_MECHANISM_NAME, RelayedSite
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.core.protocols.cluster import Caps
@@ -32,7 +34,8 @@ class HoldingRelay:
     """A `ClientRelay` that runs in the harness's event loop. Create it there."""
 
     def __init__(self) -> None:
-        self._relay, self._loop = UrlRelay({}, Caps(connections=sys.maxsize, megabytes=float("inf"))), asyncio.get_running_loop()
+        self._relay = UrlRelay({}, Caps(connections=sys.maxsize, megabytes=float("inf")), OwnCallers(os.getpid()))
+        self._loop = asyncio.get_running_loop()
         self._listeners: dict[Route, tuple[str, int]] = {}
         self._upstreams: dict[Route, tuple[str, int]] = {}
         self._lock = threading.Lock()  # clients may be threads

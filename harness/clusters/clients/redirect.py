@@ -4,6 +4,8 @@ Clients of Redis Sentinel, Redis Cluster or a replica set follow addresses that 
 otherwise bypass a partition. This module patches Python's sockets and event loops. It sees connections that are made in an operation's task
 or thread, or in a task or thread started from there. The harness's own status queries run elsewhere and connect directly. Libraries that
 connect from C code are not redirected.
+
+A *diversion* uses the same patches for all connections of the process, where a node's own address would lead to somebody else.
 """
 
 from __future__ import annotations
@@ -24,6 +26,10 @@ from splitbrain.harness.core.protocols.target import Node, Site
 
 Address = tuple[str, int]
 _site: ContextVar[Site | None] = ContextVar("the site of the client that runs now", default=None)
+_is_exempt = ContextVar("whether diversions leave the current thread alone", default=False)
+_diversions: list[Callable[[str, int], Address]] = []
+_patch_users: list[object] = []
+_patches, _patches_lock = contextlib.ExitStack(), threading.Lock()
 
 
 def set_client_site(site: Site) -> None:
@@ -40,11 +46,36 @@ def node_aliases(node: Node, site: Site) -> set[str]:
     return aliases - {""}
 
 
+@contextlib.contextmanager
+def divert_connections(divert: Callable[[str, int], Address]) -> Iterator[None]:
+    """Inside the `with` block, make each connection go to `divert(host, port)`, which may raise OSError to refuse it."""
+    _diversions.append(divert)
+    try:
+        with redirect_connections():
+            yield
+    finally:
+        _diversions.remove(divert)
+
+
+def exempt_from_diversions() -> None:
+    """Let the current thread connect to the very addresses that it names."""
+    _is_exempt.set(True)
+
+
 def redirect_address(address: Any) -> Any:
-    """Return the relay address that the current client must use instead of `address`, or `address` itself if it is not a node's."""
-    site = _site.get()
-    if site is None or not isinstance(address, tuple) or not isinstance(address[0], str) or not isinstance(address[1], int):
+    """Return the address that must be used instead of `address`, or `address` itself if it is not a node's."""
+    if not isinstance(address, tuple) or not isinstance(address[0], str) or not str(address[1]).isdecimal():
         return address
+    original = destination = (address[0], int(address[1]), *address[2:])
+    if (site := _site.get()) is not None:
+        destination = _redirect_to_relay(site, destination)
+    if destination[1] and not _is_exempt.get():  # without a port, a name is only being resolved
+        for divert in list(_diversions):
+            destination = (*divert(*destination[:2]), *destination[2:])
+    return address if destination == original else destination
+
+
+def _redirect_to_relay(site: Site, address: Any) -> Any:
     if (redirect := with_defaults(site, SiteDefaults).redirect) is not None:  # the servers of URLs are told apart by host and port
         return (*relayed, *address[2:]) if (relayed := redirect(*address[:2])) else address
     matching_nodes = [node for node in site.nodes if address[0] in node_aliases(node, site)]
@@ -53,7 +84,25 @@ def redirect_address(address: Any) -> Any:
 
 @contextlib.contextmanager
 def redirect_connections() -> Iterator[None]:
-    """Patch sockets, event loops and threads so that client connections are redirected inside the `with` block."""
+    """Patch sockets, event loops and threads so that client connections are redirected inside the `with` block.
+
+    Blocks may overlap in any order: the patches stay until the last one ends.
+    """
+    with _patches_lock:
+        if not _patch_users:
+            _patches.enter_context(_patch_all())
+        _patch_users.append(user := object())
+    try:
+        yield
+    finally:
+        with _patches_lock:
+            _patch_users.remove(user)
+            if not _patch_users:
+                _patches.close()
+
+
+@contextlib.contextmanager
+def _patch_all() -> Iterator[None]:
     loops = [asyncio.BaseEventLoop]
     with contextlib.suppress(ImportError):
         loops.append(importlib.import_module("uvloop").Loop)

@@ -7,8 +7,8 @@ retransmits after the heal.
 There is one listener for each combination of a node's port and the node that the clients belong to. The harness creates the listening
 sockets and passes them over a socket pair, so a client can connect at once.
 
-The relay runs as `python -I -m splitbrain.harness.clusters.clients.relay FD SILENCE_S` and, like the fault agent, reads JSON lines
-(`json_lines.py`):
+The relay runs as `python -I -m splitbrain.harness.clusters.clients.relay FD SILENCE_S HARNESS_PID` and, like the fault agent, reads JSON
+lines (`json_lines.py`):
 
     {"id", "do": "cut", "pairs": all blocked pairs, "prove": the pairs to probe}
     {"id", "do": "counts"}
@@ -33,6 +33,7 @@ from functools import partial
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
+from splitbrain.harness.clusters.clients.own_callers import OwnCallers
 from splitbrain.harness.clusters.clients.socket_filter import attach_drop_filter, count_dropped, detach_filter
 from splitbrain.harness.clusters.clients.stream import CHUNK, IN, OUT, Stream, is_connected
 from splitbrain.harness.core.util.json_lines import STDIN, LineReader, encode_line, write_line
@@ -67,7 +68,7 @@ class Relay:
     node), `node` and `to` (the node's current address). `lapsed` is True if blocks were lifted because the harness was silent.
     """
 
-    def __init__(self, listener_channel: socket.socket, silence_s: float) -> None:
+    def __init__(self, listener_channel: socket.socket, silence_s: float, harness_pid: int) -> None:
         self.poll = select.epoll()
         self.silence_s, self.lapsed = silence_s, False
         self.listeners: dict[int, Listener] = {}
@@ -80,6 +81,7 @@ class Relay:
         self._probes: set[Any] = set()  # source addresses of the relay's own probes
         self._timers: list[tuple[float, int, Callable[[], None]]] = []
         self._timer_count = 0
+        self._callers = OwnCallers(harness_pid)
 
     def serve(self) -> None:
         """Run the event loop until stdin closes."""
@@ -148,6 +150,9 @@ class Relay:
                 self._probes.discard(peer)
                 client_side.close()
                 continue
+            if not self._admits(listener, peer):
+                client_side.close()
+                continue
             client_side.setblocking(False)
             client_side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             node_side, listener.spare = listener.spare or self._connect(listener), None
@@ -157,6 +162,11 @@ class Relay:
             self._apply_to(listener, stream, *self._blocked_directions(listener))
             self._watch(node_side, OUT, partial(self._on_connected, listener, stream))
             self._call_later(CONNECT_TIMEOUT_S, partial(self._give_up, listener, stream))
+
+    def _admits(self, listener: Listener, peer: tuple[str, int]) -> bool:
+        """Return whether to serve a caller. A port on loopback may be a forwarder's, which trusts this relay as a part of the run."""
+        may_be_forwarded = bool(listener.upstream) and listener.upstream[4][0] == "127.0.0.1"
+        return not may_be_forwarded or self._callers.include(peer, listener.socket.getsockname())
 
     def _connect(self, listener: Listener) -> socket.socket:
         node_side = socket.socket(listener.upstream[0] if listener.upstream else socket.AF_INET)
@@ -334,4 +344,4 @@ class Relay:
 
 
 if __name__ == "__main__":
-    Relay(socket.socket(fileno=int(sys.argv[1])), float(sys.argv[2])).serve()
+    Relay(socket.socket(fileno=int(sys.argv[1])), float(sys.argv[2]), int(sys.argv[3])).serve()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import random
 import socket
 import sys
@@ -78,7 +79,7 @@ class ClientRelay:
         link = AgentLink()
         argv = [sys.executable, "-I", "-u", "-m", "splitbrain.harness.clusters.clients.relay", str(theirs.fileno()), str(self.silence_s)]
         with theirs:
-            await link.start(argv, keep=[theirs.fileno()])
+            await link.start([*argv, str(os.getpid())], keep=[theirs.fileno()])
         with self._listeners_lock:
             self._link, self._listener_channel = link, ours
             self._listeners.clear()

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from splitbrain.harness.clusters.backends.client_names import clients_of
+from splitbrain.harness.clusters.clients.own_callers import OwnCallers
 from splitbrain.harness.clusters.clients.unix_sockets import is_own_connection
 from splitbrain.harness.clusters.fault_relay import FaultRelay, Streams
 from splitbrain.harness.core.protocols.cluster import Caps
@@ -36,9 +37,10 @@ class UrlRelay(FaultRelay):
     cap_reached  set once `traffic` has reached its cap; the relay goes on forwarding, for the final reads
     """
 
-    def __init__(self, servers: Mapping[str, Server], caps: Caps) -> None:
+    def __init__(self, servers: Mapping[str, Server], caps: Caps, callers: OwnCallers | None = None) -> None:
         super().__init__()
         self._servers, self._caps = servers, caps
+        self._callers = callers  # if given, nobody else is served
         self.addresses: dict[tuple[str, str], tuple[str, int]] = {}  # (home, node) -> the listener's address
         self.retired: frozenset[str] = frozenset()
         self.traffic = self.peak = self.refused = 0
@@ -71,7 +73,10 @@ class UrlRelay(FaultRelay):
         reader, writer = client
         server = self._servers.get(requests[1])
         path = server.socket_address if server is not None else ""
-        if path and not is_own_connection(writer.get_extra_info("peername"), writer.get_extra_info("sockname")):
+        ends = writer.get_extra_info("peername"), writer.get_extra_info("sockname")
+        if self._callers is not None and not (all(ends) and await asyncio.to_thread(self._callers.include, *ends)):
+            raise ConnectionRefusedError
+        if path and not is_own_connection(*ends):
             raise ConnectionRefusedError
         await self.wait_for_links([requests, requests[::-1]], reader)
         is_full = await self._stays_full(requests[1])

@@ -25,7 +25,7 @@ from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.attach import attach_to
 from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
-from splitbrain.harness.clusters.docker.endpoints import ADDRESS, Endpoints
+from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.entry_point import resolve_entry_point, retrace_proxies
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
@@ -91,7 +91,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
         engine.on_stall = self._on_engine_stall
-        self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid)
+        self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if self.spec.attach:
             selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
@@ -109,12 +109,12 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
                 self.volumes = await self._in_thread(self._make_volumes)
                 self._created.devices = dict(self.volumes.get("devices", {}))
             await traced.open_tracer(self.plane.points, self.spec, self._created)
-        callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal)
+        callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal, self._endpoints.follow)
         self._nodes = NodeContainers(
             engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks, secrets=list_secrets(self.spec.target)
         )
         self._offers = await self._in_thread(self._find_offers)
-        self._nodes.watch()
+        await self._in_thread(self._nodes.watch)
         # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
@@ -255,7 +255,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         attached = f"attached to {', '.join(node.label for node in self.nodes)}"
         description = attached if self.spec.attach else "containers created by the run"
         mode = "attached" if self.spec.attach else "made"
-        routes = self._endpoints.describe(self._containers.snapshots) if self._endpoints is not None and self._nodes is not None else {}
+        routes = self._endpoints.describe() if self._endpoints is not None and self._nodes is not None else {}
         summary: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": description, "endpoints": routes}
         if self._created is not None:
             return {**summary, "networks": [self._created.describe()], "image": self._image()}
@@ -315,7 +315,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         # as its members.
         if self.spec.attach and ports and not self.apart and not self.nodes[0].instance and type(self.spec.target).serves is Target.serves:
             limit_s, container_name = float(self.options.get("ready_timeout", 0)), lambda name: self._node(name).label
-            self.apart = await find_non_members(self._endpoints, self._containers.snapshots, container_name, ports, limit_s, self.spec.say)
+            starts = await self._in_thread(self._containers.read_start_times)
+            self.apart = await find_non_members(self._endpoints, starts, container_name, ports, limit_s, self.spec.say)
         if self.spec.via:
             entry = self.entry_point = await resolve_entry_point(self._connected_engine, self.spec, cast(Cluster, self))
             await self._endpoints.choose({name: self._containers.snapshots[name] for name in entry.nodes}, [entry.port])
@@ -324,10 +325,9 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             services, self.fragile = await self._in_thread(classify_non_members, self._connected_engine, self.nodes, unused)
             if services:
                 self.spec.emit("application", {"services": services})
-        self.spec.emit("endpoints", self._endpoints.describe(self._containers.snapshots))
-        indirect_routes = sorted({route.how for route in self._endpoints.routes.values() if route.how != ADDRESS})
-        if indirect_routes:
-            self.spec.say(f"container addresses are not reachable from this machine; using instead: {', '.join(indirect_routes)}")
+        self.spec.emit("endpoints", self._endpoints.describe())
+        if any(route.how == FORWARDER for route in self._endpoints.routes.values()):
+            self.spec.say("clients reach the containers through a forwarder, over the connection to the Docker Engine")
         self._started, self._connected_engine.error_class = True, LostError
         recovery = "containers that it stopped are restarted" if self.spec.attach else "the run's containers are removed"
         self._connected_engine.leftovers_note = f"faults are healed by the agent; {recovery} by `splitbrain heal {self.spec.run_id}`"

@@ -12,7 +12,8 @@ import os
 import platform
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 import docker
@@ -23,6 +24,7 @@ from docker.errors import APIError, DockerException, NotFound
 from splitbrain.harness.clusters.docker.context import find_engine_endpoint
 from splitbrain.harness.clusters.docker.tunnel import EngineTunnel, SinglePoolAdapter
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.protocols.containers import parse_start_time
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.core.util.procfs import read_stat
@@ -41,9 +43,11 @@ class Engine:
 
     `error_class` is the exception class raised when a call fails: SetupError before a run, LostError during it. `leftovers_note` is what
     the message then says about leftovers. `on_stall` gets the seconds for which the Engine kept a call in `watch_for_stall` waiting.
+    `read_socket_tables` is set while a forwarder can read them on the Engine's host, which saves a container for each reading.
     """
 
     _timeout_s = TIMEOUT_S
+    read_socket_tables: Callable[[Sequence[int]], dict[str, list[str]]] | None = None
 
     def __init__(self, timeout_s: float = TIMEOUT_S) -> None:
         self.error_class: type[SplitbrainError] = SetupError
@@ -154,6 +158,23 @@ class Engine:
     def has_cpu_shares(self) -> bool:
         """True if containers can have CPU weights."""
         return bool(self.api.info().get("CPUShares"))
+
+    def read_clock(self) -> float:
+        """Return the Unix time on the Engine's clock, which in a virtual machine or on another host may be far from ours."""
+        return datetime.fromisoformat(self.api.info()["SystemTime"]).timestamp()
+
+    @functools.cached_property
+    def clock_ahead_s(self) -> float:
+        """How far the Engine's clock is ahead of ours; 0 if that is too little to measure."""
+        asked_at = time.time()
+        reading = self.read_clock()
+        answered_at = time.time()
+        return 0.0 if asked_at <= reading <= answered_at else reading - (asked_at + answered_at) / 2
+
+    def to_local_time(self, text: object) -> float:
+        """Return a time that the Engine has written as Unix time on our clock, or 0 if there is none."""
+        on_engine = parse_start_time(text)
+        return on_engine - self.clock_ahead_s if on_engine else 0.0
 
     def image_id(self, tag: str) -> str:
         """Return an image's id, or "" if it is missing."""

@@ -1,8 +1,8 @@
 """Inspects containers from the outside: Docker's metadata, their processes and their listening ports.
 
 Systems are detected from these facts without changing anything: no command runs in a container, and no port is probed. Processes come from
-the Engine's `top`. Full arguments and listening ports come from /proc if the Engine is on this machine; otherwise the ports come from a
-helper container in the host's pid namespace, if its image exists.
+the Engine's `top`. Full arguments and listening ports come from /proc if the Engine is on this machine; otherwise the ports come from the
+forwarder or another helper container, which are in the host's pid namespace.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, 
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.core.protocols.containers import Container, parse_start_time
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
 
 TABLES = ("tcp", "tcp6")
@@ -41,11 +41,13 @@ def inspect_containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Conta
         inspections = {node.name: engine.api.inspect_container(node.label) for node in nodes}
         processes_by_node = {name: _processes(engine, each) for name, each in inspections.items()}
         tables = _read_tables(engine, processes_by_node)
+        starts = {name: engine.to_local_time(each["State"].get("StartedAt")) for name, each in inspections.items()}
     facts = {}
     for node in nodes:
         each = _container(
             node, inspections[node.name], tuple(processes_by_node[node.name].values()), parse_listening_ports(tables[node.name])
         )
+        each = msgspec.structs.replace(each, started=starts[node.name])
         facts[node.name] = add_named_files(each, partial(_read_small_file, engine, inspections[node.name]["Id"]))
     owners = {address: name for name, container in facts.items() for address in container.networks.values() if address}
     # A container without an address has another's socket table.
@@ -91,7 +93,6 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         health=str((state.get("Health") or {}).get("Status") or ""),
         no_restart=risks.breaks,
         on_restart=tuple(risks.changes),
-        started=parse_start_time(state.get("StartedAt")),
     )
 
 
@@ -135,6 +136,8 @@ def _read_tables(engine: Engine, processes_by_node: Mapping[str, Mapping[int, tu
     tables: dict[str, list[str]] = {}
     if all(_is_local_process(pid, processes_by_node[name].get(pid, ())) for name, pid in first_pids.items() if pid):
         tables = {str(pid): [_read(f"/proc/{pid}/net/{table}") for table in TABLES] for pid in first_pids.values() if pid}
+    elif engine.read_socket_tables is not None:
+        tables = engine.read_socket_tables([pid for pid in first_pids.values() if pid])
     elif engine.image_id(helper_tag()):
         pids = [str(pid) for pid in first_pids.values() if pid]
         done = run_once(engine, ["python3", "-I", "-c", READ_TABLES_SCRIPT, *pids], run_labels(f"once{os.getpid()}", 0, "once"))

@@ -1,13 +1,13 @@
 """The forwarder: connects to a node's port from inside the node's network namespace, for controllers that cannot reach it directly.
 
-Container addresses are unreachable on Docker Desktop, a firewall may block a host's connections to its containers, and compose files often
-publish no ports. This script runs in the helper image, whose capabilities allow setns, and uses only the standard library. It finds a
-container's processes by the container id in their cgroup names.
+This script runs in the helper image, whose capabilities allow setns, and uses only the standard library. It listens on no port: its stdin
+and stdout carry the channels of a multiplexer, whose other end is `forwarder.py`. It exits when stdin closes or goes silent.
 
-    forward.py '{"bind": "127.0.0.1", "ways": [["n1", CONTAINER, PORT, LISTEN], ...]}'
+A channel is opened with one of these requests, where CONTAINER is [id, last known pid, whether it is on the host's network]:
 
-LISTEN 0 means any free port. The script prints one line, [[node, port, listening port], ...]. It then answers each line [CONTAINER, PORT]
-on stdin with true if that port accepts a connection, and exits when stdin closes.
+    {"do": "connect", "container": CONTAINER, "port": PORT}    carries a connection to that port
+    {"do": "accepts", "container": CONTAINER, "port": PORT}    answers true if that port accepts a connection
+    {"do": "tables", "pids": [PID, ...]}                       answers {PID: the texts of its TCP socket tables}
 """
 
 from __future__ import annotations
@@ -15,31 +15,60 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
+import itertools
 import json
 import os
 import socket
 import sys
-from functools import partial
+from typing import Any, NamedTuple
 
-from splitbrain.harness.core.util.procfs import LISTENING, all_pids, read_sockets
+from splitbrain.harness.core.util.multiplexer import DATA, END, Channel, Multiplexer
+from splitbrain.harness.core.util.procfs import LISTENING, all_pids, list_open_files, read_sockets
 
 CLONE_NEWNET = 0x40000000
 LOOPBACKS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # by the address that stands for any
-CHUNK = 1 << 16
 CONNECT_TIMEOUT_S = 10.0  # only reached if the port's backlog is full
 _libc = ctypes.CDLL(None, use_errno=True)
-_pids: dict[str, int] = {}
 
 
-def find_pid(container: str) -> int:
-    """Return the pid of a process in the container. Raise OSError if it has none."""
-    cached_pid = _pids.get(container)
-    for pid in ([cached_pid] if cached_pid else []) + all_pids():
-        with contextlib.suppress(OSError), open(f"/proc/{pid}/cgroup") as file:
-            if container in file.read():
-                _pids[container] = pid
-                return pid
+class Container(NamedTuple):
+    """A container, as the Engine last described it."""
+
+    id: str
+    pid: int
+    on_host: bool
+
+
+def find_pid(container: Container) -> int:
+    """Return the pid of a process in the container. Raise OSError if it has none.
+
+    The last known pid is checked like any other, since another process may have it by now.
+    """
+    if _is_inside(container.pid, container) or _mounts_files_of(container):
+        return container.pid
+    for pid in all_pids():
+        if _is_inside(pid, container):
+            return pid
     raise ProcessLookupError(3, "the container is not running")
+
+
+def _is_inside(pid: int, container: Container) -> bool:
+    with contextlib.suppress(OSError):
+        if container.id in _read(pid, "cgroup"):
+            # A runtime that is starting or watching the container has its id too, but would lead to the host's ports.
+            return container.on_host or not os.path.samefile(f"/proc/{pid}/ns/net", "/proc/self/ns/net")
+    return False
+
+
+def _mounts_files_of(container: Container) -> bool:
+    """Return True if the last known pid has the container's /etc/hostname. A rootless Engine on cgroup v1 makes no control groups."""
+    return any(container.id in line and " /etc/hostname " in line for line in _read(container.pid, "mountinfo").splitlines())
+
+
+def _read(pid: int, name: str) -> str:
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/{name}", errors="replace") as file:
+        return file.read()
+    return ""
 
 
 def find_listen_address(pid: int, port: int) -> str:
@@ -50,9 +79,21 @@ def find_listen_address(pid: int, port: int) -> str:
     raise ConnectionRefusedError(111, "nothing listens on that port")
 
 
+def find_own_listener(container: Container, pid: int, port: int) -> str:
+    """Return the address on which the container itself listens on a port of the host's network."""
+    sockets = read_sockets(("tcp", "tcp6"), pid)
+    listeners = {f"socket:[{each.inode}]": each.own[0] for each in sockets if each.state == LISTENING and each.own[1] == port}
+    for process in itertools.chain([pid], (other for other in all_pids() if _is_inside(other, container))):
+        with contextlib.suppress(OSError):  # it has exited
+            for file in listeners.keys() & list_open_files(process):
+                return LOOPBACKS.get(listeners[file], listeners[file])
+    raise ConnectionRefusedError(111, "the container does not listen on that port")
+
+
 def socket_inside(pid: int, family: int) -> socket.socket:
     """Create a socket in the process's network namespace. Do not await between the two setns calls: all tasks share the thread."""
-    own_namespace, node_namespace = os.open("/proc/self/ns/net", os.O_RDONLY), os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
+    node_namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
+    own_namespace = os.open("/proc/self/ns/net", os.O_RDONLY)
     try:
         if _libc.setns(node_namespace, CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "setns")
@@ -67,12 +108,20 @@ def socket_inside(pid: int, family: int) -> socket.socket:
         os.close(node_namespace)
 
 
-async def connect(container: str, port: int) -> socket.socket:
+async def connect(container: Container, port: int) -> socket.socket:
     """Return a connection to a container's port, or raise OSError."""
     pid = find_pid(container)
-    address = find_listen_address(pid, port)
+    if container.on_host:
+        return await _connect_inside(pid, find_own_listener(container, pid, port), port)
+    with contextlib.suppress(OSError):  # most servers listen there, and reading the socket table is slow
+        return await _connect_inside(pid, "127.0.0.1", port)
+    return await _connect_inside(pid, find_listen_address(pid, port), port)
+
+
+async def _connect_inside(pid: int, address: str, port: int) -> socket.socket:
     node_socket = socket_inside(pid, socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
+        node_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await asyncio.get_running_loop().sock_connect(node_socket, (address, port))
     except BaseException:
         node_socket.close()
@@ -80,7 +129,7 @@ async def connect(container: str, port: int) -> socket.socket:
     return node_socket
 
 
-async def accepts(container: str, port: int) -> bool:
+async def accepts(container: Container, port: int) -> bool:
     """Return True if a container's port accepts a connection."""
     try:
         (await asyncio.wait_for(connect(container, port), CONNECT_TIMEOUT_S)).close()
@@ -89,42 +138,45 @@ async def accepts(container: str, port: int) -> bool:
     return True
 
 
-async def forward(container: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Forward one connection, until either side ends."""
-    upstream = None
+async def forward(channel: Channel, container: Container, port: int) -> None:
+    """Join a channel to a new connection to the port, or reset it."""
     try:
-        upstream_reader, upstream = await asyncio.open_connection(sock=await connect(container, port))
-        await asyncio.gather(_copy(reader, upstream), _copy(upstream_reader, writer))
-    except OSError:
-        pass  # refused, or reset: the client sees its connection end
-    finally:
-        for each in (writer, upstream):
-            if each is not None:
-                each.transport.abort() if each is writer and upstream is None else each.close()
+        await asyncio.get_running_loop().create_connection(lambda: channel, sock=await connect(container, port))
+    except OSError as error:
+        channel.connection_lost(error)
 
 
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while data := await reader.read(CHUNK):
-        writer.write(data)
-        await writer.drain()
-    if writer.can_write_eof():
-        with contextlib.suppress(OSError):
-            writer.write_eof()
+async def answer(multiplexer: Multiplexer, number: int, question: dict[str, Any]) -> None:
+    """Send the answer to a question as the whole content of its channel."""
+    result: object
+    if question["do"] == "accepts":
+        result = await accepts(Container(*question["container"]), question["port"])
+    else:
+        result = {pid: [_read(pid, "net/tcp"), _read(pid, "net/tcp6")] for pid in question["pids"]}
+    multiplexer.send(number, DATA, json.dumps(result).encode())
+    multiplexer.send(number, END)
 
 
-async def serve(bind: str, routes: list[list]) -> None:  # type: ignore[type-arg]
-    """Listen on all ports, print the port numbers, and answer queries until stdin closes."""
-    servers, listening = [], []
-    for node, container, port, listen in routes:
-        server = await asyncio.start_server(partial(forward, container, port), bind, listen)
-        servers.append(server)
-        listening.append([node, port, server.sockets[0].getsockname()[1]])
-    print(json.dumps(listening), flush=True)
-    while line := await asyncio.to_thread(sys.stdin.readline):
-        print(json.dumps(await accepts(*json.loads(line))), flush=True)
+async def serve() -> None:
+    """Serve requests until stdin closes or goes silent."""
+    loop = asyncio.get_running_loop()
+    tasks: set[asyncio.Task[None]] = set()
+
+    def open_channel(number: int, text: bytes) -> None:
+        request = json.loads(text)
+        if request["do"] == "connect":
+            task = loop.create_task(forward(Channel(multiplexer, number), Container(*request["container"]), request["port"]))
+        else:
+            task = loop.create_task(answer(multiplexer, number, request))
+        tasks.add(task)
+        task.add_done_callback(tasks.discard)
+
+    output, _ = await loop.connect_write_pipe(asyncio.Protocol, sys.stdout)
+    multiplexer = Multiplexer(output.write, open_channel)
+    await loop.connect_read_pipe(lambda: multiplexer, sys.stdin)
+    await multiplexer.run()
+    os._exit(0)
 
 
 if __name__ == "__main__":
-    plan = json.loads(sys.argv[1])
-    asyncio.run(serve(plan["bind"], plan["ways"]))
-    os._exit(0)
+    asyncio.run(serve())

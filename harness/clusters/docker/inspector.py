@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from docker.errors import APIError
@@ -39,6 +39,8 @@ class ContainerSnapshot(NamedTuple):
     started: str = ""  # its last start, in the Engine's format
     came_from: tuple[NetworkAddresses, ...] = ()  # its addresses when it was first seen running
     host_endpoints: tuple[tuple[str, str, int], ...] = ()  # its published ports that containers can call (`NodeLocation.published`)
+    names: tuple[str, ...] = ()  # by which other containers may call it
+    subnets: tuple[str, ...] = ()  # of its bridge networks, as its address with the length of the prefix
 
     @property
     def netns(self) -> str:
@@ -105,6 +107,8 @@ class Inspector:
             homes=read_addresses(inspection),
             started=str(state.get("StartedAt") or ""),
             host_endpoints=self._list_host_endpoints(owner),
+            names=_list_names(owner, networks) if addresses else (),
+            subnets=_list_subnets(each for each in networks.values() if str(each.get("NetworkID"))[:12] in bridges),
         )
 
     def _list_host_endpoints(self, inspection: Mapping[str, Any]) -> tuple[tuple[str, str, int], ...]:
@@ -161,6 +165,18 @@ class Inspector:
         api = self._engine.api
         answer = api.get(f"{api.base_url}/v4.0.0/libpod/networks/{network}/json", timeout=api.timeout)
         return str(answer.json().get("network_interface", "")) if answer.ok else ""
+
+
+def _list_names(inspection: Mapping[str, Any], networks: Mapping[str, Any]) -> tuple[str, ...]:
+    names = {str(inspection.get("Name") or "").lstrip("/"), str(inspection["Config"].get("Hostname") or "")}
+    for attachment in networks.values():
+        names.update(attachment.get("Aliases") or ())
+    return tuple(sorted({name.lower() for name in names} - {"", "localhost", "127.0.0.1"}))
+
+
+def _list_subnets(attachments: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
+    fields = (("IPAddress", "IPPrefixLen"), ("GlobalIPv6Address", "GlobalIPv6PrefixLen"))
+    return tuple(f"{each[address]}/{each[length]}" for each in attachments for address, length in fields if each.get(length))
 
 
 def _writable_mounts(mounts: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:

@@ -223,9 +223,6 @@ def diagnose() -> list[Diagnosis]:
     if is_rootless:
         result = "rootless: the fault agent has no rights on the host, whatever its capabilities"
         lines.append(Diagnosis("root", False, result, "for the faults marked below, use an Engine that runs as root"))
-    if is_rootless and str(info.get("CgroupVersion")) == "1":
-        result = "the forwarder finds containers by their control groups, which a rootless Engine lacks with cgroup v1"
-        lines.append(Diagnosis("unpublished ports", False, result, "use an Engine that runs as root"))
     if present[BASE]:
         lines.append(Diagnosis("base image", True, BASE))
     elif shutil.which("mmdebstrap"):

@@ -47,10 +47,12 @@ class NodeContainers:
         on_start: Callable[[str], None] = lambda node: None,  # called in the events thread, after the node was inspected again
         on_stop: Callable[[str], None] = lambda node: None,  # called in the events thread: after a `docker stop` from outside
         on_signal: Callable[[str], None] = lambda node: None,  # called in the events thread: before a signal from outside
+        on_snapshot: Callable[[str, ContainerSnapshot], None] = lambda node, snapshot: None,  # called after each inspection
         secrets: Sequence[str] = (),  # kept out of the services' logs
     ) -> None:
         self._engine, self._created, self._service, self._on_exit, self._on_start = engine, made, service, on_exit, on_start
-        self._on_stop = on_stop
+        self._on_stop, self._on_snapshot = on_stop, on_snapshot
+        self._inspecting = {node.name: threading.Lock() for node in nodes}  # an older answer must not replace a newer one
         self._inspector = Inspector(engine)
         self._by_name = {node.name: node for node in nodes}
         self._logs = {node.name: ServiceLog(engine, logs / node.name / "service.log", secrets) for node in nodes}
@@ -72,7 +74,7 @@ class NodeContainers:
 
     def inspect(self, node: Node) -> ContainerSnapshot:
         """Return the container's current state. A removed container counts as down, since it may be recreated under the same name."""
-        with self._engine.translate_errors(f"inspecting {node.name}"):
+        with self._inspecting[node.name], self._engine.translate_errors(f"inspecting {node.name}"):
             try:
                 snapshot = self._inspector.inspect(self.container(node))
             except NotFound:
@@ -83,7 +85,13 @@ class NodeContainers:
             before = self.snapshots.get(node.name)
             original_addresses = before.came_from if before is not None and before.container == snapshot.container else ()
             snapshot = self.snapshots[node.name] = snapshot._replace(came_from=original_addresses or snapshot.homes)
+            self._on_snapshot(node.name, snapshot)
         return snapshot
+
+    def read_start_times(self) -> dict[str, float]:
+        """Return node -> when its container last started, on our clock."""
+        with self._engine.translate_errors("reading the Engine's clock"):
+            return {name: self._engine.to_local_time(snapshot.started) for name, snapshot in self.snapshots.items()}
 
     def inspect_with_pids(self, node: Node) -> tuple[ContainerSnapshot, list[int]]:
         """Return the container's current state and pids. Retry while the Engine still shows an exited one as running (about 0.1 s)."""
@@ -271,8 +279,15 @@ class NodeContainers:
             with contextlib.suppress(SetupError, LostError):
                 self.follow_output(self._by_name[name])  # restarted automatically or from outside: its address may have changed
                 self._on_start(name)
+        else:
+            self._refresh(name)  # the run's data is still to be removed from it
+
+    def _refresh(self, name: str) -> None:
+        with contextlib.suppress(SetupError, LostError):
+            self.inspect(self._by_name[name])
 
     def _handle_exit(self, name: str, code: int, expected: bool) -> None:
+        self._refresh(name)  # another container may get its address now
         if not expected and not self._closing:
             self._logs[name].wait_for_end(scale_limit(LAST_OUTPUT_TIMEOUT_S))
             self._on_exit(name, code, " | ".join(self._logs[name].last)[-400:])

@@ -9,13 +9,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from datetime import datetime
 
 from splitbrain.harness.clusters.detection import assign_instances, can_detect
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
 from splitbrain.harness.clusters.docker.proxy_backends import read_calls
 from splitbrain.harness.clusters.services import classify_other_services
 from splitbrain.harness.core.protocols.cluster import Say
@@ -27,27 +25,30 @@ MAX_STARTUP_WAIT_S, POLL_INTERVAL_S = 60.0, 0.5
 
 async def find_non_members(
     endpoints: Endpoints,
-    snapshots: Mapping[str, ContainerSnapshot],
+    starts: Mapping[str, float],
     container_name: Callable[[str], str],
     ports: Sequence[int],
     limit_s: float,
     say: Say,
 ) -> dict[str, str]:
-    """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error."""
+    """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error.
+
+    `starts` has the time at which each node's container started, on our clock.
+    """
 
     async def listens(node: str) -> bool:
-        return any(await asyncio.gather(*(endpoints.is_listening(node, port, snapshots[node]) for port in ports)))
+        return any(await asyncio.gather(*(endpoints.is_listening(node, port) for port in ports)))
 
     async def find_not_listening(nodes: Sequence[str]) -> list[str]:
         listening = await asyncio.gather(*(listens(node) for node in nodes))
         return [node for node, is_listening in zip(nodes, listening, strict=True) if not is_listening]
 
-    not_listening = await find_not_listening(sorted(snapshots, key=lambda node: (len(node), node)))
-    if len(not_listening) == len(snapshots):
+    not_listening = await find_not_listening(sorted(starts, key=lambda node: (len(node), node)))
+    if len(not_listening) == len(starts):
         return {}
     ports_text = f"port {' or '.join(map(str, ports))}"
     announced, startup_s = False, scale_limit(min(limit_s, MAX_STARTUP_WAIT_S))
-    while starting := [node for node in not_listening if time.time() - _start_time(snapshots[node]) < startup_s]:
+    while starting := [node for node in not_listening if time.time() - starts[node] < startup_s]:
         if not announced:
             say(f"{', '.join(map(container_name, starting))} just started and nothing listens on {ports_text} yet; waiting")
         announced = True
@@ -55,14 +56,6 @@ async def find_non_members(
         still_not_listening = await find_not_listening(starting)
         not_listening = [node for node in not_listening if node not in starting or node in still_not_listening]
     return dict.fromkeys(not_listening, f"nothing listens on {ports_text} there")
-
-
-def _start_time(snapshot: ContainerSnapshot) -> float:
-    """Return a container's start time in seconds since 1970, or 0 if it is unknown."""
-    try:
-        return datetime.fromisoformat(f"{snapshot.started[:19]}+00:00").timestamp()
-    except ValueError:
-        return 0.0
 
 
 def classify_non_members(engine: Engine, nodes: Sequence[Node], non_members: Collection[str]) -> tuple[list[str], set[str]]:

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import os
 import secrets
+import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
@@ -19,6 +20,7 @@ from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.commands import run_cancellable
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, select_instance_nodes
 from splitbrain.harness.clusters.docker.attach import find_nodes, select_containers
+from splitbrain.harness.clusters.docker.context import SOCKET
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
@@ -30,14 +32,16 @@ from splitbrain.harness.core.protocols.cluster import Attach, Completed, Exclude
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.target import Node, Target
 
+_announced: set[str] = set()  # a project that is starting is inspected many times
+
 
 class Project:
     """A project's running `nodes`, its other containers with the reason for each (`left_out`), and each node's facts (`seen`)."""
 
-    def __init__(self, engine: Engine, nodes: Sequence[Node], left_out: Sequence[ExcludedContainer]) -> None:
+    def __init__(self, engine: Engine, endpoints: Endpoints, nodes: Sequence[Node], left_out: Sequence[ExcludedContainer]) -> None:
         self.nodes, self.left_out, self._engine = nodes, left_out, engine
+        self._endpoints = endpoints
         self.seen: Mapping[str, Container] = inspect_containers(engine, nodes)
-        self._endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> ClientSite:
         """Return a site on which these instances are reached as a run's clients would reach them. `ports` are the target's."""
@@ -50,7 +54,9 @@ class Project:
         def find_endpoint(node: Node, port: int) -> tuple[str, int]:
             if node.name not in running:
                 raise ConnectionError(f"its container is {snapshots[node.name].detail}")
-            return self._endpoints.endpoint(node.name, port, running[node.name])
+            if not port:  # `ClientSite.address` asks how its peers know it
+                return running[node.name].address, 0
+            return self._endpoints.endpoint(node.name, port)
 
         site = ClientSite(nodes, options, find_endpoint)
         site.exec = self._exec
@@ -78,27 +84,31 @@ class Project:
         if is_shared or not own.running or not own.address:
             return {}, sorted(own.published)
         await self._endpoints.choose({name: own}, ports, patient=False)
-        return {port: self._endpoints.endpoint(name, port, own) for port in ports}, sorted(own.published)
-
-    def close(self) -> None:
-        """Close the connections."""
-        self._endpoints.close()
+        return {port: self._endpoints.endpoint(name, port) for port in ports}, sorted(own.published)
 
 
 @contextlib.asynccontextmanager
 async def open_project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
     """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
-    project: Project | None = None
+    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
     try:
-        project = await asyncio.to_thread(
-            lambda: Project(engine, *(select_containers(engine, attach) if must_run else (find_nodes(engine, attach, False), [])))
-        )
-        yield project
+        _announce_engine(engine)
+        if must_run:
+            nodes, left_out = await asyncio.to_thread(select_containers, engine, attach)
+        else:
+            nodes, left_out = await asyncio.to_thread(find_nodes, engine, attach, False), []
+        yield await asyncio.to_thread(Project, engine, endpoints, nodes, left_out)
     finally:
-        if project is not None:
-            await asyncio.to_thread(project.close)
+        await asyncio.to_thread(endpoints.close)
         engine.close()
+
+
+def _announce_engine(engine: Engine) -> None:
+    """Say once which Engine is being inspected, unless it is this machine's usual one. A distant one may take long."""
+    if engine.endpoint.url != f"unix://{SOCKET}" and engine.endpoint.url not in _announced:
+        _announced.add(engine.endpoint.url)
+        print(f"inspecting the containers at {engine.endpoint}", file=sys.stderr, flush=True)
 
 
 @contextlib.asynccontextmanager

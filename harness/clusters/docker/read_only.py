@@ -38,7 +38,9 @@ async def open_containers(attach: Attach, ports: Sequence[int], options: Mapping
         def find_endpoint(node: Node, port: int) -> tuple[str, int]:
             if not snapshots[node.name].running:
                 raise ConnectionError(f"its container is {snapshots[node.name].detail}")
-            return endpoints.endpoint(node.name, port, snapshots[node.name])
+            if not port:  # `ClientSite.address` asks how its peers know it
+                return snapshots[node.name].address, 0
+            return endpoints.endpoint(node.name, port)
 
         run_id = str(attach.label).rpartition("=")[2] if ours else ""
         yield ClientSite([Node(node.name, node.index, node.role) for node in nodes] if ours else nodes, options, find_endpoint, run_id)

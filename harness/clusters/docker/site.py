@@ -29,9 +29,9 @@ class DockerSite:
         return self.address(node)
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """Return where clients reach this port: by the probed route, or else at the container's address."""
+        """Return where clients reach this port: at the container's address, or through the forwarder."""
         assert self._endpoints is not None
-        return self._endpoints.endpoint(node.name, port, self._containers.snapshots[node.name])
+        return self._endpoints.endpoint(node.name, port)
 
     def data(self, node: Node) -> str:
         """Return the node's data folder, which is on its volume."""

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 
 from docker.transport import UnixHTTPAdapter
 
+from splitbrain.harness.clusters.clients.redirect import exempt_from_diversions
 from splitbrain.harness.clusters.docker.context import EngineEndpoint, Tls
 
 CONNECT_TIMEOUT_S = 30
@@ -83,7 +84,9 @@ class EngineTunnel:
 
     def _forward_tcp(self, local_socket: socket.socket) -> None:
         parts = urlsplit(self._to.url)
+        exempt_from_diversions()  # one of its containers may have the name or address that the Engine has for us
         engine_socket = socket.create_connection((parts.hostname or "", parts.port or 0), CONNECT_TIMEOUT_S)
+        engine_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # the forwarder's requests are small
         engine_socket.settimeout(None if self._tls is None else CONNECT_TIMEOUT_S)  # timeout of the handshake
         with engine_socket if self._tls is None else self._tls.wrap_socket(engine_socket, server_hostname=parts.hostname) as engine_socket:
             copy_both_ways(local_socket, engine_socket)

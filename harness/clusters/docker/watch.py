@@ -60,10 +60,12 @@ class EventWatcher:
         self._closing = threading.Event()
         self._stream: Any = None
         self._thread = threading.Thread(target=self._run, name="docker-events", daemon=True)
-        self._since = time.time()
+        self._since = 0.0  # on the Engine's clock
 
     def start(self) -> None:
         """Start watching."""
+        with self._engine.translate_errors("reading the Engine's clock"):
+            self._since = self._engine.read_clock()
         self._thread.start()
 
     def expect_exit(self, node: str, count: int = 1) -> None:
