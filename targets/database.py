@@ -232,7 +232,7 @@ async def ask_roles(
         except REQUEST_ERRORS:
             note_role_answer(node.name, False, is_late=time.monotonic() - began_s >= TIMED_OUT_SHARE * timeout_s)
         else:
-            note_role_answer(node.name, True)
+            note_role_answer(node.name, True, is_direct=True)
 
     short_s = choose_role_timeout(site, options, usual_s)
     await asyncio.gather(*(ask_one(node, short_s) for node in nodes))

@@ -18,6 +18,7 @@ from splitbrain.harness.check.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import STATS, Case, CheckRequest, is_builtin_check, read_case
 from splitbrain.harness.check.circumstances import annotate_causes
+from splitbrain.harness.check.dead_answers import check_dead_answers
 from splitbrain.harness.check.discarded_data import withdraw_after_discard
 from splitbrain.harness.check.doubts import withdraw_if_in_doubt
 from splitbrain.harness.check.failed_writes import annotate_failed_writes
@@ -129,6 +130,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     _downgrade_if_nothing_observed(case, request, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
+    verdicts |= check_dead_answers(history, context)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.
     notes = [*history.notes, *([_describe_route(history, verdicts)] if request.notes_route else ())]
     incomplete: list[str] = []

@@ -277,7 +277,7 @@ def _exclude_recovery(fault: FaultInterval, heal: Call | None, history: History)
     value = heal.completion.value
     if not isinstance(value, dict) or "not_recovered" not in value:
         return fault
-    lasted_s = _get_heal_evidence(value, fault.invoked).get("lasted_s")
+    lasted_s = get_heal_evidence(value, fault.invoked).get("lasted_s")
     if not isinstance(lasted_s, int | float):
         return fault
     end = round(min(heal.completion.time, max(heal.invoke.time, fault.certain[0] + lasted_s * 1e9)))
@@ -285,7 +285,8 @@ def _exclude_recovery(fault: FaultInterval, heal: Call | None, history: History)
     return fault._replace(end=end, last=first_after - 1)
 
 
-def _get_heal_evidence(value: Any, injection_index: int) -> dict[str, Any]:
+def get_heal_evidence(value: Any, injection_index: int) -> dict[str, Any]:
+    """Return the evidence on one injection, given the value of its heal's completion."""
     evidence = _get_evidence(value)
     by_fault_id = evidence.get("tokens")  # a heal of everything has evidence for each fault id
     return (by_fault_id.get(str(injection_index)) or {}) if isinstance(by_fault_id, dict) else evidence
@@ -309,7 +310,7 @@ def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
     completion = injection.completion
     value = completion.value if completion is not None and completion.value is not None else injection.invoke.value
     heal_completion = heal.completion if heal is not None else None
-    evidence = _get_heal_evidence(heal_completion.value, injection.invoke.index) if heal_completion is not None else {}
+    evidence = get_heal_evidence(heal_completion.value, injection.invoke.index) if heal_completion is not None else {}
     unverified = str(evidence.get("unverified") or "")
     exercised = bool(evidence.get("exercised")) and not unverified
     in_place = completion is not None and completion.type == OK

@@ -20,12 +20,14 @@ class RolePoll:
 
     patience  the factor for its timeouts; above 1 if an earlier call went unanswered
     answered  node -> time.monotonic_ns() of its answer
+    direct    those of them whose answer came from their own endpoint, and not from a user's program or command
     silent    the nodes that gave none
     late      those of them whose time ran out
     """
 
     patience: float = 1.0
     answered: dict[str, int] = field(default_factory=dict)
+    direct: set[str] = field(default_factory=set)
     silent: set[str] = field(default_factory=set)
     late: set[str] = field(default_factory=set)
 
@@ -58,7 +60,7 @@ def extend_role_timeout(timeout_s: float) -> float:
     return timeout_s if poll is None else timeout_s * poll.patience
 
 
-def note_role_answer(node: str, has_answered: bool, is_late: bool = False) -> None:
+def note_role_answer(node: str, has_answered: bool, is_late: bool = False, is_direct: bool = False) -> None:
     """Record that a node has just told its role, or failed to."""
     poll = CURRENT_POLL.get()
     if poll is None:
@@ -67,6 +69,8 @@ def note_role_answer(node: str, has_answered: bool, is_late: bool = False) -> No
         poll.answered[node] = time.monotonic_ns()
         poll.silent.discard(node)  # this may be a second try
         poll.late.discard(node)
+        if is_direct:
+            poll.direct.add(node)
     else:
         poll.silent.add(node)
         if is_late:

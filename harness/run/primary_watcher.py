@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
+from splitbrain.harness.check.dead_answers import ROLE_ANSWER
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.primary_support import can_name_primary
@@ -73,7 +74,9 @@ class PrimaryWatcher:
         """Ask the target once, and return the claimants; [] if it does not answer in time."""
         # A busy machine gets longer timeouts, unless every poll would spend them on a node that is down.
         asked, details = self._events.now(), RolePoll(patience if self._active.down else scale_limit(patience))
+        down = self._active.down
         claimants = await self._call_hook(details)
+        self._record_dead_answers(asked, details, down)
         if self._is_watching and asked >= self._latest_asked:  # else a later poll has overtaken this one
             self._latest_asked = asked
             answered = {node: time - self._events.origin_ns for node, time in details.answered.items()}
@@ -81,6 +84,11 @@ class PrimaryWatcher:
             self.claims.update(Sighting(asked, claimed, frozenset(answered.keys() - claimants), frozenset(details.silent)))
             self._record_change(sorted(claimants))
         return claimants
+
+    def _record_dead_answers(self, asked: int, details: RolePoll, down: set[str]) -> None:
+        """Record the answers of nodes that were down when they were asked. The check decides whether their heal had begun."""
+        for node in sorted(down & details.direct & details.answered.keys()):
+            self._events.emit(ROLE_ANSWER, {"node": node, "asked": asked, "at": details.answered[node] - self._events.origin_ns})
 
     async def _call_hook(self, details: RolePoll) -> list[str]:
         site = make_target_site(self._running.cluster)

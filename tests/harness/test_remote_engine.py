@@ -1,7 +1,9 @@
 """Commands against an Engine that looks remote (testkit/remote_engine.py). A bystander has the containers' addresses, and gets nothing."""
 
 import json
+import os
 import secrets
+import subprocess
 import sys
 import time
 from types import SimpleNamespace
@@ -9,12 +11,13 @@ from types import SimpleNamespace
 import docker
 import pytest
 
+from splitbrain.harness.check.dead_answers import ANSWERED_WHILE_DOWN, ROLE_ANSWER
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.targets.redis import Redis
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.remote_engine import imitate_remote_engine, remote_engine_unavailable_reason
-from tests.harness.runs import build_command
+from tests.harness.runs import build_command, find_only_run
 
 UNAVAILABLE = docker_unavailable_reason() or remote_engine_unavailable_reason()
 pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.timing, pytest.mark.skipif(bool(UNAVAILABLE), reason=UNAVAILABLE)]
@@ -96,3 +99,25 @@ def test_an_exit_before_the_run_does_not_count_if_the_engines_clock_is_ahead(pro
     project.db.start()
     done = run(laptop, [sys.executable, "-P", "-c", CLOCK_BEHIND, *list_run_arguments(project, tmp_path, "pause")])
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+MISDIRECTED = """
+import os, runpy
+from splitbrain.harness.core.protocols.target import Access
+Access.endpoint = lambda access, port: (os.environ["OTHER_REDIS"], port)
+runpy.run_module("splitbrain", run_name="__main__")
+"""
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_a_client_that_talks_to_another_server_gets_no_valid(project, tmp_path, fault):
+    other = project.client.containers.run(project.db.image, project.db.attrs["Config"]["Cmd"], network=project.name, detach=True)
+    try:
+        other.reload()
+        env = {**os.environ, "OTHER_REDIS": other.attrs["NetworkSettings"]["Networks"][project.name]["IPAddress"]}
+        command = [sys.executable, "-P", "-c", MISDIRECTED, *map(str, list_run_arguments(project, tmp_path, fault))]
+        done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=300)
+    finally:
+        other.remove(force=True)
+    assert done.returncode == 2 and ANSWERED_WHILE_DOWN in json.loads(done.stdout)["checkers"], done.stdout + done.stderr
+    assert ROLE_ANSWER in (find_only_run(tmp_path / "store") / "events.jsonl").read_text()
