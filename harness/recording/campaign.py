@@ -125,7 +125,8 @@ class ReplayCampaign(Campaign):
         super().__init__(suite, application, settings, log, say, emit)
         self._state, self._accept, self.recording, self._failed_restores = state, accept, Recording(), 0
         self._recorded = log.recorded = log.recorded or Recorded()
-        self._observer, self.tracker = (observer := ReplayObserver(suite, application)), ReplayTracker(log)
+        self._observer = observer = ReplayObserver(suite, application)
+        self.tracker = ReplayTracker(log, application.clock_ahead_s)
         self._runner = runner = UnheldRunner(suite, application, observer, self.tracker, log, say, self._restore, state.block_writes)
         self._confirmer = self.confirmer = ReplayConfirmer(runner, log, say, is_replay=False)
         self._replayer = Replayer(application, observer, runner, suite.ignore)

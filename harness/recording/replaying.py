@@ -85,8 +85,8 @@ def has_late_work(request: RecordedRequest) -> bool:
 class ReplayTracker(ChangeTracker):
     """Gives every change to the running trial, except those that the idle application also makes, and tells old rows apart."""
 
-    def __init__(self, log: TrialLog) -> None:
-        super().__init__(log)
+    def __init__(self, log: TrialLog, clock_ahead_s: float = 0.0) -> None:
+        super().__init__(log, clock_ahead_s)
         self._numbers: dict[RowId, int] = {}  # a key may be personal data
         self._has_background = True
 

@@ -35,6 +35,7 @@ class Application(ABC):
     """An attached project. `containers` maps a name to its facts, and `services` maps it to its service."""
 
     requirement: ClassVar[str]  # the hint if the relay does not start
+    clock_ahead_s = 0.0  # how far the containers' clock is known to be ahead of ours
 
     def __init__(self, containers: Mapping[str, Container], services: Mapping[str, str], left_out: Sequence[ExcludedContainer]) -> None:
         self.containers = containers

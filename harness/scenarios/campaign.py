@@ -64,7 +64,7 @@ class Campaign:
         self._say = say
         log.data = list(suite.data)
         self._observer = Observer(suite, application)
-        self._tracker = ChangeTracker(log)
+        self._tracker = ChangeTracker(log, application.clock_ahead_s)
         self._runner = TrialRunner(suite, application, self._observer, self._tracker, log, say)
         self._is_replay = "." in settings.only  # of one trial, as opposed to one scenario
         self._confirmer = Confirmer(self._runner, log, say, self._is_replay)

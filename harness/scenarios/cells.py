@@ -57,9 +57,10 @@ MAX_READABLE_KEY = 100_000
 
 
 class CellMasker:
-    """Masks the values of one run."""
+    """Masks the values of one run. The clock of the application's machine is `clock_ahead_s` ahead of ours."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock_ahead_s: float = 0.0) -> None:
+        self._clock_ahead_s = clock_ahead_s
         self._key = secrets.token_bytes(16)
         self._begun = time.time()
 
@@ -100,6 +101,10 @@ class CellMasker:
         """Return True for a time within this run. One without a zone may be the present time of any."""
         if (seconds := read_time(value)) is None or (isinstance(value, str) and ":" not in value):
             return False
+        # The time may come from a request, or from the application.
+        return any(self._is_within_run(value, seconds - ahead_s) for ahead_s in (0.0, self._clock_ahead_s))
+
+    def _is_within_run(self, value: Any, seconds: float) -> bool:
         now = time.time()
         if self._begun - SKEW_S <= seconds <= now + SKEW_S:
             return True

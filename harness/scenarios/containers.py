@@ -57,6 +57,7 @@ class ContainerApplication(Application):
             self._snapshots = {name: self._inspector.inspect(name) for name in self.containers}
             self._host_ports = {name: read_host_ports(engine.api.inspect_container(name)) for name in self.containers}
             self._shared = find_shared_namespaces(engine)
+            self.clock_ahead_s = engine.clock_ahead_s
         self._homes = {name: snapshot.homes for name, snapshot in self._snapshots.items()}
         self._ids = {name: snapshot.container for name, snapshot in self._snapshots.items()}
         self._located: dict[str, tuple[float, ContainerSnapshot]] = {}  # each with the time at which it expires

@@ -64,10 +64,10 @@ class Ledger:
 class ChangeTracker:
     """Observes the databases of one run, and adds to `log` what changes in the background and what was missed."""
 
-    def __init__(self, log: TrialLog) -> None:
+    def __init__(self, log: TrialLog, clock_ahead_s: float = 0.0) -> None:
         self.stores: dict[str, Store] = {}  # by service
         self._log = log
-        self.masker = CellMasker()
+        self.masker = CellMasker(clock_ahead_s)
         self.names = NameMasker()
         self.uses = UseLearner(log)
         self._owners: dict[RowId, tuple[Ledger, str]] = {}  # with the `given` step that created the row, or ""

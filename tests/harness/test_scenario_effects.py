@@ -2,6 +2,7 @@
 
 import json
 import random
+import time
 import uuid
 
 import msgspec
@@ -420,3 +421,8 @@ def test_equal_rows_of_a_table_without_a_key_each_count(steps, actions):
     shop.db.take_changes = lambda: [RowChange("likes", (7,), *((None, row) if step == "+" else (row, None))) for step in steps]
     shop.update(ledger)
     assert [each.action for each in shop.tracker.list_changes(ledger)] == actions
+
+
+def test_the_present_is_recognized_on_our_clock_and_on_the_engines():
+    masker = CellMasker(clock_ahead_s=1000)
+    assert [masker.is_now(int(time.time()) + ahead_s) for ahead_s in (0, 1000, 5000)] == [True, True, False]
