@@ -115,13 +115,20 @@ async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -
     return await cluster.exec(name, argv, limit_s, env)
 
 
+def _find_local_address(cluster: Cluster, node: Node, port: int, is_port_told: bool) -> str:
+    """Return a node's address for a command on this machine. Without its port, a forwarder's address would mean another server."""
+    host, reached_port = cluster.endpoint(node, port)
+    is_forwarded = bool(cluster.container(node.name)) and host == "127.0.0.1" and reached_port != port
+    return f"{node.name}.invalid" if is_forwarded and not (is_port_told and port) else host
+
+
 def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -> dict[str, str]:
     """Return the command's environment variables: its node, and each node's address as seen from where the command runs."""
     default_port = view.running.target.ports.get("client", 0) if view.running is not None else 0
 
     def address(node: Node) -> str:
         if beside:
-            return cluster.endpoint(node, node.port("client", default_port))[0]
+            return _find_local_address(cluster, node, node.port("client", default_port), is_port_told=node.name == name)
         return cluster.listen(node) if node.name == name else cluster.address(node)
 
     own_node = next(node for node in cluster.nodes if node.name == name)

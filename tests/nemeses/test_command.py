@@ -93,6 +93,13 @@ async def test_command_gets_addresses_and_its_output_has_passwords_masked():
     }
 
 
+async def test_command_beside_the_nodes_gets_no_forwarders_address_without_its_port():
+    cluster = Cluster()
+    cluster.container = lambda node: f"shop-{node}"
+    _, done = await run_command(cluster, where="beside", run="echo $SPLITBRAIN_ADDRESS_n1")
+    assert done.value["evidence"]["nodes"]["n2"]["out"] == "n1.invalid\n"
+
+
 async def test_command_beside_the_nodes_gets_client_addresses():
     run = "echo $SPLITBRAIN_NAME $SPLITBRAIN_ADDRESS:$SPLITBRAIN_PORT"
     _, done = await run_command(Cluster(), target="all", where="beside", run=run)
