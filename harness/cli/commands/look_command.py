@@ -33,6 +33,7 @@ from splitbrain.harness.cli.diagnostics.look import (
 )
 from splitbrain.harness.cli.diagnostics.starting_file import format_starting_file
 from splitbrain.harness.cli.system_files import check_origin
+from splitbrain.harness.clusters.docker.images import require_helper_image
 from splitbrain.harness.clusters.entry_points import parse_via
 from splitbrain.harness.clusters.kubernetes.selection import open_namespace, select_pods
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
@@ -286,6 +287,8 @@ def _detect_systems(plan: Plan) -> ProjectReport:
     _check_selection(plan)
     if plan.ssh:
         return inspect_hosts(plan.ssh, plan.target_options, plan.target)
+    if plan.offline and not plan.attach.namespace:  # inspecting a remote Engine would build it
+        require_helper_image()
     return inspect_project(plan.attach, plan.target_options, plan.target)
 
 

@@ -7,6 +7,7 @@ controller's cache, because images do not trust the CAs that companies add to th
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import importlib.util
 import io
@@ -100,6 +101,12 @@ def ensure_images(engine: Engine, target: Target | None, offline: bool, say: Say
             if recipe.packages:  # only now, since the image shares its layers
                 with engine.translate_errors(f"removing {tag}{UNFINISHED}"):
                     engine.api.remove_image(f"{tag}{UNFINISHED}")
+
+
+def require_helper_image() -> None:
+    """Raise SetupError if the helper's image is missing, for a command that may not build it."""
+    with contextlib.closing(Engine()) as engine:
+        ensure_images(engine, None, True, print)
 
 
 def _is_current(engine: Engine, tag: str, recipe: Recipe) -> bool:
