@@ -91,6 +91,7 @@ nav:
       - guides/search.md
       - guides/crash-points.md
       - guides/pytest-and-ci.md
+      - guides/remote-engines.md
       - guides/platforms.md
       - guides/run-folders.md
       - guides/diff.md
