@@ -83,7 +83,6 @@ class ContainerApplication(Application):
 
     def locate_container(self, name: str, port: int) -> tuple[str, int]:
         """Return the present address. Once a container was stopped or recreated, its old one may lead to somebody else's server."""
-        self._find_endpoint(name, port)  # this chooses the route
         if name not in self._located or time.monotonic() > self._located[name][0]:
             snapshot = None
             with self._engine.translate_errors(f"inspecting {name}"), contextlib.suppress(NotFound):
@@ -92,7 +91,7 @@ class ContainerApplication(Application):
                 raise ConnectionError(f"{name} is not running")
             self._located[name] = time.monotonic() + ADDRESS_TTL_S, snapshot
             self._endpoints.follow(name, snapshot)
-        return self._endpoints.endpoint(name, port)
+        return self._find_endpoint(name, port)
 
     def _find_endpoint(self, name: str, port: int) -> tuple[str, int]:
         if (name, port) not in self._endpoints.routes:
