@@ -121,4 +121,4 @@ def _make_fix(match: Match, read_nodes: Collection[str], is_attached: bool) -> F
         says = f"on {', '.join(found.nodes)}, {says}"
     # An option configures only the servers that a run starts.
     options = [] if is_attached and not found.client else list(found.risk.options)
-    return Fix(says, found.risk.action, match.mechanism, found.client, options)
+    return Fix(says, found.risk.action, match.mechanism, found.client, options, found.risk.cost)

@@ -214,6 +214,15 @@ def blame_replica_read(read: Op, evidence: Evidence) -> set[str]:
     return {read.node} if any(read.node in evidence.struck[cut.invoked] for cut in active) else set()
 
 
+def blame_paused_read(read: Op, evidence: Evidence) -> set[str]:
+    """Fit a stale read that ended as a paused node resumed. Another node may have relied on that one's answer."""
+    blamed: set[str] = set()
+    for cut in evidence.cuts:
+        if get_effect(cut) == "pause" and cut.start <= read.time and abs(read.time - _get_end(cut)) <= LAG_NS:
+            blamed |= evidence.struck[cut.invoked]
+    return blamed
+
+
 def blame_stale_read(read: Op, evidence: Evidence) -> set[str]:
     """Fit any stale read, for settings with which every node may give one."""
     return set(evidence.serving & {read.node} or evidence.serving)
@@ -227,4 +236,8 @@ LOSS_RULES: Mapping[Mechanism, Callable[[Write, Evidence], set[str]]] = {
     "replica-crash": blame_replica_crash,
     "partition": blame_partition,
 }
-READ_RULES: Mapping[Mechanism, Callable[[Op, Evidence], set[str]]] = {"replica-read": blame_replica_read, "stale-read": blame_stale_read}
+READ_RULES: Mapping[Mechanism, Callable[[Op, Evidence], set[str]]] = {
+    "replica-read": blame_replica_read,
+    "paused-read": blame_paused_read,
+    "stale-read": blame_stale_read,
+}

@@ -8,23 +8,27 @@ import msgspec
 
 RISKS_EVENT = "risks"
 # How a setting does harm. harness/check/mechanisms.py has the evidence that each one needs.
-Mechanism = Literal["failover", "lone-primary", "crash", "power-cut", "replica-crash", "partition", "replica-read", "stale-read"]
+Mechanism = Literal[
+    "failover", "lone-primary", "crash", "power-cut", "replica-crash", "partition", "replica-read", "paused-read", "stale-read"
+]
 
 
 class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     """A setting that can lose writes or give stale reads. A verdict names it only if the evidence fits one of its mechanisms.
 
-    mechanisms  how it does harm: "failover", "lone-primary", "crash", "power-cut", "replica-crash", "partition", "replica-read" or
-                "stale-read"; see docs/reference/fixes.md
+    mechanisms  how it does harm: "failover", "lone-primary", "crash", "power-cut", "replica-crash", "partition", "replica-read",
+                "paused-read" or "stale-read"; see docs/reference/fixes.md
     says        the setting's current value and its consequence, in one sentence without a period
     action      what to change, likewise
     options     the target's options that make this change, each as NAME=VALUE
+    cost        what the change costs, such as latency or availability, as a clause without a period
     """
 
     mechanisms: tuple[Mechanism, ...]
     says: str
     action: str
     options: tuple[str, ...] = ()
+    cost: str = ""
 
 
 class FoundRisk(msgspec.Struct):
@@ -50,6 +54,7 @@ class Fix(msgspec.Struct, omit_defaults=True):
     mechanism  how the setting did harm, such as "failover"
     client     true if the change is to the clients, and false if it is to the servers
     options    the target's options that make this change in a run, each as NAME=VALUE
+    cost       what the change costs, such as latency or availability
     """
 
     says: str
@@ -57,3 +62,9 @@ class Fix(msgspec.Struct, omit_defaults=True):
     mechanism: str = ""
     client: bool = False
     options: list[str] = []
+    cost: str = ""
+
+    def describe(self) -> str:
+        """Return the fix as a verdict shows it."""
+        advice = f"{self.says}. {self.action}"
+        return f"{advice}. Cost: {self.cost}" if self.cost else advice

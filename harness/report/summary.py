@@ -279,7 +279,7 @@ def advise_on_violations(results: Results, violations: Violations, example: Anom
     # If the example holds whatever is assumed, so does the verdict. The assumptions of other findings are then left to --details.
     conditional = results.anomalies if example is not None and example.rests_on else []
     yield "assumption", "; ".join(dict.fromkeys(says.removeprefix("assumes that ") for anomaly in conditional for says in anomaly.rests_on))
-    yield "fix", [f"{fix.says}. {fix.action}" for fix in results.fixes]
+    yield "fix", [fix.describe() for fix in results.fixes]
     hint = violations.reason.hint if violations.reason is not None else ""
     yield NEXT_STEP_LABEL, hint or advise_on_violation(results, example)
 

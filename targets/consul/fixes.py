@@ -10,6 +10,7 @@ STALE_MODE = Risk(
     "reads use the stale mode, so a server answers from its own state, which may lag behind",
     "Have clients read with ?consistent",
     ("reads=consistent",),
+    cost="each read waits for a majority of the servers, and fails while there is no leader",
 )
 
 

@@ -1,24 +1,94 @@
-"""The settings with which MariaDB and MySQL lose commits, and with which Galera gives stale reads."""
+"""The settings with which MariaDB and MySQL lose commits, and with which Galera gives stale reads.
+
+https://mariadb.com/kb/en/group-commit-for-the-binary-log
+"""
 
 from __future__ import annotations
 
-from splitbrain.harness.core.fixes import Risk
+import re
+from collections.abc import Mapping
+
+from splitbrain.harness.core.fixes import Mechanism, Risk
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.mariadb import topology
-from splitbrain.targets.mariadb.variables import is_on, read_session_variables
+from splitbrain.targets.mariadb.group import read_member
+from splitbrain.targets.mariadb.variables import is_on, read_session_variables, read_variables
+from splitbrain.targets.sql.replication_advice import PROMOTE_MOST_ADVANCED, describe_waiting_cost
 
 FLUSH = "innodb_flush_log_at_trx_commit"
-RISKS_BY_FLUSH_MODE = {
-    "0": Risk(("crash",), f"{FLUSH} is 0, so a crash loses about the last second of commits", "Set it to 1", ("flush=1",)),
-    "2": Risk(("power-cut",), f"{FLUSH} is 2, so a power cut loses about the last second of commits", "Set it to 1", ("flush=1",)),
-}
+LOSSES_BY_FLUSH_MODE: Mapping[str, tuple[Mechanism, str]] = {"0": ("crash", "a crash"), "2": ("power-cut", "a power cut")}
 READS_WAIT = 1  # the bit of wsrep_sync_wait for SELECT and BEGIN
+LONGEST_TIMEOUT_MS = 2**32 - 1  # semi-synchronous replication cannot be told to wait forever
+SAFE_TIMEOUT_MS = 3_600_000  # no fault of a run lasts this long
+MYSQL_RENAMED_PLUGINS = (8, 0, 26)  # from master and slave to source and replica
 
 
 async def read_server_risks(access: Access) -> list[Risk]:
-    """Return the risk in when this server flushes its log, if there is one."""
-    mode = await _read_variable(access, FLUSH)
-    return [RISKS_BY_FLUSH_MODE[mode]] if mode in RISKS_BY_FLUSH_MODE else []
+    """Return the risks in when this server syncs its logs, and in how its primary replicates."""
+    async with topology.connect(access) as connection:
+        settings = await read_session_variables(connection, FLUSH, "log_bin", "sync_binlog", "wsrep_on")
+        is_cluster_member = is_on(settings.get("wsrep_on")) or await read_member(connection) is not None
+    risks = list_sync_risks(settings)
+    replicas = len(serving_nodes(access.site)) - 1
+    if is_cluster_member or not replicas:
+        return risks
+    # Semi-synchronous replication is switched on when a server is promoted, so only the primary's settings show the policy.
+    primaries = await topology.find_primaries(access.site, access.options)
+    if len(primaries) != 1:
+        return risks
+    async with topology.connect(access._replace(node=primaries[0])) as connection:
+        settings = await read_variables(connection, "rpl_semi_sync_%") | await read_variables(connection, "version")
+    return risks + list_replication_risks(settings, replicas)
+
+
+def list_sync_risks(settings: Mapping[str, str]) -> list[Risk]:
+    """Return the risk in a server's syncing, if there is one. Recovery rolls back a commit that the binary log lacks."""
+    mode, sync_binlog = settings.get(FLUSH, ""), settings.get("sync_binlog", "1")
+    has_unsynced_binlog = is_on(settings.get("log_bin")) and sync_binlog != "1"
+    if mode in LOSSES_BY_FLUSH_MODE:
+        mechanism, event = LOSSES_BY_FLUSH_MODE[mode]
+        says = f"{FLUSH} is {mode}, so {event} loses about the last second of commits"
+        action = "Set it to 1, and set sync_binlog = 1" if has_unsynced_binlog else "Set it to 1"
+        return [Risk((mechanism,), says, action, ("flush=1",), "each commit waits for the disk")]
+    if mode == "1" and has_unsynced_binlog:  # MariaDB's mode 3 does not rely on the binary log
+        says = f"sync_binlog is {sync_binlog}, so a power cut loses commits whose binary log is not yet on disk"
+        return [Risk(("power-cut",), says, "Set sync_binlog = 1", cost="each commit waits for the disk a second time")]
+    return []
+
+
+def list_replication_risks(settings: Mapping[str, str], replicas: int) -> list[Risk]:
+    """Return the risk in a primary's replication, if there is one, given its version and its rpl_semi_sync settings."""
+    source, replica = _choose_role_words(settings)
+    prefix = f"rpl_semi_sync_{source}"
+    waiting = f"{prefix}_timeout = {LONGEST_TIMEOUT_MS}"
+    waits_alone = is_on(settings.get(f"{prefix}_wait_no_{replica}", "ON"))
+    if not waits_alone:
+        waiting += f" and {prefix}_wait_no_{replica} = ON"
+    cost = describe_waiting_cost(replicas)
+    if not is_on(settings.get(f"{prefix}_enabled")):
+        action = (
+            f"Set rpl_semi_sync_{replica}_enabled = ON on each replica, and restart its replication. On whichever server is the primary, "
+            f"set {prefix}_enabled = ON, {prefix}_wait_point = AFTER_SYNC and {waiting}"
+        )
+        if f"{prefix}_enabled" not in settings:
+            action = f"Install the plug-ins semisync_{source} and semisync_{replica}. {action}"
+        if replicas > 1:
+            action += f". {PROMOTE_MOST_ADVANCED}"
+        return [Risk(("failover",), "replication is asynchronous, so a replica that is promoted may be behind", action, cost=cost)]
+    timeout_ms = int(settings[f"{prefix}_timeout"])
+    if waits_alone and timeout_ms >= SAFE_TIMEOUT_MS:
+        return []
+    setting = f"{prefix}_timeout is {timeout_ms} ms" if waits_alone else f"{prefix}_wait_no_{replica} is off"
+    return [Risk(("lone-primary",), f"{setting}, so a primary without replicas goes on to commit alone", f"Set {waiting}", cost=cost)]
+
+
+def _choose_role_words(settings: Mapping[str, str]) -> tuple[str, str]:
+    """Return the words for primary and replica in the names of this server's settings. MariaDB always has those settings."""
+    version = tuple(map(int, re.findall(r"\d+", settings["version"])[:3]))
+    if "rpl_semi_sync_master_enabled" in settings or version < MYSQL_RENAMED_PLUGINS:
+        return "master", "slave"
+    return "source", "replica"
 
 
 async def read_client_risks(access: Access) -> list[Risk]:
@@ -29,7 +99,8 @@ async def read_client_risks(access: Access) -> list[Risk]:
     if not is_on(await _read_variable(access, "wsrep_on")):
         return []
     says = f"wsrep_sync_wait is {mask}, so a member answers reads before it has caught up"
-    return [Risk(("stale-read",), says, "Set it to 15, in the sessions or on every server", ("wsrep_sync_wait=15",))]
+    cost = "each statement waits until its member has caught up"
+    return [Risk(("stale-read",), says, "Set it to 15, in the sessions or on every server", ("wsrep_sync_wait=15",), cost)]
 
 
 async def _read_variable(access: Access, name: str) -> str:

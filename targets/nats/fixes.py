@@ -8,20 +8,25 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.http_get import get_json_object
-from splitbrain.targets.nats import topology
+from splitbrain.targets.nats import start, topology
 
 SYNC_INTERVAL_SINCE = (2, 10)
+# Until the development of 2.15, compaction ignored `always` (nats-server commit 1f459ae1d). A stream's persist_mode overrides it too.
+SYNC_ALWAYS = "Use the latest release, set sync_interval: always in the jetstream block, and give no stream persist_mode: async"
+SYNC_COST = "each message waits for the disk, which lowers throughput"
 PERIODIC_SYNC = Risk(
     ("power-cut",),
     "sync_interval is not always, so a power cut loses the messages since the last sync",
-    "Set sync_interval: always in the jetstream block",
+    SYNC_ALWAYS,
     ("sync=always",),
+    SYNC_COST,
 )
 DIRECT_GETS = Risk(
     ("stale-read",),  # any replica may answer, whichever server the client is connected to
     "clients read by direct gets, which a follower that lags behind may answer",
     "Have clients confirm each read by a conditional write",
     ("reads=confirmed",),
+    cost="each read is as slow as a write, and fails without a majority of the stream's replicas",
 )
 
 
@@ -30,8 +35,8 @@ async def read_server_risks(access: Access) -> list[Risk]:
     version = (await topology.read_server_info(access))["version"]
     if tuple(map(int, re.findall(r"\d+", version)[:2])) < SYNC_INTERVAL_SINCE:
         says = f"NATS {version} cannot sync each message, so a power cut loses those since the last sync"
-        action = "Upgrade to 2.12.1 or later, and set sync_interval: always in the jetstream block"
-        return [Risk(("power-cut",), says, action, ("version=2.12.1", "sync=always"))]
+        newest = list(start.RECIPES)[-1]
+        return [Risk(("power-cut",), says, SYNC_ALWAYS, (f"version={newest}", "sync=always"), SYNC_COST)]
     return [] if await _syncs_always(access) else [PERIODIC_SYNC]
 
 

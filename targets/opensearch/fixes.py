@@ -13,12 +13,14 @@ ASYNC_TRANSLOG = Risk(
     "index.translog.durability is async, so a crash loses the documents since the last sync",
     "Set it to request",
     ("durability=request",),
+    cost="each request waits for the disks of the primary shard and its replicas",
 )
 REFRESHED_READS = Risk(
     ("stale-read",),
     "clients read the last refresh, as a search does, which lacks the latest writes",
     "Have clients read by an update where a read must be current",
     ("reads=confirmed",),
+    cost="such a read is as slow as a write, and works only by id, not for searches",
 )
 
 

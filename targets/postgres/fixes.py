@@ -2,9 +2,13 @@
 
 https://www.postgresql.org/docs/current/wal-async-commit.html
 https://patroni.readthedocs.io/en/latest/replication_modes.html
+https://github.com/hapostgres/pg_auto_failover/blob/main/docs/failover-state-machine.rst
+https://github.com/cloudnative-pg/cloudnative-pg/blob/main/docs/src/failover.md
 """
 
 from __future__ import annotations
+
+import msgspec
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.fixes import Risk
@@ -12,36 +16,51 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import require_primaries, serving_nodes
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.postgres import topology
+from splitbrain.targets.postgres.standby_names import Receivers, format_names, read_receivers
+from splitbrain.targets.sql.replication_advice import PROMOTE_MOST_ADVANCED, describe_waiting_cost
 
 PATRONI_ENABLED = ("true", "on", "yes", "1", "quorum")  # how its configuration may spell a mode that is on
-NO_FSYNC = Risk(("power-cut",), "fsync is off, so a power cut loses commits that are not yet on disk", "Set fsync = on", ("fsync=true",))
+COMMIT_COST = "each commit waits for the disk, and for a synchronous replica if one is configured"
+NO_FSYNC = Risk(
+    ("power-cut",),
+    "fsync is off, so a power cut loses commits that are not yet on disk",
+    "Set fsync = on, and then run initdb --sync-only on the data directory, to sync what was written before",
+    ("fsync=true",),
+    "each commit waits for the disk",
+)
 RISKS_BY_COMMIT_MODE = {
     "off": Risk(
         ("crash", "failover"),
         "synchronous_commit is off, so a commit is acknowledged before it is on disk or on a replica",
         "Set synchronous_commit = on",
         ("commit=on",),
+        COMMIT_COST,
     ),
     "local": Risk(
-        ("failover",), "synchronous_commit is local, so a commit waits for no replica", "Set synchronous_commit = on", ("commit=on",)
+        ("failover",),
+        "synchronous_commit is local, so a commit waits for no replica",
+        "Set synchronous_commit = on",
+        ("commit=on",),
+        COMMIT_COST,
     ),
 }
 NO_SYNCHRONOUS_STANDBY = "synchronous_standby_names is empty, so a replica that is promoted may be behind"
-ASYNCHRONOUS_REPLICATION = Risk(
-    ("failover",),
-    NO_SYNCHRONOUS_STANDBY,
-    "Set synchronous_standby_names = '*' on every server; commits then wait for a replica",
-    ("replication=synchronous",),
-)
 # These managers write synchronous_standby_names themselves, so the change must be made through them.
 ACTIONS_BY_MANAGER = {
     "patroni": "Set synchronous_mode: true with patronictl edit-config",
-    "pg_autoctl": "Run pg_autoctl set node replication-quorum true on every node",
-    "stolon-keeper": "Turn on synchronous replication in stolon's cluster specification",
-    "CloudNativePG": "Turn on synchronous replication in the Cluster resource",
+    "pg_autoctl": (
+        "Repair the standbys if pg_autoctl show state says wait_primary, and run pg_autoctl set node replication-quorum true where that is "
+        "false. To keep commits synchronous, run pg_autoctl set formation number-sync-standbys 1"
+    ),
+    "stolon-keeper": "Set synchronousReplication to true with stolonctl update --patch",
+    "CloudNativePG": "In spec.postgresql.synchronous, set method: any, number: 1 and, from version 1.28, failoverQuorum: true",
 }
+PATRONI_COST = "commits wait for a replica, and there is no failover without that one"
 PATRONI_ASYNCHRONOUS = Risk(
-    ("failover",), "synchronous_mode is off, so Patroni may promote a replica that is behind", ACTIONS_BY_MANAGER["patroni"]
+    ("failover",),
+    "synchronous_mode is off, so Patroni may promote a replica that is behind",
+    ACTIONS_BY_MANAGER["patroni"],
+    cost=PATRONI_COST,
 )
 PATRONI_NOT_STRICT = Risk(
     ("lone-primary",),
@@ -53,15 +72,22 @@ MIXED_COMMITS = Risk(
     "some sessions set synchronous_commit = off, so their commits are acknowledged before they are on disk or on a replica",
     "Leave it on in every session",
     ("commit=on",),
+    COMMIT_COST,
 )
-STANDBY_READS = Risk(("replica-read",), "clients read from standbys, which lag behind", "Read from the primary", ("reads=primary",))
+STANDBY_READS = Risk(
+    ("replica-read",),
+    "clients read from standbys, which lag behind",
+    "Read from the primary",
+    ("reads=primary",),
+    cost="the primary serves all reads, and they stop during a failover",
+)
 
 
 async def read_server_risks(access: Access) -> list[Risk]:
     """Return the risks in the settings that a session of the run's user gets on this node, and in those of its failover manager."""
     ((fsync, commit_mode),) = await topology.ask(access, "select current_setting('fsync'), current_setting('synchronous_commit')")
     risks = []
-    if len(serving_nodes(access.site)) > 1:
+    if _count_standbys(access):
         risks += await _read_replication_risks(access)
     if commit_mode in RISKS_BY_COMMIT_MODE:
         risks.append(RISKS_BY_COMMIT_MODE[commit_mode])
@@ -85,12 +111,46 @@ async def _read_replication_risks(access: Access) -> list[Risk]:
     if manager == "patroni" and (risks := await _read_patroni_risks(access)) is not None:
         return risks
     if manager not in ACTIONS_BY_MANAGER:
-        return [] if await _names_synchronous_standbys(access) else [ASYNCHRONOUS_REPLICATION]
+        return list_naming_risks(await _read_standby_setting(access), await read_receivers(access))
     # A manager sets the names when it promotes a node, so only the primary's value shows its policy.
     primaries = await require_primaries(topology.find_primaries(access.site, access.options))
-    if await _names_synchronous_standbys(access._replace(node=primaries[0])):
+    if await _read_standby_setting(access._replace(node=primaries[0])):
         return []
-    return [Risk(("failover",), NO_SYNCHRONOUS_STANDBY, ACTIONS_BY_MANAGER[manager])]
+    return [build_manager_risk(manager, _count_standbys(access))]
+
+
+def list_naming_risks(setting: str, receivers: Receivers) -> list[Risk]:
+    """Return the risk in a value of synchronous_standby_names that no manager maintains, if there is one."""
+    if not setting:
+        says = NO_SYNCHRONOUS_STANDBY
+    elif receivers.lets_others_confirm(setting):
+        says = (
+            f"synchronous_standby_names is '{setting}', so a receiver that is none of the tested standbys can confirm a commit "
+            f"(connected: {format_names(receivers.connected)})"
+        )
+    else:
+        return []
+    if receivers.are_distinguishable:
+        action = f"Set synchronous_standby_names = 'ANY 1 ({format_names(receivers.standbys)})' on the primary"
+    else:
+        action = "Give each standby its own application_name, and list those on the primary as synchronous_standby_names = 'ANY 1 (...)'"
+    action += ", and on each standby name the other servers likewise"
+    if len(receivers.standbys) > 1:
+        action += f". {PROMOTE_MOST_ADVANCED}"
+    return [Risk(("failover",), says, action, ("replication=synchronous",), describe_waiting_cost(len(receivers.standbys)))]
+
+
+def build_manager_risk(manager: str, standbys: int) -> Risk:
+    """Return the risk of asynchronous replication under a failover manager."""
+    action, cost = ACTIONS_BY_MANAGER[manager], describe_waiting_cost(standbys)
+    if manager == "patroni":  # unless it is strict, it lets a primary without replicas go on
+        cost = PATRONI_COST
+    elif manager == "pg_autoctl" and standbys == 1:  # the monitor refuses a number that leaves no standby to spare
+        action += ", after adding a second standby"
+        cost = f"a third server; {describe_waiting_cost(2)}"
+    elif manager == "CloudNativePG":
+        cost += "; there is no failover unless a replica is known to have every commit"
+    return Risk(("failover",), NO_SYNCHRONOUS_STANDBY, action, cost=cost)
 
 
 async def _read_patroni_risks(access: Access) -> list[Risk] | None:
@@ -102,10 +162,14 @@ async def _read_patroni_risks(access: Access) -> list[Risk] | None:
     if str(config.get("synchronous_mode")).lower() not in PATRONI_ENABLED:
         return [PATRONI_ASYNCHRONOUS]
     if str(config.get("synchronous_mode_strict")).lower() not in PATRONI_ENABLED:
-        return [PATRONI_NOT_STRICT]
+        return [msgspec.structs.replace(PATRONI_NOT_STRICT, cost=describe_waiting_cost(_count_standbys(access)))]
     return []
 
 
-async def _names_synchronous_standbys(access: Access) -> bool:
+async def _read_standby_setting(access: Access) -> str:
     ((names,),) = await topology.ask(access, "show synchronous_standby_names")
-    return bool(names)
+    return str(names)
+
+
+def _count_standbys(access: Access) -> int:
+    return len(serving_nodes(access.site)) - 1

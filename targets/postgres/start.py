@@ -19,6 +19,7 @@ from splitbrain.targets.postgres.connection import PORT
 
 RECIPE = Recipe(apt=("postgresql-15",))
 REPLICATION_MODES = ("asynchronous", "synchronous")
+ANY_STANDBY = "ANY 1 (walreceiver)"  # the default name of every standby; with `*`, an archiver could confirm commits too
 COMMIT_MODES = ("on", "remote_apply", "local", "off", "mixed")
 # Arguments: the data folder; the address of the server to copy ("" for n1); the other nodes' addresses; then the
 # server's flags.
@@ -72,7 +73,7 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         "deadlock_timeout": "10ms",
         "fsync": "on" if options["fsync"] else "off",
         "synchronous_commit": "on" if options["commit"] == "mixed" else options["commit"],
-        "synchronous_standby_names": "*" if options["replication"] == "synchronous" and len(site.nodes) > 1 else "",
+        "synchronous_standby_names": ANY_STANDBY if options["replication"] == "synchronous" and len(site.nodes) > 1 else "",
         "wal_keep_size": "512MB",  # so that a partitioned standby can still catch up
         "wal_sender_timeout": "5s",
         "wal_receiver_timeout": "5s",

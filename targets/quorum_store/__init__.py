@@ -131,7 +131,8 @@ class QuorumStore(Target):
         if quorum.r + quorum.w > quorum.n:
             return []
         says = f"r={quorum.r} and w={quorum.w} of {quorum.n} replicas need not overlap, so a read can miss a write"
-        return [Risk(("stale-read",), says, "Use majorities, and order writes without clocks", ("mode=abd", "r=0", "w=0"))]
+        cost = f"each operation needs {quorum.n // 2 + 1} replicas, and up to two round trips"
+        return [Risk(("stale-read",), says, "Use majorities, and order writes without clocks", ("mode=abd", "r=0", "w=0"), cost)]
 
     def recipe(self) -> Recipe:
         """Return Python and the files of the node's program."""

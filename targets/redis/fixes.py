@@ -6,6 +6,8 @@ https://redis.io/docs/latest/operate/oss_and_stack/management/replication/
 
 from __future__ import annotations
 
+from collections import Counter
+
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.target import Access
@@ -13,59 +15,94 @@ from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis import topology
 
 SYNC_EVERY_WRITE = ("persistence=aof-always",)
+SYNC_COST = "each write waits for the disk"
+WAIT_TIMEOUT_MS = 1000
 NO_APPEND_ONLY_FILE = Risk(
     ("crash",),
     "appendonly is no, so a primary restarts with at most its last snapshot, which any replicas then copy",
     # A server that is restarted with a changed file ignores its snapshot, and starts empty.
     "Turn on persistence: set appendonly yes and appendfsync always, first by CONFIG SET and then in the configuration",
     SYNC_EVERY_WRITE,
+    SYNC_COST,
 )
-REPLICA_READS = Risk(("replica-read",), "clients read from replicas, which lag behind", "Read from the primary", ("reads=primary",))
+NO_SYNC_DURING_SAVE = Risk(
+    ("power-cut",),
+    "no-appendfsync-on-rewrite is yes, so nothing is synced during a save or a rewrite, whatever appendfsync says",
+    "Set no-appendfsync-on-rewrite no",
+    cost="writes may stall while a save keeps the disk busy",
+)
+REPLICA_READS = Risk(
+    ("replica-read",),
+    "clients read from replicas, which lag behind",
+    "Read from the primary",
+    ("reads=primary",),
+    cost="the primary serves all reads, and they stop during a failover",
+)
 
 
 async def read_server_risks(access: Access) -> list[Risk]:
     """Return the risks in this server's persistence."""
+    risks = [NO_SYNC_DURING_SAVE] if await _read_if_allowed(access, "no-appendfsync-on-rewrite") == "yes" else []
     # Many users may run INFO, but not CONFIG.
     if (await topology.read_info(access, "persistence")).get("aof_enabled") == "0":
-        return [NO_APPEND_ONLY_FILE]
+        return [NO_APPEND_ONLY_FILE, *risks]
     _, policy = await topology.ask(access, "CONFIG", "GET", "appendfsync")
     if policy == "always":
-        return []
+        return risks
     says = f"appendfsync is {policy}, so a power cut loses the writes since the last sync"
-    return [Risk(("power-cut",), says, "Set appendfsync always", SYNC_EVERY_WRITE)]
+    return [Risk(("power-cut",), says, "Set appendfsync always", SYNC_EVERY_WRITE, SYNC_COST), *risks]
 
 
 async def read_client_risks(access: Access) -> list[Risk]:
     """Return the risks in how many replicas clients wait for, and in where they read."""
     risks = [REPLICA_READS] if access.options["reads"] == "own" else []
     awaited = access.options["wait"]
-    replicas = await _count_replicas(access)
+    replicas, fewest = await _count_replicas(access)
     if awaited >= replicas:
         return risks
     if awaited:
         says = f"clients wait for {awaited} of {replicas} replicas, so a failover may promote one that is behind"
-        action = f"Follow each write with WAIT {replicas}, which makes such a loss rare but not impossible"
-        return [*risks, Risk(("failover",), says, action, (f"wait={replicas}",))]
-    says = f"replication is asynchronous, so a failover may promote a replica that is behind; {await _describe_bound(access)}"
-    action = "Have clients follow each write with WAIT 1 and check its reply, which makes a loss rare but not impossible"
-    return [*risks, Risk(("failover",), says, action, ("wait=1",))]
+    else:
+        says = f"replication is asynchronous, so a failover may promote a replica that is behind; {await _describe_bound(access)}"
+    # Any replica may be promoted, so a write must be on all of them.
+    action = (
+        f"Have clients follow each write with WAIT {replicas} {WAIT_TIMEOUT_MS} and check that it returns {replicas}, "
+        "which makes a loss rare but not impossible"
+    )
+    cost = "no write is confirmed while a replica is down, or after a failover until the old primary is back"
+    options = (f"wait={replicas}",) if replicas == fewest else ()  # the option applies to every shard
+    return [*risks, Risk(("failover",), says, action, options, cost)]
 
 
-async def _count_replicas(access: Access) -> int:
-    """Return how many replicas a primary has; in a Redis Cluster, on average."""
-    servers = len(serving_nodes(access.site))
+async def _count_replicas(access: Access) -> tuple[int, int]:
+    """Return how many replicas this node's shard has, and how many the shard with the fewest has."""
     if access.options["topology"] != "cluster":
-        return servers - 1
-    shards = int(topology.parse_info(await topology.ask(access, "CLUSTER", "INFO"))["cluster_size"])
-    return servers // shards - 1
+        replicas = len(serving_nodes(access.site)) - 1
+        return replicas, replicas
+    sizes: Counter[str] = Counter()
+    own_shard = ""
+    for line in str(await topology.ask(access, "CLUSTER", "NODES")).splitlines():
+        node_id, _, flags, primary_id, *_ = line.split()
+        shard = node_id if primary_id == "-" else primary_id
+        if "fail" not in flags.split(","):
+            sizes[shard] += 1
+        if "myself" in flags:
+            own_shard = shard
+    return sizes[own_shard] - 1, min(sizes.values()) - 1
 
 
 async def _describe_bound(access: Access) -> str:
     """Name the setting that stops an isolated primary, with its value if this user may read it."""
     name = "cluster-node-timeout" if access.options["topology"] == "cluster" else "min-replicas-to-write"
+    value = await _read_if_allowed(access, name)
+    current = f" (now {value})" if value else ""
+    return f"{name}{current} can only limit the loss"
+
+
+async def _read_if_allowed(access: Access, name: str) -> str:
+    """Return a setting, or "" if the server lacks it or this user may not read it."""
     try:
         reply = await topology.ask(access, "CONFIG", "GET", name)
     except Definite:
-        reply = []
-    value = f" (now {reply[1]})" if reply else ""
-    return f"{name}{value} can only limit the loss"
+        return ""
+    return str(reply[1]) if reply else ""

@@ -10,6 +10,7 @@ LOCAL_READS = Risk(
     "a server answers reads from its own state, which may lag behind, and no server setting changes that",
     "Have clients write before each read that must be current",
     ("reads=quorum",),
+    cost="such a read is as slow as a write, and fails without a majority of the servers",
 )
 
 

@@ -298,3 +298,25 @@ def test_trying_the_fix_of_the_demo_keeps_its_clock_fault():
     plan = Plan("quorum_store", workload="register", nemesis=["partition", "clock"], target_options={"mode": "lww", "r": 1, "w": 1})
     known = match_known_finding(plan, Results(1, "x", False, counts={"nonlinearizable": 3}))
     assert known.replay == ["-o", "mode=abd", "-o", "r=0", "-o", "w=0"]
+
+
+@pytest.mark.parametrize("stored", [{}, {"cost": "writes wait"}])
+def test_the_cost_of_a_fix_is_shown_if_the_run_stored_one(run, stored):
+    run.add_risks("failover")
+    run.events[-1]["found"][0]["risk"].update(stored)
+    run.add_failover()
+    (fix,) = run.check(range(100, 150)).fixes
+    assert fix.describe().endswith(stored.get("cost", fix.action))
+
+
+@pytest.mark.parametrize(("kind", "read_s", "blamed"), [("pause", 16.1, ["paused-read"]), ("pause", 25, []), ("partition", 16.1, [])])
+def test_a_pause_explains_only_a_stale_read_at_its_end(tmp_path, kind, read_s, blamed):
+    run = Run(tmp_path, "register")
+    run.add_risks("paused-read")
+    run.add_fault(kind, ["n1"], 10, 16)
+    run.add_call(1, 0, "write", 1, 1, "n1")
+    run.add_call(14, 0, "write", 2, 2, "n2")
+    run.add_call(read_s, 1, "read", None, 1, "n1")
+    run._write()
+    results = check_path(tmp_path, CheckRequest(), has_idle_core=False)
+    assert results.valid is False and list_blamed(results) == blamed

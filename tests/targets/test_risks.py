@@ -25,7 +25,9 @@ def make_accesses(instance=None, **options):
 
 def read_claims(hook, instance=None, **options):
     """Return what each risk of the first node says about its setting, without the consequence."""
-    return [risk.says.partition(", so")[0] for risk in asyncio.run(hook(make_accesses(instance, **options)[0]))]
+    found = asyncio.run(hook(make_accesses(instance, **options)[0]))
+    assert all(risk.cost for risk in found)
+    return [risk.says.partition(", so")[0] for risk in found]
 
 
 @pytest.fixture
