@@ -28,7 +28,7 @@ from validation import TOP, Validation, select_cases
 
 sys.path.insert(0, str(TOP))
 from testkit import url_servers
-from testkit.servers import NOBODY, find_free_port
+from testkit.servers import NOBODY, PROGRAMS, find_free_port
 from testkit.servers import PASSWORD as ADMIN_PASSWORD
 from testkit.url_servers import LOGIN, PASSWORD, System
 
@@ -187,7 +187,7 @@ def check_failover(user: User, system: System) -> Figures:
     with url_servers.run_standby(primary_port) as port:
         standby = system.url.replace(str(primary_port), str(port))
         reads = check_run(user, system, standby, "-o", "reads=any")
-        stop = f"{Path(url_servers.PROGRAMS['postgres']).with_name('pg_ctl')} -D {primary_folder} stop -m fast"
+        stop = f"{Path(PROGRAMS['postgres']).with_name('pg_ctl')} -D {primary_folder} stop -m fast"
         promote = f"psql -h 127.0.0.1 -p {port} -U postgres -Atc 'select pg_promote()'"
         line = f'at = "3s"\nfault = "command"\nwhere = "beside"\ntarget = "primary"\nlimit = "30s"\nrun = "{stop} && {promote}"\n'
         (user.home / "failover.toml").write_text(f"[[line]]\n{line}")

@@ -1,6 +1,6 @@
 """Runs Splitbrain as most people do: without root, in the group of the Docker socket, and on the newest Python.
 
-Tests use the fixture `ordinary_user`. Python and a copy of this checkout are installed in a temporary folder, since the checkout and its own
+Tests use the fixture `ordinary_user`. Python and a copy of this checkout are installed in a temporary folder, since the checkout and its
 Python may be readable only by root. Only the started process gets the user and the group; no account or permission of the machine changes.
 """
 
@@ -24,6 +24,10 @@ NEWEST_PYTHON = "3.15"  # raise it once conda-forge has the next one, and numba 
 NOBODY_ID = 65534
 INHERITED_VARIABLES = ("DOCKER_HOST", "SPLITBRAIN_SLOWDOWN")
 PYTHON_ERROR = re.compile(r"Traceback \(most recent call last\)|Exception ignored")
+
+
+class PrintedTraceback(AssertionError):
+    """A command printed a traceback or an ignored exception. A slow machine is no excuse, so CI does not retry the test."""
 
 
 @dataclass(frozen=True)
@@ -54,7 +58,7 @@ class OrdinaryUser:
         done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, **self.build_options(env))
         output = done.stderr + done.stdout
         if PYTHON_ERROR.search(output):
-            raise AssertionError(f"`{' '.join(words)}` printed a Python error:\n{output}")
+            raise PrintedTraceback(f"`{' '.join(words)}` printed a Python error:\n{output}")
         return done
 
 

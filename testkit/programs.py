@@ -1,7 +1,7 @@
 """Finds the programs that tests need, and skips a test whose program is missing. CI fails on such a skip (tests/ci/skips.py).
 
-Call `require_program` where a program is started, so that every test that gets there skips. Mark a test with `needs_programs` if it is
-Splitbrain or a script that starts the program.
+A test that passes a missing program's name to `subprocess` skips by itself. Call `require_program` for the path of a server, which may
+not be on PATH. Mark a test with `needs_programs` if it is Splitbrain or a script that starts the program.
 """
 
 from __future__ import annotations

@@ -1,22 +1,25 @@
-"""Starts a throwaway PostgreSQL, MariaDB, Redis or RabbitMQ on a loopback port. Each context manager yields the port."""
+"""Starts a throwaway PostgreSQL, MariaDB, Redis or RabbitMQ on a loopback port. Each context manager yields the port.
+
+If the server is not installed, the test that starts it is skipped.
+"""
 
 import contextlib
-import glob
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import tempfile
 import time
 
+from testkit.programs import find_program, require_program
+
 PASSWORD = "open-sesame"
 NOBODY = {"user": 65534, "group": 65534} if os.geteuid() == 0 else {}  # PostgreSQL and MariaDB refuse to run as root
 PROGRAMS = {
-    "postgres": max(glob.glob("/usr/lib/postgresql/*/bin/postgres"), default=None),
-    "mariadb": shutil.which("mariadbd"),
-    "redis": shutil.which("redis-server"),
-    "rabbitmq": shutil.which("/usr/lib/rabbitmq/bin/rabbitmq-server"),
+    "postgres": find_program("postgres"),
+    "mariadb": find_program("mariadbd"),
+    "redis": find_program("redis-server"),
+    "rabbitmq": find_program("rabbitmq-server"),
 }
 
 
@@ -62,7 +65,7 @@ def serve(command, folder, ready, stop=signal.SIGKILL, **options):
 def run_postgres(*arguments):
     """User `postgres` with PASSWORD. TLS is offered, not required."""
     with make_folder() as folder:
-        port, program = find_free_port(), PROGRAMS["postgres"]
+        port, program = find_free_port(), require_program("postgres")
         initdb = [os.path.join(os.path.dirname(program), "initdb"), "-D", "data", "-U", "postgres", "-A", "scram-sha-256", "-E", "UTF8"]
         key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "data/server.key"]
         certificate = ["openssl", "req", "-x509", *key, "-subj", "/CN=test", "-out", "data/server.crt"]
@@ -78,11 +81,12 @@ def run_mariadb(*arguments):
     """User `app` with PASSWORD, and the database `shop`."""
     with make_folder() as folder:
         port, common = find_free_port(), ["--no-defaults", f"--datadir={folder}/data", "--innodb-log-file-size=8M"]
-        subprocess.run(["mariadb-install-db", *common, "--skip-test-db"], cwd=folder, check=True, capture_output=True, **NOBODY)
+        install = [require_program("mariadb-install-db"), *common, "--skip-test-db"]
+        subprocess.run(install, cwd=folder, check=True, capture_output=True, **NOBODY)
         setup = f"CREATE DATABASE shop;\nCREATE USER app@'%' IDENTIFIED BY '{PASSWORD}';\nGRANT ALL ON *.* TO app@'%' WITH GRANT OPTION;\n"
         listening = [f"--port={port}", "--bind-address=127.0.0.1", f"--socket={folder}/socket", "--skip-name-resolve"]
         command = [
-            PROGRAMS["mariadb"],
+            require_program("mariadbd"),
             *common,
             *listening,
             "--max-allowed-packet=64M",
@@ -98,7 +102,8 @@ def run_redis(*arguments):
     """The default user, with PASSWORD."""
     with make_folder() as folder:
         port = find_free_port()
-        command = [PROGRAMS["redis"], "--port", str(port), "--bind", "127.0.0.1", "--requirepass", PASSWORD, "--save", "", *arguments]
+        program = require_program("redis-server")
+        command = [program, "--port", str(port), "--bind", "127.0.0.1", "--requirepass", PASSWORD, "--save", "", *arguments]
         with serve(command, folder, "Ready to accept connections"):
             yield port
 
@@ -107,6 +112,7 @@ def run_redis(*arguments):
 def run_rabbitmq(config="", plugins=""):
     """User `guest` with the password `guest`."""
     with make_folder() as folder:
+        program = require_program("rabbitmq-server")
         port, mapper_port = find_free_port(), str(find_free_port())
         settings = {
             "NODENAME": "test@localhost",
@@ -120,5 +126,5 @@ def run_rabbitmq(config="", plugins=""):
         }
         env = {"PATH": os.environ["PATH"], "HOME": folder, "LANG": "C.UTF-8", "ERL_EPMD_PORT": mapper_port, "ERL_EPMD_ADDRESS": "127.0.0.1"}
         env |= {f"RABBITMQ_{name}": value for name, value in settings.items()}
-        with serve(["epmd", "-d"], folder, "epmd running", env=env), serve([PROGRAMS["rabbitmq"]], folder, "startup complete", env=env):
+        with serve(["epmd", "-d"], folder, "epmd running", env=env), serve([program], folder, "startup complete", env=env):
             yield port

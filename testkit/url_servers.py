@@ -6,10 +6,8 @@ Each `open_…` function is a context manager that takes the folder of `make_cer
 import contextlib
 import json
 import os
-import shutil
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -17,9 +15,9 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from testkit.programs import find_program, require_program
 from testkit.servers import (
     NOBODY,
-    PROGRAMS,
     find_free_port,
     make_folder,
     run_mariadb,
@@ -34,8 +32,8 @@ from testkit.servers import PASSWORD as ADMIN_PASSWORD
 PASSWORD = "p@ss/w0rd:Zq7#x"  # it needs escaping in a URL, in ~/.pgpass and in ~/.my.cnf
 LOGIN = quote(PASSWORD, safe="")
 POSTGRES_OBJECTS_SQL = "select oid::regclass::text from pg_class where oid > 16383 union select nspname from pg_namespace order by 1"
-PGBOUNCER = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
-NATS = shutil.which("nats-server", path=f"{Path(sys.executable).parent}:/usr/sbin:/usr/bin")
+PGBOUNCER = find_program("pgbouncer")
+NATS = find_program("nats-server")
 
 
 class System(NamedTuple):
@@ -138,7 +136,7 @@ def run_pgbouncer(postgres_port, mode="transaction"):
         settings = f"listen_addr=127.0.0.1\nlisten_port={port}\nunix_socket_dir=\nauth_type=scram-sha-256\nauth_file={users}\n"
         pooling = f"pool_mode={mode}\ndefault_pool_size=4\nserver_round_robin=1\n"
         text = f"[databases]\nshop=host=127.0.0.1 port={postgres_port}\n[pgbouncer]\n{settings}{pooling}"
-        with serve([PGBOUNCER, write_file(folder, "pgbouncer.ini", text)], folder, "process up", **NOBODY):
+        with serve([require_program("pgbouncer"), write_file(folder, "pgbouncer.ini", text)], folder, "process up", **NOBODY):
             yield port
 
 
@@ -146,7 +144,7 @@ def run_pgbouncer(postgres_port, mode="transaction"):
 def run_standby(primary_port):
     """Yield the port of a streaming standby of that PostgreSQL."""
     with make_folder() as folder:
-        port, program = find_free_port(), Path(PROGRAMS["postgres"])
+        port, program = find_free_port(), Path(require_program("postgres"))
         source = f"postgresql://postgres:{ADMIN_PASSWORD}@127.0.0.1:{primary_port}"
         subprocess.run(
             [program.with_name("pg_basebackup"), "-d", source, "-D", "data", "-RN", "-c", "fast"], cwd=folder, check=True, **NOBODY
@@ -292,7 +290,8 @@ def open_nats(certificates):
             "tls": {"cert_file": f"{certificates}/server.pem", "key_file": f"{certificates}/server.key"},
             "authorization": {"users": [{"user": "app", "password": PASSWORD}, reader]},
         }
-        with serve([NATS, "-c", write_file(folder, "nats.conf", json.dumps(config, indent=1))], folder, "Server is ready"):
+        command = [require_program("nats-server"), "-c", write_file(folder, "nats.conf", json.dumps(config, indent=1))]
+        with serve(command, folder, "Server is ready"):
             urls = (f"nats://{user}:{LOGIN}@localhost:{port}" for user in ("app", "reader"))
             yield System(*urls, lambda: asyncio.run(list_streams()), env={"NATS_CA": f"{certificates}/ca.pem"})
 

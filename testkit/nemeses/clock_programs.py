@@ -7,9 +7,8 @@ import sys
 import time
 from statistics import median
 
-import pytest
-
 from testkit.nemeses.lab import until
+from testkit.programs import require_program
 
 PYTHON = "import sys, time\nfor _ in sys.stdin: print(time.time(), flush=True)"
 NODE = "require('readline').createInterface({input: process.stdin}).on('line', () => console.log(Date.now() / 1000))"
@@ -68,8 +67,7 @@ class Redis:
 
 def start_program(name, tmp_path):
     need = {"redis": "redis-server", "java": "javac", "node": "node", "go": "go", "python": sys.executable}[name]
-    if shutil.which(need) is None:
-        pytest.skip(f"{need} is not installed here")
+    require_program(need)
     if name == "redis":
         return Redis(tmp_path)
     if name == "java":

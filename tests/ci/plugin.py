@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from testkit.ordinary_user import PrintedTraceback
 from tests.ci import durations, executed, retries, selection, skips, tracing
 from tests.ci.durations import strip_parameters
 
@@ -212,13 +213,16 @@ class Runner:
         nodeid = dict(item.user_properties)["id"]
         if not report.passed:
             self.unfinished.add(nodeid)
+        if report.failed and call.excinfo is not None and (program := skips.find_missing_program(call.excinfo.value)):
+            report.outcome = "skipped"
+            report.longrepr = (str(item.path), item.location[1] + 1, f"Skipped: not installed: {program}")
         if self._refuse_skip(report):
             return report
         if report.failed and call.excinfo is not None:
             folders = {self.config.rootpath / "tests", self.config.rootpath / "testkit"}
             ours = [entry for entry in call.excinfo.traceback if folders & set(Path(entry.path).parents)]
             statement = str(ours[-1].statement) if ours else ""
-            wrong = call.excinfo.errisinstance(retries.WrongVerdict)
+            wrong = call.excinfo.errisinstance((retries.WrongVerdict, PrintedTraceback))
             report.failure = [nodeid, has_marker(item, "timing"), wrong, statement, self._read_verdicts(item)]
         elif report.passed and call.when == "call" and nodeid in self.earlier:
             wrong = retries.find_wrong_verdict(self.earlier[nodeid].verdicts, self._read_verdicts(item))

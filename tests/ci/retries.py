@@ -24,7 +24,7 @@ class Failure(NamedTuple):
     """A failed try of a test.
 
     timing     the test is marked `timing`
-    wrong      it raised WrongVerdict
+    wrong      it raised WrongVerdict or PrintedTraceback
     statement  the source of the statement that failed
     verdicts   `valid` of each run that the test stored, oldest first
     """
@@ -41,7 +41,7 @@ def refuse_retry(failure: Failure) -> str:
     if not failure.timing:
         return "it is not marked `timing`"
     if failure.wrong or (ABOUT_A_VERDICT.search(failure.statement) and UNKNOWN not in failure.verdicts):
-        return "it failed on a verdict, and no run was unknown" if not failure.wrong else "it saw a wrong verdict"
+        return "it failed on a verdict, and no run was unknown" if not failure.wrong else "it saw a wrong verdict or a traceback"
     return ""
 
 

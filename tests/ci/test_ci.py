@@ -59,7 +59,7 @@ def test_retry_excuses_only_timing_failures(tmp_path, body, code, printed):
 
 
 def test_wrong_verdict_is_not_retried():
-    assert refuse_retry(Failure("a", timing=True, wrong=True, verdicts=["unknown", False])) == "it saw a wrong verdict"
+    assert refuse_retry(Failure("a", timing=True, wrong=True, verdicts=["unknown", False])) == "it saw a wrong verdict or a traceback"
     assert find_wrong_verdict([False, "unknown"], [False, True]) == ""
     assert "run 2" in find_wrong_verdict(["unknown", False], [False, True])
 
@@ -77,6 +77,24 @@ def test_skip_for_missing_software_fails(tmp_path, body, code):
     write_suite(tmp_path, body)
     done = run_pytest(tmp_path, "--no-skips")
     assert done.returncode == code and ("CI does not accept" in done.stdout) == bool(code), done.stdout
+
+
+@pytest.mark.parametrize(
+    ("statement", "outcome"),
+    [
+        ("subprocess.run(['no-such-server'])", "skipped"),
+        ("require_program('no-such-server')", "skipped"),
+        ("subprocess.run(['./no-such-server'])", "failed"),  # the test should have built it
+        ("open('no-such-server')", "failed"),
+        ("eval('run([name])', {'__name__': 'splitbrain.cli', 'run': subprocess.run, 'name': 'no-such-server'})", "failed"),
+    ],
+    ids=["by name", "required", "own file", "no program", "started by Splitbrain"],
+)
+def test_a_missing_program_skips_a_test_except_in_ci(tmp_path, statement, outcome):
+    write_suite(tmp_path, f"import subprocess\nfrom testkit.programs import require_program\ndef test_it(): {statement}")
+    printed = run_pytest(tmp_path, "-ra").stdout
+    assert f"1 {outcome}" in printed and "no-such-server" in printed
+    assert run_pytest(tmp_path, "--no-skips").returncode == 1
 
 
 def commit_suite(folder):

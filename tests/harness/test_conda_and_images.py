@@ -1,6 +1,5 @@
 """Recipes with conda-forge packages or a ready-made image, and the hooks that set a started system up."""
 
-import shutil
 import subprocess
 from contextlib import closing
 from types import SimpleNamespace
@@ -15,10 +14,11 @@ from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.target import Recipe, Target
 from splitbrain.targets.database import choose_recipe
 from testkit.harness.docker_clusters import docker_unavailable_reason
+from testkit.programs import needs_programs
 
 CONSUL = Recipe(conda=("consul=1.7.3",), binaries=("consul",))
 needs_docker = pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")
-needs_micromamba = pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not installed")
+needs_micromamba = needs_programs("micromamba")
 
 
 @pytest.mark.parametrize(("offline", "message"), [(False, r"micromamba is not installed.*\n.*-o image="), (True, "--offline")])

@@ -4,13 +4,13 @@ import contextlib
 import json
 import os
 import shlex
-import shutil
 import signal
 from pathlib import Path
 
 import pytest
 
 from testkit.nemeses.disk_lab import needs_disks
+from testkit.programs import needs_programs
 from tests.harness.runs import find_marked_pids, splitbrain, start_command, wait_until_false
 from tests.harness.sweeps import EXAMPLES, IN_PLACE, RENAMING, list_arguments, make_log, sweep
 from tests.nemeses.docker_marks import DOCKER
@@ -133,7 +133,7 @@ def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.cluster
-@pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
+@needs_programs("node")
 @pytest.mark.parametrize("is_atomic", [True, False])
 def test_store_in_another_language_is_swept(tmp_path, is_atomic):
     rename = "fs.renameSync("
@@ -150,7 +150,7 @@ def test_store_in_another_language_is_swept(tmp_path, is_atomic):
 @pytest.mark.slow
 @pytest.mark.cluster
 @pytest.mark.timing
-@pytest.mark.skipif(not shutil.which("redis-server"), reason="needs redis-server")
+@needs_programs("redis-server")
 @pytest.mark.parametrize(("persistence", "valid"), [("aof-always", True), ("none", "unknown")])
 def test_server_is_swept_and_held_to_what_its_options_promise(tmp_path, persistence, valid):
     options = ["-o", "topology=single", "-o", f"persistence={persistence}", "--nemesis", "kill", "--stop-on-anomaly"]

@@ -1,7 +1,6 @@
 """A sweep finds each planted bug, passes correct stores, and says what its verdict covers. `./dev prove crash_bugs` tries ten seeds."""
 
 import json
-import shutil
 import signal
 import subprocess
 import tarfile
@@ -11,6 +10,7 @@ import pytest
 
 from testkit.crash_stores import PLANTED, locate_store
 from testkit.nemeses.disk_lab import needs_disks
+from testkit.programs import needs_programs
 from tests.harness.runs import build_command, splitbrain, start_command
 from tests.harness.sweeps import EXAMPLES, RENAMING, list_arguments, make_log, sweep
 
@@ -59,7 +59,7 @@ def test_store_with_encoded_values_is_valid_with_a_note(tmp_path):
     assert result["valid"] is True and any("inside a header in `log` comes only by chance" in note for note in result["notes"])
 
 
-@pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
+@needs_programs("node")
 def test_log_line_on_stdout_is_no_finding(tmp_path):
     noisy = 'open: (request) => void (console.log("recovered {all}"), process.stdout.write("ok "), folder = request.folder),'
     source = (EXAMPLES / "files.js").read_text()
@@ -76,7 +76,7 @@ def test_valid_after_kills_alone_says_what_it_covered(tmp_path):
     assert "keys were overwritten, and no key was deleted" in text and "in 0, the fault had discarded some writes" in text
 
 
-@pytest.mark.skipif(not shutil.which("unshare"), reason="needs unshare")
+@needs_programs("unshare")
 def test_store_that_promises_more_is_not_valid_without_root(tmp_path):
     command = build_command(*list_arguments(tmp_path, locate_store("UnsyncedFolder"), "--json"))
     done = subprocess.run(["unshare", "--user", "--map-user=1000", "--map-group=1000", *command], capture_output=True, text=True)

@@ -1,7 +1,6 @@
 """The drawing of a cycle has every transaction and micro-operation, and attaches each edge in the right place."""
 
 import subprocess
-from shutil import which
 
 import networkx
 import pytest
@@ -12,6 +11,7 @@ from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.report.cycle_picture import build_cycle_graph, format_dot, list_drawings
+from testkit.programs import needs_programs
 from tests.checkers.list_append_examples import ONE_OF_EACH, concurrent_history, judge
 from tests.checkers.rw_register_examples import ONE_OF_EACH as REGISTERS
 from tests.checkers.serial_examples import together
@@ -68,7 +68,7 @@ def test_anomaly_without_a_cycle_is_not_drawn():
     assert format_dot(judge(ONE_OF_EACH["garbage-read"]).anomalies) == ""
 
 
-@pytest.mark.skipif(which("dot") is None, reason="Graphviz is not there")
+@needs_programs("dot")
 def test_graphviz_accepts_the_output():
     text = format_dot([anomaly for name in ("G0", "G1c", "G-single-item", "G2-item") for anomaly in judge(ONE_OF_EACH[name]).anomalies])
     assert subprocess.run(["dot", "-Tsvg"], input=text, text=True, capture_output=True, check=True).stdout.count("<svg") >= 4

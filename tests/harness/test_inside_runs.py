@@ -1,7 +1,6 @@
 """Real runs that look inside the nodes: invariants on etcd and on a Raft store, and assertions through the real Antithesis SDKs."""
 
 import json
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from splitbrain.harness.store.assertions import list_satisfied_assertions, list_
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.ssh_hosts import Hosts
 from testkit.inside.rust_sdk import build_program
+from testkit.programs import needs_programs
 from tests.harness.runs import find_only_run, splitbrain
 from tests.harness.ssh_clusters import ALL
 
@@ -79,7 +79,7 @@ def test_assertions_of_the_python_sdk_survive_restarts(tmp_path, sdk):
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo")
+@needs_programs("cargo")
 @pytest.mark.parametrize("sdk", ["appending", "truncating"])
 def test_assertions_of_the_rust_sdk_survive_restarts(tmp_path, sdk):
     folder, results, _ = run(tmp_path / "store", ASSERTING, "-o", f"program={build_program(sdk)}", *RESTARTS)

@@ -12,6 +12,7 @@ from splitbrain.harness.scenarios.stores.changes import RowChange, Table
 from splitbrain.harness.scenarios.stores.mysql import MysqlStore
 from splitbrain.harness.scenarios.templates import StepError
 from testkit import servers
+from testkit.programs import require_program
 from testkit.sql_changes import build_server, check_lock_waiter, check_workload, connect
 
 SCHEMA = """
@@ -26,8 +27,7 @@ TABLES = ["item", "line", "bag", "other.named", "parted"]
 
 @pytest.fixture(scope="module")
 def port():
-    if not servers.PROGRAMS["mariadb"]:
-        pytest.skip("mariadb is not installed")
+    require_program("mariadbd")
     with servers.run_mariadb("--innodb-lock-wait-timeout=0", "--innodb-flush-log-at-trx-commit=2") as port:
         yield port
 

@@ -11,6 +11,7 @@ from splitbrain.harness.scenarios.stores.changes import RowChange, Table
 from splitbrain.harness.scenarios.stores.postgres import PostgresStore
 from splitbrain.harness.scenarios.templates import StepError
 from testkit import servers
+from testkit.programs import require_program
 from testkit.sql_changes import build_server, check_lock_waiter, check_workload, connect
 
 SCHEMA = """
@@ -31,8 +32,7 @@ TABLES = ["item", "line", "bag", "other.cache", "parted"]
 
 @pytest.fixture(scope="module")
 def port():
-    if not servers.PROGRAMS["postgres"]:
-        pytest.skip("postgres is not installed")
+    require_program("postgres")
     with servers.run_postgres("-c", "wal_compression=on") as port:
         with contextlib.closing(connect("postgres", port, "postgres")) as run:
             run(f"CREATE USER reader PASSWORD '{servers.PASSWORD}'")

@@ -19,14 +19,14 @@ from splitbrain.harness.scenarios.templates import StepError
 from splitbrain.nemeses.intercept.protocols.names import mask_key
 from testkit import servers
 from testkit.harness.row_changes import apply_changes
+from testkit.programs import require_program
 
 DATABASES = (0, 3)
 
 
 @pytest.fixture(scope="module")
 def port():
-    if not servers.PROGRAMS["redis"]:
-        pytest.skip("redis is not installed")
+    require_program("redis-server")
     with servers.run_redis() as port:
         yield port
 

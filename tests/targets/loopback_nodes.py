@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import os
 import random
-import shutil
 import signal
 import subprocess
 import threading
@@ -12,12 +11,11 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
-import pytest
-
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.protocols.target import Node
+from testkit.programs import needs_programs
 
-needs_micromamba = pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not installed")
+needs_micromamba = needs_programs("micromamba")
 READY_LIMIT_S = 120
 
 

@@ -1,12 +1,10 @@
 """Builds and runs Maelstrom nodes for tests."""
 
 import json
-import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
-
+from testkit.programs import require_program
 from tests.harness.runs import find_only_run, splitbrain
 
 TOP = Path(__file__).resolve().parents[2]
@@ -22,7 +20,6 @@ def run(store, workload, node, *more):
 
 def build_go_program(name, folder):
     """Compile a Go program and return its path. Skip the test if Go is not installed."""
-    if shutil.which("go") is None:
-        pytest.skip("no Go here")
+    require_program("go")
     subprocess.run(["go", "build", "-o", folder / name.stem, name], check=True)
     return folder / name.stem

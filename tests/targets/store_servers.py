@@ -13,7 +13,8 @@ from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.protocols.target import Recipe
 from splitbrain.harness.core.target_loading import create_target_for_urls, find_target_for_url, load_target_class
-from testkit.servers import PASSWORD, PROGRAMS, find_free_port, make_folder, serve
+from testkit.programs import require_program
+from testkit.servers import PASSWORD, find_free_port, make_folder, serve
 from testkit.url_servers import wait_until
 from tests.harness.runs import splitbrain
 
@@ -58,7 +59,8 @@ def start_redis(*arguments, program=None):
     """Yield a connection to a server without a password. Its attributes `port` and `url` lead to it."""
     with make_folder() as folder:
         port = find_free_port()
-        command = [program or PROGRAMS["redis"], "--port", str(port), "--bind", "127.0.0.1", "--save", "", *map(str, arguments)]
+        program = program or require_program("redis-server")
+        command = [program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", *map(str, arguments)]
         with (
             serve([*command, "--repl-diskless-sync-delay", "0"], folder, "Ready to accept connections"),
             redis.Redis("127.0.0.1", port, decode_responses=True, protocol=2) as client,

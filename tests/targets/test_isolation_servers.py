@@ -3,9 +3,7 @@
 import asyncio
 import json
 import re
-import shutil
 import sys
-from pathlib import Path
 from urllib.parse import urlsplit
 
 import psycopg
@@ -19,13 +17,12 @@ from splitbrain.targets.postgres.topology import ask
 from splitbrain.targets.sql.isolation.anomalies import SERIAL_ORDER, SNAPSHOT_READS
 from testkit import url_servers
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 from testkit.servers import PASSWORD, run_mariadb
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.slow]
-has_postgres = pytest.mark.skipif(not [*Path("/usr/lib/postgresql").glob("*/bin/postgres")], reason="no PostgreSQL server here")
-has_mariadb = pytest.mark.skipif(
-    not shutil.which("mariadbd", path="/usr/sbin:/usr/bin"), reason="no MariaDB server here: apt-get install mariadb-server"
-)
+has_postgres = needs_programs("postgres")
+has_mariadb = needs_programs("mariadbd")
 EXAMPLE_LINE = re.compile(r"(?P<sql>[^;]+); +-- (?P<session>[AB])(?P<comment>.*)")
 
 
@@ -105,7 +102,7 @@ async def test_mariadb_table_and_a_storage_engine_without_isolation(tmp_path, mo
 
 
 @has_postgres
-@pytest.mark.skipif(not url_servers.PGBOUNCER, reason="no PgBouncer here: apt-get install pgbouncer")
+@needs_programs("pgbouncer")
 async def test_waits_are_detected_through_a_pooler_for_a_user_with_one_schema(tmp_path):
     with url_servers.make_certificates() as certificates, url_servers.open_postgres(certificates) as system:
         system.admin("alter user app set lock_timeout = '1ms'")

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import json
-import shutil
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,6 +19,7 @@ from splitbrain.targets.nats.queues import Queues
 from splitbrain.targets.rabbitmq import preflight as rabbitmq_survey
 from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis.topology import ask, parse_info
+from testkit.programs import require_program
 from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target, real_server, write_and_read
 
 MIB = 1 << 20
@@ -28,7 +28,7 @@ MIB = 1 << 20
 @contextlib.asynccontextmanager
 async def redis_server(folder):
     """Start a Redis server. Yield its site, and a function that sends a command as the default user."""
-    common = [shutil.which("redis-server"), "--bind", "127.0.0.1", "--dir", str(folder), "--save", ""]
+    common = [require_program("redis-server"), "--bind", "127.0.0.1", "--dir", str(folder), "--save", ""]
     async with real_server(lambda port: [*common, "--port", str(port)]) as site:
         yield site, lambda *words: ask(Access(NODE, site, {}, 10.0), *words)
 

@@ -1,7 +1,6 @@
 """The mariadb target on real servers on loopback addresses: a primary with a replica, and a Galera member."""
 
 import asyncio
-import shutil
 import signal
 
 import pytest
@@ -10,13 +9,12 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.targets.mariadb import Mariadb
 from splitbrain.targets.mariadb.topology import connect
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 from tests.targets.sql_servers import check_all_capabilities, wait_until_caught_up
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-installed = pytest.mark.skipif(
-    not shutil.which("mariadbd", path="/usr/sbin:/usr/bin"), reason="no MariaDB server here: apt-get install mariadb-server"
-)
+installed = needs_programs("mariadbd")
 
 
 @installed

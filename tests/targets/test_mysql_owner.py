@@ -1,7 +1,6 @@
 """MariaDB and MySQL as an owner has set them up: what the preflight check finds, and runs beside the owner's replicas and application."""
 
 import asyncio
-import shutil
 
 import pymysql
 import pytest
@@ -9,15 +8,16 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from testkit.owner import beside_owner
-from testkit.servers import PASSWORD, PROGRAMS
+from testkit.programs import needs_programs
+from testkit.servers import PASSWORD
 from testkit.sql_owners import SHORT_RUN, ask_mysql, call, changed, make_target, open_mysql_shops, survey
 from testkit.url_servers import wait_until
 from tests.targets.sql_statements import check_listed_statements
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 PRODUCTS = [
-    pytest.param("mariadb", marks=pytest.mark.skipif(not PROGRAMS["mariadb"], reason="MariaDB is not installed")),
-    pytest.param("mysql", marks=pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not installed")),
+    pytest.param("mariadb", marks=needs_programs("mariadbd")),
+    pytest.param("mysql", marks=needs_programs("micromamba")),
 ]
 
 

@@ -11,12 +11,13 @@ from splitbrain.harness.core.errors import Indefinite, UsageError
 from splitbrain.targets.postgres.connection import PostgresConnection
 from testkit import url_servers
 from testkit.owner import beside_owner
-from testkit.servers import PASSWORD, PROGRAMS
+from testkit.programs import needs_programs
+from testkit.servers import PASSWORD
 from testkit.sql_owners import SHORT_RUN, call, changed, make_target, open_postgres_shop, survey
 from testkit.url_servers import POSTGRES_OBJECTS_SQL, ask_postgres, wait_until
 from tests.targets.sql_statements import check_listed_statements
 
-pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.skipif(not PROGRAMS["postgres"], reason="PostgreSQL is not installed")]
+pytestmark = [pytest.mark.cluster, pytest.mark.slow, needs_programs("postgres")]
 TABLE = ("--isolation-table", "-o", "isolation=serializable")
 
 
@@ -220,7 +221,7 @@ def test_level_is_the_sessions_own_unless_an_option_gives_one(shop, own, options
     assert set_up_run(f"{shop.url}?options=-c%20default_transaction_isolation%3D{own}", **options).model() == model
 
 
-@pytest.mark.skipif(not url_servers.PGBOUNCER, reason="PgBouncer is not installed")
+@needs_programs("pgbouncer")
 def test_pooler_without_transactions_is_refused(shop):
     login = f"password '{url_servers.PASSWORD}' in role clerk"
     with changed(shop.admin, [f"create user app {login}"], ["drop user app"]), url_servers.run_pgbouncer(shop.port, "statement") as port:

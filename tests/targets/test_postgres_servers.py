@@ -1,7 +1,6 @@
 """The postgres target on a real primary and standby on loopback addresses."""
 
 import asyncio
-from pathlib import Path
 
 import psycopg
 import pytest
@@ -10,11 +9,12 @@ from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.targets.postgres import Postgres, preflight
 from splitbrain.targets.postgres.topology import ask
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 from tests.targets.sql_servers import check_all_capabilities, wait_until_caught_up
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-installed = pytest.mark.skipif(not [*Path("/usr/lib/postgresql").glob("*/bin/postgres")], reason="no PostgreSQL server here")
+installed = needs_programs("postgres")
 
 
 @installed

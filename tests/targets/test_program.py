@@ -4,7 +4,6 @@ import asyncio
 import inspect
 import random
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -20,6 +19,7 @@ from splitbrain.nemeses.agent.processes.process import identify_process
 from splitbrain.targets.program.calls import CALLS
 from splitbrain.targets.program.client import UNSUPPORTED_CAPABILITIES, build_client_class
 from splitbrain.targets.program.contract import check_capability
+from testkit.programs import require_program
 from testkit.twins import logs, objects, queues, registers, transactions
 from testkit.twins.play import Twin
 from tests.harness.runs import wait_until_false
@@ -154,8 +154,7 @@ def is_alive(pid):
 @pytest.fixture(scope="module")
 def redis(tmp_path_factory):
     """The port of a server on loopback."""
-    if shutil.which("redis-server") is None:
-        pytest.skip("redis-server is not there")
+    require_program("redis-server")
     port = 7392
     server = subprocess.Popen(
         ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""],
@@ -171,8 +170,7 @@ def redis(tmp_path_factory):
 
 @pytest.mark.parametrize(("file", "needs"), [("redis.js", "node"), ("redis.go", "go"), ("redis-java", "java")])
 def test_example_clients_pass_client_check(redis, tmp_path, file, needs, capsys):
-    if shutil.which(needs) is None:
-        pytest.skip(f"{needs} is not there")
+    require_program(needs)
     path = CLIENTS / file
     if needs == "go":
         path = tmp_path / "client"

@@ -1,6 +1,5 @@
 """The example clients in three languages test a real Redis under faults; a client that hangs is reported and leaves no process."""
 
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -8,6 +7,7 @@ import pytest
 
 import splitbrain as sb
 from testkit.harness.docker_clusters import docker_unavailable_reason
+from testkit.programs import require_program
 from tests.targets.programs import find_processes, write_program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -29,8 +29,7 @@ def shop(splitbrain_compose):
     [pytest.param("redis.js", "node", "set", marks=pytest.mark.smoke), ("redis.go", "go", "set"), ("redis-java", "java", "counter")],
 )
 def test_each_example_tests_a_real_system(splitbrain_run, shop, tmp_path, file, needs, workload):
-    if shutil.which(needs) is None:
-        pytest.skip(f"{needs} is not there")
+    require_program(needs)
     path = EXAMPLES / "clients" / file
     if needs == "go":
         path = tmp_path / "client"
@@ -54,8 +53,7 @@ def test_hanging_client_gives_setup_error_and_is_killed(splitbrain_run, shop, tm
 
 @pytest.mark.slow
 def test_a_program_names_the_primary_for_a_schedule(splitbrain_run, shop, tmp_path):
-    if shutil.which("node") is None:
-        pytest.skip("node is not there")
+    require_program("node")
     (tmp_path / "pause.toml").write_text('[[line]]\nat = "1s"\nfault = "pause"\ntarget = "one of others of primary"\nfor = "2s"')
     path, settings = EXAMPLES / "clients" / "redis.js", {"schedule": tmp_path / "pause.toml", "healthy": 3, "time_limit": 4, "rate": 50}
     result = splitbrain_run(client=path, options={"port": 6379}, compose=shop, workload="set", require_faults=True, **settings)

@@ -11,7 +11,8 @@ import requests
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 from testkit.owner import beside_owner
-from testkit.servers import PROGRAMS, find_free_port, run_rabbitmq
+from testkit.programs import needs_programs
+from testkit.servers import find_free_port, run_rabbitmq
 from testkit.url_servers import wait_until
 from tests.targets.owners import assert_valid_run, attach, run, survey
 
@@ -19,7 +20,7 @@ pytestmark = [
     pytest.mark.cluster,
     pytest.mark.slow,
     pytest.mark.timing,
-    pytest.mark.skipif(not PROGRAMS["rabbitmq"], reason="RabbitMQ is not installed"),
+    needs_programs("rabbitmq-server"),
 ]
 ALL = dict.fromkeys(("configure", "write", "read"), ".*")
 DEAD_LETTERS = {"dead-letter-exchange": "failed"}

@@ -13,8 +13,9 @@ from splitbrain.targets.redis import Redis, client, connection, preflight, start
 from splitbrain.targets.redis.connection import classify_error
 from splitbrain.targets.redis.topology import ask, find_primaries
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(not shutil.which("redis-server"), reason="no redis-server here")]
+pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_programs("redis-server")]
 
 
 class _FirstNodeSite:

@@ -9,10 +9,11 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis.topology import ask
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-installed = pytest.mark.skipif(not shutil.which("redis-server"), reason="no redis-server here")
+installed = needs_programs("redis-server")
 
 
 @installed

@@ -13,11 +13,11 @@ from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.targets.redis.reach import ServerFacts, add_reach
 from splitbrain.targets.redis.topology import format_version
-from testkit.servers import PROGRAMS
+from testkit.programs import needs_programs
 from testkit.url_servers import wait_until
 from tests.targets.store_servers import RUN_ID, call_target, open_target, start_redis, start_redis_replica, survey
 
-pytestmark = [pytest.mark.cluster, pytest.mark.skipif(not PROGRAMS["redis"], reason="Redis is not installed")]
+pytestmark = [pytest.mark.cluster, needs_programs("redis-server")]
 MIB = 1 << 20
 
 

@@ -9,7 +9,8 @@ import pytest
 import redis
 
 from testkit.owner import beside_owner
-from testkit.servers import PASSWORD, PROGRAMS, find_free_port, make_folder, serve, write_file
+from testkit.programs import needs_programs
+from testkit.servers import PASSWORD, find_free_port, make_folder, serve, write_file
 from testkit.url_servers import wait_until
 from tests.targets.loopback_nodes import needs_micromamba
 from tests.targets.store_servers import (
@@ -25,7 +26,7 @@ from tests.targets.store_servers import (
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timing, needs_micromamba]
 
 
-@pytest.mark.skipif(not PROGRAMS["redis"], reason="Redis is not installed")
+@needs_programs("redis-server")
 @pytest.mark.parametrize("product", ["Redis", "Valkey"])
 def test_redis(product, tmp_path):
     program = fetch_program("valkey-server") if product == "Valkey" else None

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import json
-import shutil
 import socket
 import ssl
 import subprocess
@@ -16,6 +15,7 @@ from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.sql.tls import explain_tls_error
 from splitbrain.targets.zookeeper import topology
+from testkit.programs import require_program
 from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target, real_server, write_and_read
 
 pytestmark = pytest.mark.cluster
@@ -126,7 +126,7 @@ def test_a_wrong_file_is_refused_before_anything_runs(name, files, says, pki):
 
 async def test_redis_with_client_certificates(pki, tmp_path):
     files = ["--tls-cert-file", pki["server.crt"], "--tls-key-file", pki["server.key"], "--tls-ca-cert-file", pki["ca.crt"]]
-    common = [shutil.which("redis-server"), "--bind", "127.0.0.1", "--dir", str(tmp_path)]
+    common = [require_program("redis-server"), "--bind", "127.0.0.1", "--dir", str(tmp_path)]
     async with real_server(lambda port: [*common, "--port", "0", "--tls-port", str(port), *files]) as site:
         assert "requires a client certificate" in (await get_refusal("redis", site)).seen
         await write_and_read("redis", site, **certificate(pki), ca=pki["ca.crt"])

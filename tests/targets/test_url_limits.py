@@ -6,6 +6,7 @@ import threading
 
 import pytest
 
+from testkit.programs import require_program
 from testkit.servers import PASSWORD as ADMIN_PASSWORD
 from testkit.servers import PROGRAMS, find_free_port, make_folder, run_mariadb, run_postgres, run_redis, serve
 from testkit.url_servers import LOGIN, PASSWORD, ask_postgres
@@ -84,7 +85,8 @@ def test_server_that_starts_after_the_command_is_waited_for(tmp_path):
     port = find_free_port()
     process = start(tmp_path, "look", f"redis://127.0.0.1:{port}", "-o", "ready_timeout=120")
     assert "in case it is still starting" in process.stdout.readline()
-    with serve([PROGRAMS["redis"], "--port", str(port), "--bind", "127.0.0.1", "--save", ""], os.fspath(tmp_path), "Ready to accept"):
+    command = [require_program("redis-server"), "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
+    with serve(command, os.fspath(tmp_path), "Ready to accept"):
         output = process.communicate()[0]
     assert process.returncode == 0 and "primary" in output, output
 

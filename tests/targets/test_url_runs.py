@@ -6,6 +6,7 @@ import shlex
 import pytest
 
 from testkit import url_servers
+from testkit.programs import needs_programs, require_program
 from testkit.servers import PASSWORD as ADMIN_PASSWORD
 from testkit.servers import PROGRAMS, run_mariadb, run_redis
 from testkit.url_servers import LOGIN, PASSWORD
@@ -35,8 +36,7 @@ def postgres(certificates):
 
 @pytest.fixture
 def redis(certificates):
-    if not PROGRAMS["redis"]:
-        pytest.skip("Redis is not installed")
+    require_program("redis-server")
     with url_servers.open_redis(certificates, tls=True) as system:
         yield system
 
@@ -132,7 +132,7 @@ def test_server_that_stays_down_is_not_called_a_violation(redis, tmp_path):
     assert process.returncode == 2 and "cannot tell why" in output and "splitbrain heal" in output, output
 
 
-@pytest.mark.skipif(not PROGRAMS["redis"], reason="Redis is not installed")
+@needs_programs("redis-server")
 def test_unrelated_servers_are_refused(tmp_path):
 
     with run_redis() as first, run_redis() as second:
@@ -143,7 +143,7 @@ def test_unrelated_servers_are_refused(tmp_path):
         assert code == 254 and "Nothing was written. hint: check the URL's scheme" in output, output
 
 
-@pytest.mark.skipif(not PROGRAMS["mariadb"], reason="MariaDB is not installed")
+@needs_programs("mariadbd")
 def test_mariadb_takes_its_login_from_the_option_file_and_prefers_tls(certificates, tmp_path):
     (tmp_path / ".my.cnf").write_text(f'[client]\npassword = "{PASSWORD}"\n')
     with url_servers.open_mariadb(certificates) as system:

@@ -2,8 +2,6 @@
 
 import asyncio
 import importlib
-import shutil
-from pathlib import Path
 
 import pytest
 
@@ -13,12 +11,11 @@ from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.zookeeper import Zookeeper, connection, topology
 from splitbrain.targets.zookeeper.connection import Refused, classify_error
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-installed = pytest.mark.skipif(
-    not (shutil.which("java") and Path("/usr/share/java/zookeeper.jar").exists()), reason="no ZooKeeper here: apt-get install zookeeper"
-)
+installed = needs_programs("java", "/usr/share/java/zookeeper.jar")
 
 
 @pytest.fixture

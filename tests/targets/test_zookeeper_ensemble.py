@@ -1,8 +1,6 @@
 """The zookeeper target on three real servers on loopback addresses: leader election and the preflight check."""
 
 import asyncio
-import shutil
-from pathlib import Path
 
 import pytest
 
@@ -10,13 +8,12 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.targets.zookeeper import Zookeeper, preflight, topology
 from testkit.lab import Lab, LoopbackSite
+from testkit.programs import needs_programs
 
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
-    pytest.mark.skipif(
-        not (shutil.which("java") and Path("/usr/share/java/zookeeper.jar").exists()), reason="no ZooKeeper here: apt-get install zookeeper"
-    ),
+    needs_programs("java", "/usr/share/java/zookeeper.jar"),
 ]
 
 

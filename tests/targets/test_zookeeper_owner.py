@@ -1,9 +1,7 @@
 """Runs beside an owner's znodes on real ZooKeeper servers: observers, sessions, ACLs and the limit on connections."""
 
 import contextlib
-import shutil
 import socket
-from pathlib import Path
 
 import pytest
 from kazoo.client import KazooClient
@@ -12,6 +10,7 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.targets.zookeeper import preflight
 from testkit.owner import beside_owner
+from testkit.programs import needs_programs
 from testkit.url_servers import wait_until
 from tests.targets.loopback_nodes import start_nodes
 from tests.targets.owners import assert_valid_run, survey
@@ -21,7 +20,7 @@ pytestmark = [
     pytest.mark.cluster,
     pytest.mark.slow,
     pytest.mark.timing,
-    pytest.mark.skipif(not (shutil.which("java") and Path("/usr/share/java/zookeeper.jar").exists()), reason="ZooKeeper is not installed"),
+    needs_programs("java", "/usr/share/java/zookeeper.jar"),
 ]
 MAX_CONNECTIONS = 14
 
