@@ -25,6 +25,7 @@ sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.testing.compose import _choose_program
+from testkit import bare_machine
 from testkit.harness.doc_steps import COMPOSE_UP, Step, build_script, find_failed_steps, isolate_steps, iter_steps
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
@@ -45,7 +46,10 @@ def build_environment(scratch: Path) -> dict[str, str]:
 def list_installation(way: str, clone: Path) -> list[Step]:
     """Return the commands that install Splitbrain into .venv, and run the demo."""
     if way == "clone":
-        return [Step("", "./dev demo")]
+        if obstacle := bare_machine.find_obstacle():
+            print(f"the demo can use this machine's packages: {obstacle}", flush=True)
+            return [Step("", "./dev demo")]
+        return [Step("", shlex.join([sys.executable, "-m", "testkit.bare_machine", "./dev", "demo"]))]
     if way == "wheel":
         commands = [f"pip wheel --quiet --no-deps {shlex.quote(str(clone))}", "pip install --quiet splitbrain-*.whl"]
     else:

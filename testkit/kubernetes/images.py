@@ -52,7 +52,7 @@ def build_image(name):
 def _write_archive(name, path):
     command, files, folders = describe_image(name)
     if missing := [str(each) for each in files.values() if not os.path.exists(each)]:
-        raise LabError(f"the image {name} is made from {missing[0]}, which is missing; .ci/run lists the Debian packages.")
+        raise LabError(f"the image {name} is made from {missing[0]}, which is missing; .ci/packages lists the Debian packages.")
     with tempfile.NamedTemporaryFile() as layer, tarfile.open(path, "w") as archive:
         with tarfile.open(layer.name, "w", dereference=True) as tar:
             _fill_layer(tar, files)

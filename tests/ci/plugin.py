@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from testkit.ordinary_user import PrintedTraceback
 from tests.ci import durations, executed, retries, selection, skips, tracing
 from tests.ci.durations import strip_parameters
+from tests.ci.settled import SETTLED_KEY, SettledRecorder
 
 FAILURES_KEY = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
 PLAN_KEY = "splitbrain/share"  # key in pytest's cache: the selection of --share, passed from a worker to the controller
@@ -28,7 +28,11 @@ CASE = pytest.StashKey[selection.Case]()
 
 def pytest_addoption(parser):
     parser.addoption("--all", action="store_true", help="also the slow tests")
-    parser.addoption("--share", type=float, metavar="SECONDS", help="CI's slow tests; optional ones begin only within this time")
+    parser.addoption(
+        "--share", type=float, metavar="SECONDS", help="CI's slow tests; an optional one begins only if it fits into this time"
+    )
+    parser.addoption("--unsettled", action="store_true", help="with --share, also the quick tests that --note-settled did not store")
+    parser.addoption("--note-settled", action="store_true", help="store in pytest's cache which tests passed without using any program")
     parser.addoption("--round", type=int, metavar="N", help="the number of this CI run, for the rotation (default: from the commit times)")
     parser.addoption("--changed", action="append", metavar="PATH", help="select for this changed file instead of the recent commits")
     parser.addoption("--shard", type=parse_shard, metavar="I/N", help="only the Ith of N shares of the selected tests, of about equal time")
@@ -52,6 +56,8 @@ def pytest_configure(config):
     if config.option.changed:
         config.option.changed = [resolve_changed(config, path) for path in config.option.changed]
     config.pluginmanager.register(Runner(config))
+    if config.option.note_settled:
+        config.pluginmanager.register(SettledRecorder(config))
     if config.option.shard:
         config.pluginmanager.register(Shard(*config.option.shard))
     if not hasattr(config, "workerinput"):
@@ -117,6 +123,13 @@ class Runner:
         self.deadline = time.monotonic() + (config.option.share or float("inf"))
         self.cases, self.choices, self.called, self.unfinished = {}, {}, {}, set()
 
+    def pytest_ignore_collect(self, collection_path):
+        """Collect only the files of the failed tests for a retry, which has little time."""
+        files = {self.config.rootpath / name.partition("::")[0] for name in self.earlier}
+        if files and collection_path.is_file() and collection_path not in files:
+            return True
+        return None  # pytest decides
+
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection_modifyitems(self, items):
         self.cases = describe_cases(items, self.config.rootpath)
@@ -133,7 +146,9 @@ class Runner:
             item.add_marker(pytest.mark.xdist_group(group))
         kept = self._select()
         self.config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
-        items[:] = sorted((item for item in items if item.nodeid in kept), key=lambda item: self._rank(item.nodeid))
+        # Required tests come first and keep pytest's order, which sets up each fixture once.
+        places = {name: place for place, name in enumerate(self.choices) if self._is_optional(name)}
+        items[:] = sorted((item for item in items if item.nodeid in kept), key=lambda item: places.get(item.nodeid, -1))
 
     def _select(self):
         option = self.config.option
@@ -152,19 +167,23 @@ class Runner:
         number = periods if self.config.option.round is None else self.config.option.round
         if number is None:
             raise pytest.UsageError("a shallow clone would always run the same slow tests: pass --round=N, or run `git fetch --unshallow`")
-        return number % durations.PARTS, set(self.config.option.changed or changed)
+        return number, set(self.config.option.changed or changed)
 
     def _choose_share(self, cases):
         top = self.config.rootpath
-        part, changed = self._read_history()
+        round_number, changed = self._read_history()
         table = executed.read_executed(top / "tests" / "executed.tsv")
         executing = {path: executed.find_tests(path, table) for path in sorted(changed) if executed.is_source(path)}
         related = selection.find_related({case.file for case in cases if case.part is not None}, changed, top)
-        self.choices = selection.choose_cases(cases, part, executing, related, self.config.option.share or 0)
+        self.choices = selection.choose_cases(cases, round_number, executing, related)
+        if self.config.option.unsettled:
+            settled = set(self.config.cache.get(SETTLED_KEY, []))
+            unsettled = [case.id for case in cases if case.part is None and case.id not in settled]
+            self.choices |= dict.fromkeys(unsettled, selection.Choice(selection.UNSETTLED, required=True))
         if getattr(self.config, "workerinput", {}).get("workerid", "gw0") == "gw0":
             plan = {
-                "part": part,
-                "chosen": Counter(choice.why for choice in self.choices.values()),
+                "part": round_number % durations.PARTS,
+                "chosen": {name: choice.why for name, choice in self.choices.items() if not self.cases[name].on_lab},
                 "executing": executing if self.config.option.changed else {},
                 "left_out": [case.id for case in cases if case.part is not None and case.id not in self.choices],
                 "related": sorted(related),
@@ -172,10 +191,8 @@ class Runner:
             self.config.cache.set(PLAN_KEY, plan)
         return self.choices.keys()
 
-    def _rank(self, nodeid):
-        """Return 0 for a test that runs in any case. Optional ones follow, the least important last."""
-        choice = self.choices.get(nodeid)
-        return 0 if choice is None or choice.required else 1 if choice.why == selection.EXECUTES else 2
+    def _is_optional(self, nodeid):
+        return nodeid in self.choices and not self.choices[nodeid].required
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item):
@@ -198,7 +215,8 @@ class Runner:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
         item.stash[STARTED] = time.time() - 0.05  # file times lag behind the clock
-        if time.monotonic() > self.deadline and self._rank(dict(item.user_properties)["id"]):
+        case = item.stash[CASE]
+        if self._is_optional(case.id) and time.monotonic() + case.seconds > self.deadline:
             pytest.skip(OUT_OF_TIME)
 
     @pytest.hookimpl(wrapper=True)
@@ -219,6 +237,8 @@ class Runner:
         if self._refuse_skip(report):
             return report
         if report.failed and call.excinfo is not None:
+            from testkit.ordinary_user import PrintedTraceback  # not before conftest.py has registered testkit for rewriting
+
             folders = {self.config.rootpath / "tests", self.config.rootpath / "testkit"}
             ours = [entry for entry in call.excinfo.traceback if folders & set(Path(entry.path).parents)]
             statement = str(ours[-1].statement) if ours else ""
@@ -312,7 +332,12 @@ class Summary:
         write_line(f"rotation: part {plan['part']} of the parts 0 to {durations.PARTS - 1}")
         for source, names in plan["executing"].items():
             write_line("\n  ".join([f"{source} is executed by:", *names]))
-        write_line(f"slow tests chosen: {', '.join(f'{count} {why}' for why, count in plan['chosen'].items()) or 'none'}")
+        late = Counter(plan["chosen"].get(name) for name in self.late)
+        for why, count in Counter(plan["chosen"].values()).items():
+            write_line(f"queued: {count} {why}; no time for {late[why]}")
+        for name in self.late:
+            if plan["chosen"].get(name) == selection.ROTATION:
+                write_line(f"warning: no time even in its turn: {name}")
         write_line(f"left out: {len(left_out)} slow tests ({len(self.late)} because time ran out); `./dev test --all` runs them")
         for file, count in sorted(Counter(name.partition("::")[0] for name in left_out).items()):
             write_line(f"  {file}: {count}{' (related to a change)' * (file in plan['related'])}")

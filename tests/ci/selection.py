@@ -1,19 +1,29 @@
-"""Chooses CI's slow tests: smoke tests, one part of the rotation, and the tests of what recent commits changed."""
+"""Puts CI's slow tests into a queue: smoke tests, the rotation, and the tests of what recent commits changed.
+
+Recorded times cannot keep CI within its limit, since machines differ and the steps before take as long as they take. So the times only
+order the queue, and the clock decides how far CI gets (tests/ci/plugin.py).
+"""
 
 from __future__ import annotations
 
+import random
 import re
 import subprocess
+import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.ci.durations import PARTS
 from tests.ci.executed import get_folder
 
 TOP = Path(__file__).resolve().parents[2]
 PERIOD_S = 3 * 3600  # commits up to this much older than the newest one count as recent
 SMOKE, ROTATION, EXECUTES, RELATED = "smoke", "rotation", "execute a changed file", "related to a change"
+CHEAP, LATER_TURN, UNSETTLED = "cheap", "of the part's other turns", "quick, with the packages"
+TURN_S = 240.0  # this much of a part, in each lane, comes early in the queue
+CHEAP_S, CHEAP_ROUNDS = 3.0, 3  # a slow test that is shorter than this is also queued once in so many rounds
 SUBJECTS = (  # paths whose group is the name by which tests refer to them
     r"(?:targets|workloads|harness/clusters)/([a-z_]+)(?:/|\.py)",
     r"nemeses/(?:agent/)?([a-z_]+)(?:/|\.py)",
@@ -44,36 +54,68 @@ class Choice(NamedTuple):
 
 
 def choose_cases(
-    cases: Sequence[Case], part: int, executing: Mapping[str, Sequence[str]], related: Collection[str], budget_s: float
+    cases: Sequence[Case], round_number: int, executing: Mapping[str, Sequence[str]], related: Collection[str]
 ) -> dict[str, Choice]:
-    """Return the chosen cases by id, the most important first.
+    """Return the chosen cases by id, in the order in which they run.
 
     `executing` has the end-to-end tests of each changed source file, and `related` has test files.
     """
     by_id = {case.id: case for case in cases}
-    executing = {source: [name for name in names if name in by_id] for source, names in executing.items()}
-    chosen = {case.id: Choice(SMOKE, True) for case in cases if case.smoke}
-    chosen |= {case.id: Choice(ROTATION, True) for case in cases if case.part == part and not case.smoke}
     folders: dict[str, set[str]] = defaultdict(set)
     files: dict[str, set[str]] = defaultdict(set)
     for source, names in executing.items():
         for name in names:
-            folders[name].add(get_folder(source))
-            files[name].add(source)
+            if name in by_id:
+                folders[name].add(get_folder(source))
+                files[name].add(source)
+
+    cycle, part = divmod(round_number, PARTS)
+    chosen = {case.id: Choice(SMOKE, True) for case in cases if case.smoke}
+    chosen |= {case.id: Choice(ROTATION, True) for case in cases if case.on_lab and case.part == part and not case.smoke}
     chosen |= {name: Choice(EXECUTES, True) for name in _cover(folders, by_id, chosen)}
 
-    # The rest fills the time: a test for each changed file, its other tests, and related ones, the shortest first.
-    slow = sorted((case for case in cases if case.part is not None), key=lambda case: case.seconds)
-    wanted = [(name, EXECUTES) for name in (*_cover(files, by_id, chosen), *sorted(files, key=lambda name: by_id[name].seconds))]
-    wanted += [(case.id, RELATED) for case in slow if case.file in related]
-    required = [by_id[name] for name in chosen if not by_id[name].on_lab]
-    left_s = {lane: budget_s - sum(case.seconds for case in required if case.cluster is lane) for lane in (True, False)}
-    for name, why in wanted:
-        case = by_id[name]
-        if name not in chosen and not case.on_lab and case.seconds <= left_s[case.cluster]:
-            chosen[name] = Choice(why, False)
-            left_s[case.cluster] -= case.seconds
+    def enqueue(why: str, optional: Iterable[Case]) -> None:
+        for case in optional:
+            if not case.on_lab:
+                chosen.setdefault(case.id, Choice(why, False))
+
+    slow = [case for case in cases if case.part is not None and not case.smoke and not case.on_lab]
+    in_part = [case for case in slow if case.part == part]
+    for cluster in (True, False):
+        turns = divide_into_turns([case for case in in_part if case.cluster is cluster])
+        enqueue(ROTATION, _shuffle_files(turns[cycle % len(turns)], round_number))
+    enqueue(EXECUTES, [by_id[name] for name in _cover(files, by_id, chosen)])
+    enqueue(CHEAP, _shuffle_files([case for case in slow if _is_cheap_and_due(case, round_number)], round_number))
+    enqueue(LATER_TURN, _shuffle_files(in_part, round_number))
+    enqueue(EXECUTES, sorted((by_id[name] for name in files), key=lambda case: case.seconds))
+    enqueue(RELATED, _shuffle_files([case for case in slow if case.file in related], round_number))
     return chosen
+
+
+def divide_into_turns(cases: Sequence[Case]) -> list[list[Case]]:
+    """Divide one lane of a part into turns of at most TURN_S. A longer test has a turn to itself.
+
+    So a part cannot overflow: more tests give it more turns.
+    """
+    turns: list[list[Case]] = [[]]
+    for case in cases:
+        for turn in turns:
+            if not turn or sum(each.seconds for each in turn) + case.seconds <= TURN_S:
+                turn.append(case)
+                break
+        else:
+            turns.append([case])
+    return turns
+
+
+def _is_cheap_and_due(case: Case, round_number: int) -> bool:
+    """Return whether this is the round of a cheap case. Those of one file have the same round, since they share fixtures."""
+    return case.seconds < CHEAP_S and zlib.crc32(case.file.encode()) % CHEAP_ROUNDS == round_number % CHEAP_ROUNDS
+
+
+def _shuffle_files(cases: Sequence[Case], round_number: int) -> list[Case]:
+    """Order the files differently in each round, so that a lack of time does not always hit the same tests."""
+    return sorted(cases, key=lambda case: random.Random(f"{round_number} {case.file}").random())
 
 
 def _cover(subjects: Mapping[str, set[str]], by_id: Mapping[str, Case], chosen: Collection[str]) -> list[str]:

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from testkit import bare_machine
+from testkit.programs import find_program
 from tests.ci.durations import PARTS, read_durations
 from tests.ci.retries import Failure, find_wrong_verdict, refuse_retry
 from tests.ci.selection import TOP, _find_imports
@@ -106,16 +108,42 @@ def list_passed(folder, *words):
     return re.findall(r"PASSED \S+::test_(\S+)", run_pytest(folder, "-rp", *words).stdout)
 
 
-def test_share_runs_its_part_with_long_tests_even_if_the_time_is_up(tmp_path):
+def test_share_begins_a_test_of_its_part_only_if_it_fits(tmp_path):
     marked = "".join(f"@pytest.mark.{mark}\ndef test_{mark}(): pass\n" for mark in ("smoke", "long", "slow"))
     write_suite(tmp_path, marked + "def test_quick(): pass\n")
     rows = {"smoke": 0, "long": 1, "slow": 2}
     (tmp_path / "tests/durations.tsv").write_text("".join(f"500\tother\t{n}\ttests/test_it.py::test_{name}\n" for name, n in rows.items()))
     commit_suite(tmp_path)
-    printed = run_pytest(tmp_path, "--share=0.001", f"--round={PARTS + 1}").stdout
-    assert "chosen: 1 smoke, 1 rotation\n" in printed and "tests/test_it.py: 1 (related to a change)" in printed and "2 passed" in printed
-    assert list_passed(tmp_path, "--share=0.001", "--round=2") == ["smoke", "slow"]
+    printed = run_pytest(tmp_path, "--share=499", f"--round={PARTS + 1}").stdout
+    assert "1 passed" in printed and "tests/test_it.py::test_long" in printed and "tests/test_it.py: 2 (related to a change)" in printed
+    assert list_passed(tmp_path, "--share=600", "--round=2") == ["smoke", "slow", "long"]
     assert list_passed(tmp_path) == ["quick"]
+
+
+def test_share_repeats_the_quick_tests_that_could_use_a_package(tmp_path):
+    bodies = {
+        "computes": "pass",
+        "skips": "FIRST and pytest.skip()",
+        "starts": "subprocess.run(['true'])",
+        "searches": "shutil.which('no-such-server')",
+    }
+    write_suite(tmp_path, "import shutil, subprocess\n" + "".join(f"def test_{name}(): {body}\n" for name, body in bodies.items()))
+    commit_suite(tmp_path)
+    assert run_pytest(tmp_path, "--note-settled", "-p", "xdist.plugin", "-n1", "--dist=loadgroup").returncode == 0
+    assert list_passed(tmp_path, "--share=0.001", "--unsettled") == ["skips", "starts", "searches"]
+
+
+@pytest.mark.smoke
+def test_no_package_of_ci_is_found_on_the_bare_machine(capfd):
+    if obstacle := bare_machine.find_obstacle():
+        pytest.skip(obstacle)
+    names = [name for package, name in bare_machine.read_packages().items() if package != "python3"]  # it may run this test
+    names += ["redis-cli", "psql", "java", "git", "awk"]
+    before = list(map(find_program, names))
+    code = f"from testkit.programs import find_program; print(*filter(find_program, {names})); exit(3)"
+    assert bare_machine.run_without_packages(["env", f"PYTHONPATH={TOP}", sys.executable, "-c", code]) == 3
+    assert capfd.readouterr().out.split() == ["git", "awk"]
+    assert list(map(find_program, names)) == before
 
 
 def test_share_runs_the_test_that_executes_a_changed_file(tmp_path):

@@ -11,42 +11,58 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.ci import executed, tracing
+from tests.ci import executed, selection, tracing
 from tests.ci.durations import PARTS, Row, read_durations, store_durations, strip_parameters
 from tests.ci.plugin import resolve_changed
-from tests.ci.selection import PERIOD_S, SUBJECTS, TOP, Case, Choice, choose_cases, count_periods, find_related, read_history, select_shard
+from tests.ci.selection import PERIOD_S, SUBJECTS, TOP, Case, choose_cases, count_periods, find_related, read_history, select_shard
 
-REQUIRED_LIMIT_S = 22 * 60  # what CI's 35 minutes leave after installation, lint, the README and the quick tests
+REQUIRED_LIMIT_S = 15 * 60  # for the tests that run even if the time is up; the steps before them need the rest of 35 minutes
 SOURCES = sorted(str(path.relative_to(TOP)) for package in tracing.PACKAGES for path in (TOP / package).rglob("*.py"))
 CASES = [Case(f"tests/test_{n // 10}.py::test_{n}", 10.0, cluster=True, smoke=n == 99, part=n % PARTS) for n in range(100)]
 
 
-def test_every_test_runs_in_any_cycle_of_rounds_whatever_has_changed():
-    related = {f"tests/test_{number}.py" for number in range(5)}
-    assert {name for part in range(PARTS) for name in choose_cases(CASES, part, {}, related, 0)} == {case.id for case in CASES}
+def list_queued(cases, round_number, why):
+    chosen = choose_cases(cases, round_number, {}, {"tests/test_1.py"})
+    return [case for case in cases if chosen.get(case.id) == (why, False)]
 
 
-def test_each_changed_folder_gets_a_test_and_the_rest_keeps_to_the_budget():
+def test_every_test_gets_a_turn_and_no_turn_overflows_however_full_a_part_is():
+    cases = [case._replace(part=7, smoke=False) for case in CASES]  # 1,000 s
+    turns = [list_queued(cases, 7 + cycle * PARTS, selection.ROTATION) for cycle in range(3, 8)]
+    assert sorted(case for turn in turns for case in turn) == sorted(cases)
+    assert all(sum(case.seconds for case in turn) <= selection.TURN_S for turn in turns)
+    assert len(choose_cases(cases, 7, {}, ())) == len(cases)  # with enough time, the whole part runs
+
+
+def test_a_test_that_is_longer_than_a_turn_has_one_to_itself():
+    short, long, other = CASES[0], CASES[1]._replace(seconds=selection.TURN_S + 1), CASES[2]
+    assert selection.divide_into_turns([short, long, other]) == [[short, other], [long]]
+
+
+def test_each_cheap_test_is_queued_once_in_three_rounds():
+    cases = [case._replace(seconds=2.0, part=0, smoke=False) for case in CASES]
+    assert sorted(case for number in (4, 5, 6) for case in list_queued(cases, number, selection.CHEAP)) == sorted(cases)
+
+
+def test_each_changed_folder_gets_a_test_and_other_changes_come_after_the_turn():
     ids = [case.id for case in CASES]
     executing = {"a/x.py": ids[1:3], "a/y.py": [ids[3], "gone"], "b/z.py": [ids[4]]}
-    required = choose_cases(CASES, 0, executing, {"tests/test_3.py"}, 0)
-    assert all(choice.required for choice in required.values())
-    assert [name for name, choice in required.items() if choice.why == "execute a changed file"] == [ids[1], ids[4]]
-    more = choose_cases(CASES, 0, executing, {"tests/test_3.py"}, 10 * len(required) + 35)
-    assert [name for name in more if name not in required] == [ids[3], ids[2], ids[30]]
-    assert more[ids[30]] == Choice("related to a change", required=False)
+    chosen = choose_cases(CASES, 0, executing, {"tests/test_3.py"})
+    assert [name for name, choice in chosen.items() if choice.required] == [ids[99], ids[1], ids[4]]
+    optional, turn = list(chosen)[3:], ids[::PARTS]
+    assert set(optional[: len(turn)]) == set(turn)
+    assert optional[len(turn) :] == [ids[3], ids[2], *ids[30:40]]
 
 
-def test_a_kubernetes_test_is_required_for_its_folder_and_takes_none_of_the_budget():
+def test_a_kubernetes_test_is_required_for_its_folder_and_never_optional():
     cases = [
         Case("a::lab", 500, True, part=1, on_lab=True),
         Case("a::other_lab", 600, True, part=1, on_lab=True),
         Case("a::b", 9, True, part=1),
     ]
     executing = {"pods/x.py": ["a::lab", "a::other_lab"]}
-    for budget_s in (10, 10_000):
-        chosen = choose_cases(cases, 0, executing, {"a"}, budget_s)
-        assert {name: choice.required for name, choice in chosen.items()} == {"a::lab": True, "a::b": False}
+    chosen = choose_cases(cases, 0, executing, {"a"})
+    assert {name: choice.required for name, choice in chosen.items()} == {"a::lab": True, "a::b": False}
 
 
 def run_pytest(*arguments):
@@ -190,7 +206,7 @@ def test_the_required_tests_fit_into_ci_even_if_every_folder_has_changed(real_ca
     table = executed.read_executed()
     executing = {source: executed.find_tests(source, table) for source in SOURCES}
     for part in range(PARTS):
-        chosen = choose_cases(real_cases, part, executing, (), 0)
+        required = {name for name, choice in choose_cases(real_cases, part, executing, ()).items() if choice.required}
         for lane in (True, False):
-            seconds = sum(case.seconds for case in real_cases if case.id in chosen and (case.on_lab or case.cluster is lane))
-            assert seconds < REQUIRED_LIMIT_S, f"part {part} is too long: raise PARTS, and move rows of tests/durations.tsv to the new part"
+            seconds = sum(case.seconds for case in real_cases if case.id in required and (case.on_lab or case.cluster is lane))
+            assert seconds < REQUIRED_LIMIT_S, f"part {part}: shorten the tests that are marked `smoke` or `kubernetes`"
