@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import signal
 import sys
 import time
@@ -16,6 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .busy import scale_timeout, set_slowdown
+from .descriptors import raise_open_file_limit, wait_readable
 from .effects import DOWN_TOPIC, Effects
 from .errors import format_error
 from .json_lines import STDIN, LineReader, run_command, write_line
@@ -109,7 +109,7 @@ def serve(agent: Agent, watchdog_pipe: int) -> str:
     while True:
         # Sleep until there is input or the next periodic work is due: a tick, a sweep, or the toggle of a flapping link.
         timeout_s = min(next_tick, next_sweep if agent.effects.needs_sweep else next_tick, agent.effects.next_due) - time.monotonic()
-        ready = select.select([STDIN, watchdog_pipe], [], [], max(0.0, timeout_s))[0]
+        ready = wait_readable([STDIN, watchdog_pipe], max(0.0, timeout_s))
         if watchdog_pipe in ready:
             return "its watchdog exited"
         if STDIN in ready:
@@ -121,7 +121,7 @@ def serve(agent: Agent, watchdog_pipe: int) -> str:
             if requests.closed:
                 return "its stdin was closed"
         now = time.monotonic()
-        if requests.is_silent(agent.silence_s) and not select.select([STDIN], [], [], 0)[0]:  # the agent itself may have been stalled
+        if requests.is_silent(agent.silence_s) and not wait_readable([STDIN], 0):  # the agent itself may have been stalled
             return f"no heartbeat from the harness for {agent.silence_s:g} s"
         if now >= next_tick:
             agent.tick()
@@ -151,6 +151,7 @@ def main(arguments: list[str]) -> int:
     trace RUN         be the tracer of system calls (`points/serve.py`)
     volume ...        manage the nodes' own disks (`volume_command.py`)
     """
+    raise_open_file_limit()
     if arguments[:1] == ["volume"]:
         from .disks.volume_command import main as volume
 

@@ -14,12 +14,12 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import signal
 import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from ..descriptors import wait_readable
 from ..json_lines import LineReader
 from ..processes.process import Process, identify_process
 from ..processes.stop_order import list_ancestors, select_stoppable, sort_children_first
@@ -32,7 +32,6 @@ from ..undo.shared_record import SharedRecord
 CYCLE_S = 0.1
 POLL_INTERVAL_S = 0.0005
 EXIT_TIMEOUT_S = 1.0
-MAX_FDS = 256  # the agent has fewer descriptors open than this
 
 
 class DutyCycle(ProcessValue):
@@ -181,7 +180,8 @@ def _start_child() -> tuple[int, int, int]:
         try:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             devnull = os.open(os.devnull, os.O_RDWR)
-            for fd in set(range(MAX_FDS)) - {commands, acknowledgements, devnull}:  # the agent's pipes must close when the agent exits
+            inherited = set(map(int, os.listdir("/proc/self/fd")))
+            for fd in inherited - {commands, acknowledgements, devnull}:  # the agent's pipes must close when the agent exits
                 try:
                     os.close(fd)
                 except OSError:
@@ -220,7 +220,7 @@ def _run_cycle(shares: Mapping[Process, float], commands: int) -> bool:
             _signal(stoppable, signal.SIGSTOP)
             running = {process: due_at for process, due_at in running.items() if process not in stoppable and process.is_alive()}
         wake_at = min(running.values(), default=start + CYCLE_S)
-        if select.select([commands], [], [], max(POLL_INTERVAL_S, wake_at - time.monotonic()))[0]:
+        if wait_readable([commands], max(POLL_INTERVAL_S, wake_at - time.monotonic())):
             return True
     return False
 

@@ -14,13 +14,13 @@ import contextlib
 import ipaddress
 import json
 import os
-import select
 import socket
 import struct
 import time
 from typing import Any, NamedTuple
 
 from ..busy import scale_timeout
+from ..descriptors import wait_readable
 from ..network.netns import in_netns
 from ..network.nft import NftError, NftMissing, format_timeout, run_nft
 from ..undo.changes import UNDO_FUNCTIONS
@@ -243,7 +243,7 @@ def _can_resolve(place: dict[str, Any], timeout_s: float) -> bool:
                 query_id, deadline = os.urandom(2), time.monotonic() + timeout_s
                 query_socket.connect((server, DNS_PORT))
                 query_socket.send(_build_query(query_id, [address for _, address in place["addresses"]]))
-                while select.select([query_socket], [], [], max(0.0, deadline - time.monotonic()))[0]:
+                while wait_readable([query_socket], max(0.0, deadline - time.monotonic())):
                     if query_socket.recv(4096)[:2] == query_id:
                         return True
     return False

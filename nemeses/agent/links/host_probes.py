@@ -7,12 +7,12 @@ only proof.
 
 from __future__ import annotations
 
-import select
 import socket
 import time
 from collections.abc import Sequence
 from typing import Any
 
+from ..descriptors import wait_readable
 from ..network.nft import normalize_address
 from ..network.packet_sockets import BYPASS_MARK, SO_MARK
 
@@ -65,7 +65,7 @@ class HostProbes:
         arrived: set[tuple[str, str]] = set()
         deadline = time.monotonic() + wait_s
         sockets = list(self._sockets.values())  # read even after the deadline, which a busy machine may pass before the first read
-        while arrived != wanted and (readable := select.select(sockets, [], [], max(0.0, deadline - time.monotonic()))[0]):
+        while arrived != wanted and (readable := wait_readable(sockets, max(0.0, deadline - time.monotonic()))):
             for ready in readable:
                 try:
                     data, sender = ready.recvfrom(64)

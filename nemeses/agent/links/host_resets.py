@@ -8,12 +8,12 @@ names the connections and checks that they have ended. Its own ssh connections a
 from __future__ import annotations
 
 import contextlib
-import select
 import socket
 import time
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from ..descriptors import wait_writable
 from ..network.frames import ETHERNET_HEADER_SIZE
 from ..network.nft import normalize_address
 from ..network.packet_sockets import BYPASS_MARK, SO_MARK
@@ -114,7 +114,7 @@ class HostResets:
                 sock.connect_ex((destination, port))
         deadline = time.monotonic() + CONNECT_TIMEOUT_S
         while pending and (remaining_s := deadline - time.monotonic()) > 0:
-            for sock in select.select([], list(pending), [], remaining_s)[1]:
+            for sock in wait_writable(pending, remaining_s):
                 ends = pending.pop(sock)
                 if not sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                     connected.append(ends)

@@ -16,13 +16,13 @@ Frames are read and injected on the nodes' ports, which are our ends of their ve
 from __future__ import annotations
 
 import contextlib
-import select
 import socket
 import struct
 import time
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
+from ..descriptors import wait_readable
 from ..network.frames import ETHERNET_HEADER_SIZE, checksum, frame_addresses
 from ..network.netns import in_netns
 from ..network.nft import AddressPair, normalize_address
@@ -263,7 +263,7 @@ class ResetExchange:
         """Answer every acknowledgement with an RST. On a busy connection, each acknowledgement carries a newer number."""
         while (remaining_s := deadline - time.monotonic()) > 0:
             quiet = QUIET_S if len(self.resets_sent) == len(self.ends) else remaining_s
-            ready = select.select(list(readers.values()), [], [], min(remaining_s, quiet))[0]
+            ready = wait_readable(readers.values(), min(remaining_s, quiet))
             if not ready and len(self.resets_sent) == len(self.ends):
                 return
             for reader in ready:

@@ -8,13 +8,13 @@ one host takes far less than ABSENCE_WAIT_S, so a probe that has not arrived by 
 from __future__ import annotations
 
 import os
-import select
 import socket
 import time
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from ..busy import scale_timeout
+from ..descriptors import wait_readable
 from .netns import in_netns
 
 ARRIVAL_TIMEOUT_S = 0.15  # the first packet may wait for address resolution
@@ -100,9 +100,7 @@ def _exchange(paths: list[ProbePath], sockets: dict[tuple[str, str], socket.sock
 
 def _listen(paths: list[ProbePath], listening: set[socket.socket], nonce: bytes, result: ProbeResult, deadline: float) -> None:
     """Collect probes until the deadline. Read waiting ones even after it, because on a busy machine it may pass before the first read."""
-    while len(result.arrived) < len(paths) and (
-        readable := select.select(list(listening), [], [], max(0.0, deadline - time.monotonic()))[0]
-    ):
+    while len(result.arrived) < len(paths) and (readable := wait_readable(listening, max(0.0, deadline - time.monotonic()))):
         for ready in readable:
             try:
                 data = ready.recv(64)

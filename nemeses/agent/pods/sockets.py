@@ -11,13 +11,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import select
 import socket
 import struct
 import time
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from ..descriptors import wait_writable
 from ..links.host_resets import HostResets
 from ..links.resets import TcpConnection
 from ..network.netlink import ACK, DUMP, SOCK_DIAG, exchange, open_netlink, parse_attributes
@@ -101,7 +101,7 @@ class PodSockets:
                 probe.connect_ex((address, port))
         pending, deadline = set(self._probes), time.monotonic() + wait_s
         while pending and (remaining_s := deadline - time.monotonic()) > 0:
-            pending -= set(select.select([], list(pending), [], remaining_s)[1])
+            pending -= set(wait_writable(pending, remaining_s))
         for each in pending:  # or it would be retransmitted, and counted as the pod's own packet
             each.close()
         return {}

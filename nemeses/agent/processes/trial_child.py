@@ -9,12 +9,13 @@ from __future__ import annotations
 import errno
 import json
 import os
-import select
 import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
+
+from ..descriptors import wait_readable
 
 
 @contextmanager
@@ -56,7 +57,7 @@ def call_in_child(function: Callable[[], Any], limit_s: float | None = None) -> 
         finally:
             os._exit(0)
     os.close(write_end)
-    if limit_s is not None and not select.select([read_end], [], [], limit_s)[0]:
+    if limit_s is not None and not wait_readable([read_end], limit_s):
         os.close(read_end)
         os.kill(pid, signal.SIGKILL)
         raise TimeoutError  # without waiting for it: a process dies only once its disk has answered

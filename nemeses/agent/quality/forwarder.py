@@ -16,12 +16,12 @@ import contextlib
 import gc
 import heapq
 import os
-import select
 import socket
 import time
 from random import Random
 from typing import Any
 
+from ..descriptors import wait_readable
 from ..json_lines import LineReader, encode_line
 from ..network.frames import VNET_HEADER_SIZE, frame_addresses, to_wire_frames
 from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, destination_filter, pack_address, packet_socket
@@ -189,7 +189,7 @@ def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
     requests = LineReader(pipe.recv)
     while not requests.closed:
         wait = forwarder.deliver()
-        ready = select.select([pipe, *forwarder.readers.values()], [], [], max(0.0, wait))[0]
+        ready = wait_readable([pipe, *forwarder.readers.values()], max(0.0, wait))
         for port_index, reader in list(forwarder.readers.items()):
             if reader in ready:
                 forwarder.receive(port_index)

@@ -10,12 +10,12 @@ from __future__ import annotations
 import contextlib
 import math
 import os
-import select
 import socket
 import struct
 import time
 from typing import NamedTuple
 
+from ..descriptors import wait_readable
 from ..network.netns import in_netns
 from ..network.probe import ProbePath
 from .quality import Quality
@@ -218,7 +218,7 @@ def _exchange(
     def listen(deadline: float) -> None:
         while True:
             remaining_s = deadline - time.monotonic()
-            for sock in select.select(list(listening), [], [], max(0.0, remaining_s))[0]:
+            for sock in wait_readable(listening, max(0.0, remaining_s)):
                 _receive(sock, nonce, paths, arrivals)
             if remaining_s <= 0:
                 return

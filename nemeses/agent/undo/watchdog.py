@@ -18,9 +18,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import select
 import signal
 
+from ..descriptors import wait_readable
 from ..json_lines import LineReader
 from .ledger import Ledger
 
@@ -52,7 +52,7 @@ def watch(pipe: int, agent: int) -> int:
     ledger, records, status = Ledger(), LineReader(pipe), None
     while not records.closed:
         # `status` is set once we have killed the agent. From then on, only read what is already in the pipe.
-        silent = not select.select([pipe], [], [], ledger.lease_s if status is None else 0.0)[0]
+        silent = not wait_readable([pipe], ledger.lease_s if status is None else 0.0)
         if silent and status is not None:
             break  # the pipe is drained; do not wait for its end, since a child of the agent may hold it open
         if silent:  # no heartbeat for a whole lease: the agent hangs, and its leases have expired
