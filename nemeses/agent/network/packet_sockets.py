@@ -23,6 +23,14 @@ def pack_address(address: str) -> bytes:
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
+def enlarge_receive_buffer(sock: socket.socket, size: int) -> None:
+    """Set the buffer's size. Only the machine's root may exceed net.core.rmem_max, so in a user namespace it stops there."""
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, RCVBUF_FORCE, size)
+    except PermissionError:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
+
+
 def packet_socket(listen: bool, outgoing: bool = False) -> socket.socket:
     """Open a packet socket for reading (`listen`) or writing. Its frames begin with a virtio-net header.
 
@@ -32,7 +40,7 @@ def packet_socket(listen: bool, outgoing: bool = False) -> socket.socket:
     sock.setsockopt(SOL_PACKET, VNET_HDR, 1)
     sock.setblocking(False)
     if listen:
-        sock.setsockopt(socket.SOL_SOCKET, RCVBUF_FORCE, BUFFER_BYTES)
+        enlarge_receive_buffer(sock, BUFFER_BYTES)
         with contextlib.suppress(OSError):  # missing before Linux 4.20; our filters accept no outgoing frames anyway
             sock.setsockopt(SOL_PACKET, IGNORE_OUTGOING, not outgoing)
     else:

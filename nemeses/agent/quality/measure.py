@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from ..descriptors import wait_readable
 from ..network.netns import in_netns
+from ..network.packet_sockets import enlarge_receive_buffer
 from ..network.probe import ProbePath
 from .quality import Quality
 
@@ -144,10 +145,7 @@ def open_probe_socket(netns: str, address: str) -> socket.socket:
         sock.setblocking(False)
         if ":" not in address:
             sock.setsockopt(socket.SOL_SOCKET, NO_CHECK, 1)
-        for option in (33, 8):  # SO_RCVBUFFORCE, else SO_RCVBUF
-            with contextlib.suppress(OSError):
-                sock.setsockopt(socket.SOL_SOCKET, option, BUFFER_BYTES)
-                break
+        enlarge_receive_buffer(sock, BUFFER_BYTES)
         sock.bind((address, 0))
     except OSError:
         sock.close()
