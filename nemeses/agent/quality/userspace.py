@@ -141,7 +141,8 @@ class UserspaceShaper:
             }
             for (source, destination), each in self._degraded.items()
         ]
-        blocked = [list(pair) for pair in self._blocked if pair in self._degraded]
+        # This includes pairs that are no longer degraded: their queued frames are about to be delivered, past the partition's rules.
+        blocked = [list(pair) for pair in self._blocked]
         answer = self._request({"lines": links, "cut": blocked, "changes": self._interceptor.changes, "sink": sink})
         if "error" in answer:
             raise OSError(answer["error"])
