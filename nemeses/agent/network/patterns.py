@@ -116,6 +116,8 @@ def match_ports(is_ipv6: bool, protocol: int, ports: Sequence[int], is_source: b
 
 
 TO_GROUP = (*has(HARDWARE, ETHERNET), Test(LINK, 1, (1,), comparison=JUMP_IF_SET))  # multicast or broadcast
+# IPv6's counterpart of ARP: neighbour solicitations and advertisements. Unlike ARP, they may travel between the addresses of a link.
+NEIGHBOUR_DISCOVERY: Pattern = (*has(ETHER_TYPE, IP6), Test(NETWORK + 6, 1, (58,)), Test(NETWORK + 40, 1, (135, 136)))
 # What kernels and switches exchange by themselves: ARP, link management, IGMP, neighbour and router discovery, and MLD.
 LINK_UPKEEP: tuple[Pattern, ...] = (
     has(ETHER_TYPE, ARP, LLDP, LACP),

@@ -24,8 +24,8 @@ from typing import Any
 from ..descriptors import wait_readable
 from ..json_lines import LineReader, encode_line
 from ..network.frames import VNET_HEADER_SIZE, frame_addresses, to_wire_frames
-from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, destination_filter, pack_address, packet_socket
-from ..network.patterns import LINK_UPKEEP, TO_GROUP, Frame, compile_patterns, match_mac, pack_program
+from ..network.packet_sockets import ETH_P_ALL, IP6, attach_filter, bind_to, destination_filter, pack_address, packet_socket
+from ..network.patterns import LINK_UPKEEP, NEIGHBOUR_DISCOVERY, TO_GROUP, Frame, compile_patterns, match_mac, pack_program
 from ..undo.changes import UNDO_FUNCTIONS
 from .quality import LinkModel, parse_quality
 
@@ -127,6 +127,9 @@ class Forwarder:
                 return
             headers = data[VNET_HEADER_SIZE : VNET_HEADER_SIZE + 56]
             key = (port_index, *frame_addresses(headers))
+            if key in self.links and _is_neighbour_discovery(headers):  # like ARP, it is neither degraded nor counted
+                self._inject(data, key)
+                continue
             for each in [key] if key in self.links else self._find_default_links(port_index, headers):
                 if each[1:] not in self.blocked:
                     self._degrade(data, each)
@@ -169,6 +172,12 @@ class Forwarder:
     def counts(self) -> list[Any]:
         """Return [source, destination, counters] for each link."""
         return [[*self.names[key], model.counts] for key, (model, _) in self.links.items()]
+
+
+def _is_neighbour_discovery(headers: bytes) -> bool:
+    if int.from_bytes(headers[12:14], "big") != IP6 or headers[20] != socket.IPPROTO_ICMPV6:  # the quick test, for nearly every frame
+        return False
+    return Frame(IP6, 0, 0, headers[:12], headers[14:]).matches(NEIGHBOUR_DISCOVERY)
 
 
 def run_forwarder(pipe: socket.socket) -> None:

@@ -21,13 +21,14 @@ from typing import Any
 
 from ..busy import scale_timeout
 from ..network.nft import AddressPair
-from ..network.patterns import LINK_UPKEEP, compile_patterns, match_address, match_mac
+from ..network.patterns import LINK_UPKEEP, NEIGHBOUR_DISCOVERY, Pattern, compile_patterns, match_address, match_mac
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 from .quality import Quality
 from .userspace import DegradedLink, select_default_pairs
 
 FIRST_HANDLE, FIRST_DEFAULT_PREFERENCE = 0x5B00, 30_000
+DISCOVERY_PREFERENCE = 1  # the filters for pairs follow it
 UNLIMITED = "100gbit"
 PortId = tuple[str, int]  # a port's name and index, since another port may reuse the name
 LIMIT_PACKETS = 10_000  # netem's default of 1000 is too few for a long delay
@@ -98,7 +99,7 @@ def pair_commands(port: str, root: str, class_number: int, pair: AddressPair, qu
     return [
         f"class add dev {port} parent {root} classid {class_id} htb rate {UNLIMITED} quantum 60000",
         f"qdisc add dev {port} parent {class_id} netem {netem_arguments(quality)}",
-        f"filter add dev {port} parent {root} protocol {protocol} prio {class_number} u32"
+        f"filter add dev {port} parent {root} protocol {protocol} prio {DISCOVERY_PREFERENCE + class_number} u32"
         f" match {match} src {source}/{prefix_length} match {match} dst {destination}/{prefix_length} flowid {class_id}",
     ]
 
@@ -106,10 +107,19 @@ def pair_commands(port: str, root: str, class_number: int, pair: AddressPair, qu
 def format_default_filter(port: str, root: str, class_number: int, mac: bytes, addresses: Iterable[str]) -> str:
     """Return the tc command that puts a sender's other frames into a class. It comes after all filters for pairs."""
     senders = [match_mac(mac, True), *(match_address(address, True) for address in addresses)]
-    steps = compile_patterns(senders, LINK_UPKEEP, 0xFFFFFFFF)
-    bytecode = ",".join([str(len(steps)), *(" ".join(map(str, step)) for step in steps)])
     preference = FIRST_DEFAULT_PREFERENCE + class_number
-    return f'filter add dev {port} parent {root} protocol all prio {preference} bpf bytecode "{bytecode}" flowid {root}{class_number:x}'
+    return f"filter add dev {port} parent {root} prio {preference} {_format_match(senders, LINK_UPKEEP)} flowid {root}{class_number:x}"
+
+
+def format_discovery_filter(port: str, root: str) -> str:
+    """Return the tc command that lets neighbour discovery skip the queues, as ARP does. htb sends what is given its own handle directly."""
+    return f"filter add dev {port} parent {root} prio {DISCOVERY_PREFERENCE} {_format_match([NEIGHBOUR_DISCOVERY], ())} flowid {root}"
+
+
+def _format_match(wanted: Iterable[Pattern], ignored: Iterable[Pattern]) -> str:
+    steps = compile_patterns(wanted, ignored, 0xFFFFFFFF)
+    bytecode = ",".join([str(len(steps)), *(" ".join(map(str, step)) for step in steps)])
+    return f'protocol all bpf bytecode "{bytecode}"'
 
 
 def remove_qdisc(port: str, root: str) -> None:
@@ -160,7 +170,7 @@ class Netem:
         name = port[0]
         self._ledger.record_change("netem", name, self._root)
         remove_qdisc(name, self._root)
-        lines = [f"qdisc add dev {name} root handle {self._root} htb"]
+        lines = [f"qdisc add dev {name} root handle {self._root} htb", format_discovery_filter(name, self._root)]
         defaults = select_default_pairs(pairs)
         for number, (pair, link) in enumerate(sorted(pairs.items()), 1):
             lines += pair_commands(name, self._root, number, pair, link.quality)
