@@ -13,7 +13,7 @@ WITHOUT_PROGRAMS += "; runpy.run_path(sys.argv[0], run_name='__main__')"
 FAKE_NETEM_AGENT = """
 import re, sys
 sys.path.insert(0, sys.argv.pop(1))
-from splitbrain.nemeses.agent.quality import netem, netem_preflight
+from splitbrain.nemeses.agent.quality import netem, netem_fallback, netem_preflight
 from splitbrain.nemeses.agent.serve import main
 tc, show = netem._run_tc, netem._list_qdiscs
 def other(line):
@@ -30,6 +30,7 @@ def as_kernels_do(lines):
 netem._run_tc = as_kernels_do
 netem._list_qdiscs = lambda port: [{**each, "kind": "netem" if each["kind"] in ("tbf", "pfifo") else each["kind"]} for each in show(port)]
 netem_preflight.TRIAL_QUALITIES = ()
+netem_fallback.MIN_NETEM_RATE_KBIT = 0  # a rate is all that the stand-in can show
 sys.exit(main(sys.argv[1:]))
 """
 

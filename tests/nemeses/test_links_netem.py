@@ -44,10 +44,10 @@ ADDRESSES = 'ip link set lo up && for a in 1 2; do ip -6 addr add fd77::$a/128 d
 
 def test_quality_is_translated_to_netem_arguments():
     every = Quality(delay_ms=50, jitter_ms=10, loss=0.2, correlation=0.75, duplicate=0.1, corrupt=0.05, reorder=0.25, rate_kbit=1000)
-    expected = "limit 10000 delay 50ms 10ms loss gemodel 5% 20% duplicate 10% corrupt 5% reorder 25% rate 1000kbit"
+    expected = "limit 88 delay 50ms 10ms loss gemodel 5% 20% duplicate 10% corrupt 5% reorder 25% rate 1000kbit"
     assert netem.netem_arguments(every) == expected  # the chain spends 5 of 25 steps in the loss state: 20 %
     assert netem.netem_arguments(Quality(loss=1.0, correlation=0.75)) == "limit 10000 loss 100%"
-    assert netem.netem_arguments(Quality(rate_kbit=64)) == "limit 10000 rate 64kbit"
+    assert netem.netem_arguments(Quality(rate_kbit=64)) == "limit 6 rate 64kbit"  # a second is 5.3 full frames
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("tc") or not shutil.which("ip"), reason="needs root, tc and ip")

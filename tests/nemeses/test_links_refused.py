@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 PORT = Port("veth1", 4, b"")
 ONE, TWO = ("198.18.0.1", "198.18.0.9"), ("198.18.0.2", "198.18.0.9")
-SLOW, DOUBLE = DegradedLink(Quality(rate_kbit=100), PORT, PORT), DegradedLink(Quality(duplicate=0.5), PORT, PORT)
+SLOW, DOUBLE = DegradedLink(Quality(delay_ms=100), PORT, PORT), DegradedLink(Quality(duplicate=0.5), PORT, PORT)
 
 
 class FakeNetem:
@@ -71,6 +71,13 @@ def test_fallback_keeps_all_links_until_none_is_degraded():
     assert (netem.now, second.now, both.mechanism) == ({TWO: DOUBLE}, {}, "netem") and both.counts() == {TWO: {"seen": 7}}
 
 
+@pytest.mark.parametrize(("kbit", "has_fallback", "mechanism"), [(12, True, "userspace"), (20_000, True, "netem"), (12, False, "netem")])
+def test_a_low_rate_goes_to_the_mechanism_that_counts_bytes(kbit, has_fallback, mechanism):
+    both = NetemWithFallback(FakeNetem(), FakeFallback() if has_fallback else None, "")
+    both.set_degraded({ONE: DegradedLink(Quality(rate_kbit=kbit), PORT, PORT)})
+    assert both.mechanism == mechanism
+
+
 def test_refusal_without_a_fallback_is_reported_and_leaves_nothing():
     netem = FakeNetem()
     both = NetemWithFallback(netem, None, "packet sockets: Operation not permitted")
@@ -114,13 +121,13 @@ def queues(lab):
 @needs_lab
 async def test_duplication_works_beside_a_rate_limited_link(lab):
     there, other = [("n1", "n2")], [("n1", "n3") if isinstance(lab, Hosts) else ("n3", "n2")]
-    slow = await lab.plane.shape("1", there, rate_kbit=4000)
+    slow = await lab.plane.shape("1", there, rate_kbit=20_000)
     assert slow["in_place"] and slow["mechanism"].startswith("netem") and queues(lab), slow
     double = await lab.plane.shape("2", other, duplicate=0.5)
     assert double["in_place"], double
     if type(lab) in STAND_INS.values() or double["mechanism"].startswith("userspace"):  # some kernels take them all
         assert double["mechanism"].startswith("userspace") and queues(lab) == []
-    assert 2800 < measure_link(lab.enter["n1"], NET + "2", "bulk", 500_000)["kbit"] < 4200
+    assert 14_000 < measure_link(lab.enter["n1"], NET + "2", "bulk", 2_500_000)["kbit"] < 21_000
     assert (await lab.plane.undo("2"))["in_place"]
     slow = await lab.plane.undo("1")
     assert slow["in_place"] and slow["exercised"], slow

@@ -54,7 +54,10 @@ class FleetLinks:
         # Ask the senders whether the probes really passed through their degrading rules.
         counted = await self._call_each("shape-proved", {source: {"token": token} for source in sorted({path.source for path in paths})})
         passed = {(node, own, peer) for node, found in counted.items() for own, peer, number in found["seen"] if number}
+        overflowed = {(node, own, peer) for node, found in counted.items() for own, peer in found["overflowed"]}
         for path, found in measurements.items():
+            if found["reached"] and (path.source, path.own, path.peer) in overflowed:
+                found.update(why=found["why_if_overflowed"], proof="rule")
             self._degraded[token][path] = found["reached"]
             if not found["why"] and (path.source, path.own, path.peer) not in passed:
                 found["why"] = f"{path.own} to {path.peer}: probes did not pass through the degraded link"

@@ -24,11 +24,11 @@ from .measure import (
     Arrivals,
     Burst,
     burst_for,
+    compute_longest_transit_s,
     describe_mismatch,
     describe_unhealthy,
     is_conclusive,
     open_probe_socket,
-    transmission_time_s,
 )
 from .quality import Quality, parse_quality
 
@@ -97,7 +97,7 @@ class HostBursts:
         finally:
             for each in writers.values():
                 each.close()
-        longest = max((q.delay_ms + q.jitter_ms) / 1e3 + transmission_time_s(burst_for(q), q) for q in qualities)
+        longest = max(compute_longest_transit_s(burst_for(quality), quality) for quality in qualities)
         return {"sent": [[index, number] for index, number in sent.items()], "within_s": longest + GRACE_S}
 
     def collect(self, nonce: str, paths: Sequence[Sequence[Any]], expect_healthy: bool, is_last_attempt: bool) -> dict[str, Any]:
@@ -160,7 +160,10 @@ def _is_complete(received: Sequence[ReceivedProbe], quality: Quality, sent: int)
 
 
 def check_burst(link_name: str, quality: Quality, sent: int, received: Sequence[ReceivedProbe], expect_healthy: bool) -> dict[str, Any]:
-    """Check a burst against the quality. Return {"reached": baseline probes arrived, "why": the mismatch or "", "proof", "measured"}."""
+    """Check a burst against the quality. Return {"reached": baseline probes arrived, "why": the mismatch or "", "proof", "measured"}.
+
+    Only the sender knows whether its queue overflowed. "why_if_overflowed" replaces "why" in that case.
+    """
     baseline_delays = [each.at - each.sent_at for each in received if each.number >= BASELINE_FLAG]
     if not baseline_delays:
         return {"reached": False, "why": "", "proof": "rule"}
@@ -178,4 +181,10 @@ def check_burst(link_name: str, quality: Quality, sent: int, received: Sequence[
             arrivals.add(each.number, each.sent_at, arrived_at)
     measurement = arrivals.measurement()
     why = describe_unhealthy(link_name, measurement) if expect_healthy else describe_mismatch(quality, burst, measurement)
-    return {"reached": True, "why": why, "proof": "probe" if is_conclusive(burst, quality) else "rule", "measured": measurement.summary()}
+    return {
+        "reached": True,
+        "why": why,
+        "why_if_overflowed": describe_mismatch(quality, burst, measurement, overflowed=True),
+        "proof": "probe" if is_conclusive(burst, quality) else "rule",
+        "measured": measurement.summary(),
+    }

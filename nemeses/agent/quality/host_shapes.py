@@ -60,10 +60,11 @@ class HostLinks(Shapes):
 
     def start_counting(self, token: str) -> dict[str, Any]:
         """Start counting the nodes' own packets, now that the harness has finished measuring."""
+        overflowed = self._list_overflowed(token)
         counts = self._counts()
         if token in self._faults:
             self._faults[token].base.update(counts)
-        return {"seen": [[*pair, counters["seen"]] for pair, counters in counts.items()]}
+        return {"seen": [[*pair, counters["seen"]] for pair, counters in counts.items()], "overflowed": sorted(overflowed)}
 
     def learn(self, identities: dict[str, Any]) -> None:
         """Take note of all hosts' current addresses (see `Topology.learn`), and degrade the links from and to new ones."""

@@ -19,7 +19,7 @@ from ..descriptors import wait_readable
 from ..network.netns import in_netns
 from ..network.packet_sockets import enlarge_receive_buffer
 from ..network.probe import ProbePath
-from .quality import Quality
+from .quality import MAX_QUEUE_S, Quality
 
 MISS_PROBABILITY = 1e-6
 MIN_BURST_PACKETS, MAX_BURST_PACKETS = 8, 400
@@ -86,19 +86,30 @@ def transmission_time_s(burst: Burst, quality: Quality) -> float:
     return burst.number * (burst.size + 42) * 8 / (quality.rate_kbit * 1e3) if quality.rate_kbit else 0.0
 
 
+def compute_longest_transit_s(burst: Burst, quality: Quality) -> float:
+    """Return the longest time that a probe can take. On a rate-limited link, it may find the queue filled by the nodes' own packets."""
+    delay_s = (quality.delay_ms + quality.jitter_ms) / 1e3
+    if not quality.rate_kbit:
+        return delay_s
+    return delay_s + MAX_QUEUE_S + transmission_time_s(burst._replace(number=1), quality)
+
+
 def is_conclusive(burst: Burst, quality: Quality) -> bool:
     """Return True if the burst would miss an effect by chance at most once in a million times."""
     unlimited_count = burst_for(quality._replace(rate_kbit=0.0)).number
     return burst.number >= unlimited_count and unlimited_count < MAX_BURST_PACKETS
 
 
-def describe_mismatch(quality: Quality, burst: Burst, measurement: Measurement) -> str:
-    """Return why the measurement does not match this quality, or "" if it does."""
+def describe_mismatch(quality: Quality, burst: Burst, measurement: Measurement, overflowed: bool = False) -> str:
+    """Return why the measurement does not match this quality, or "" if it does.
+
+    `overflowed` says that the rate limit's queue dropped packets meanwhile. That explains missing probes, but not early ones.
+    """
     missing = measurement.sent - measurement.arrived
     if quality.loss >= 1:
         return f"{measurement.arrived} of {measurement.sent} probes arrived over a link with 100 % loss" if measurement.arrived else ""
     if not measurement.arrived:
-        return f"none of {measurement.sent} probes arrived"
+        return "" if overflowed else f"none of {measurement.sent} probes arrived"
     ordered = sorted(measurement.delays_ms)
     # Compare the median delay. With reordering, many probes skip the delay, so use the longest.
     delay_ms = ordered[-1] if quality.reorder else ordered[len(ordered) // 2]
@@ -112,7 +123,7 @@ def describe_mismatch(quality: Quality, burst: Burst, measurement: Measurement) 
                 f"{measurement.arrived} probes arrived within {measurement.span_s * 1000.0:.0f} ms, but at "
                 f"{quality.rate_kbit:g} kbit/s they need {needed_s * 1000.0:.0f} ms"
             )
-    if not is_conclusive(burst, quality):
+    if overflowed or not is_conclusive(burst, quality):
         return ""
     # Each random effect must have shown at least once. A corrupted probe may be discarded on the way, so a missing one
     # counts too. Reordering cannot be seen with a very short delay.
@@ -233,8 +244,7 @@ def _exchange(
             with contextlib.suppress(OSError):  # the queue is full: it counts as not sent
                 sockets[path.source_netns, path.source].sendto(data, target)
                 arrivals[path].sent += 1
-            quality = qualities[path]
-            latest_arrival = max(latest_arrival, now + (quality.delay_ms + quality.jitter_ms) / 1e3 + transmission_time_s(burst, quality))
+            latest_arrival = max(latest_arrival, now + compute_longest_transit_s(burst, qualities[path]))
         listen(time.monotonic() + PROBE_INTERVAL_S)
     end = latest_arrival + GRACE_S
     while time.monotonic() < end and not _is_complete(arrivals, qualities):

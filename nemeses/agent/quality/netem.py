@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import shutil
 import subprocess
 import zlib
@@ -24,7 +25,7 @@ from ..network.nft import AddressPair
 from ..network.patterns import LINK_UPKEEP, NEIGHBOUR_DISCOVERY, Pattern, compile_patterns, match_address, match_mac
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
-from .quality import Quality
+from .quality import MAX_QUEUE_S, Quality
 from .userspace import DegradedLink, select_default_pairs
 
 FIRST_HANDLE, FIRST_DEFAULT_PREFERENCE = 0x5B00, 30_000
@@ -32,6 +33,7 @@ DISCOVERY_PREFERENCE = 1  # the filters for pairs follow it
 UNLIMITED = "100gbit"
 PortId = tuple[str, int]  # a port's name and index, since another port may reuse the name
 LIMIT_PACKETS = 10_000  # netem's default of 1000 is too few for a long delay
+FULL_FRAME_BITS = 1514 * 8
 TC_TIMEOUT_S = 5.0
 
 
@@ -72,9 +74,17 @@ def is_installed(port: str, run: str) -> bool:
     return any(each.get("handle") == root_handle(run) for each in _list_qdiscs(port))
 
 
+def compute_queue_limit(quality: Quality) -> int:
+    """Return how many packets netem may hold. With a rate, that is MAX_QUEUE_S of full frames, plus those that are being delayed."""
+    if not quality.rate_kbit:
+        return LIMIT_PACKETS
+    held_s = MAX_QUEUE_S + (quality.delay_ms + quality.jitter_ms) / 1e3
+    return math.ceil(quality.rate_kbit * 1e3 * held_s / FULL_FRAME_BITS)
+
+
 def netem_arguments(quality: Quality) -> str:
     """Return the netem arguments for a quality. Correlated loss becomes a two-state chain, because netem's correlation changes the mean."""
-    arguments = f"limit {LIMIT_PACKETS}"
+    arguments = f"limit {compute_queue_limit(quality)}"
     if quality.delay_ms or quality.jitter_ms:
         arguments += f" delay {quality.delay_ms:g}ms" + (f" {quality.jitter_ms:g}ms" if quality.jitter_ms else "")
     if quality.loss and quality.correlation and quality.loss < 1:
@@ -206,6 +216,7 @@ class Netem:
                 passed, lost = int(qdisc.get("packets", 0)), int(qdisc.get("drops", 0))
                 counts = {"seen": passed + lost, "lost": lost, "delayed": passed if quality.delay_ms or quality.jitter_ms else 0}
                 counts["limited"] = passed if quality.rate_kbit else 0
+                counts["overflowed"] = 0 if quality.loss else lost  # netem has one counter for both kinds of drop
                 for name, chance in (("duplicated", "duplicate"), ("corrupted", "corrupt"), ("reordered", "reorder")):
                     counts[name] = int(passed * getattr(quality, chance))
                 counts_by_pair[pair] = {name: number + self._earlier_counts.get(pair, {}).get(name, 0) for name, number in counts.items()}

@@ -3,6 +3,9 @@
 What netem accepts depends on the Linux version. Each address pair has its own queue, and many versions refuse a queue that duplicates
 packets beside any other queue on the same port. The fault must not fail because of that.
 
+A low rate also goes to the userspace mechanism. Its queue must hold one second, but netem counts packets instead of bytes: at 24 kbit/s a
+second is two full frames, or 45 acknowledgements. So any limit would either queue for far too long, or drop on a link that is not full.
+
 Both mechanisms take the whole set of degraded links at once, and leave nothing behind when the set is empty. The fallback keeps all links
 until none is degraded; after that, netem is tried first again.
 """
@@ -17,6 +20,7 @@ from .netem import Netem
 from .userspace import DegradedLink, UserspaceShaper
 
 Counts = dict[AddressPair, dict[str, int]]
+MIN_NETEM_RATE_KBIT = 20_000  # from here on the queue has room for bursts of small packets, and the forwarder may not keep up
 
 
 class NetemWithFallback:
@@ -48,6 +52,7 @@ class NetemWithFallback:
         """Replace the set of degraded pairs. Raise OSError on failure, after which no link is degraded until the next call."""
         if self._active is self._netem:
             try:
+                self._refuse_low_rates(degraded)
                 self._netem.set_degraded(degraded)
             except OSError as error:
                 counted = self._netem.counts()
@@ -58,6 +63,10 @@ class NetemWithFallback:
             if not degraded:
                 self._active = self._netem
         self._earlier_counts = {pair: counts for pair, counts in self._earlier_counts.items() if pair in degraded}
+
+    def _refuse_low_rates(self, degraded: dict[AddressPair, DegradedLink]) -> None:
+        if self._fallback is not None and any(0 < link.quality.rate_kbit < MIN_NETEM_RATE_KBIT for link in degraded.values()):
+            raise OSError("netem cannot size its queue for so low a rate")
 
     def _switch_to_fallback(self, degraded: dict[AddressPair, DegradedLink], netem_error: str) -> None:
         self._netem.set_degraded({})

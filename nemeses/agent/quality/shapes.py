@@ -20,7 +20,7 @@ from ..network.nft import AddressPair, NftError, normalize_address
 from ..network.ports import Port, no_port_error, ports_of
 from ..network.probe import ProbePath, can_probe
 from .lookouts import QueueAudit, list_bridge_lookouts
-from .measure import burst_for, describe_mismatch, describe_unhealthy, is_conclusive, measure
+from .measure import Measurement, burst_for, describe_mismatch, describe_unhealthy, is_conclusive, measure
 from .quality import Quality, combine_qualities, parse_quality
 from .userspace import DegradedLink
 
@@ -123,7 +123,9 @@ class Shapes:
                 self._reinstall()
                 raise
         took_ms = (time.monotonic() - start) * 1e3
-        results = self._verify(pairs, {**obstacles, **waiting})
+        if token in self._faults and self._limits_rate():
+            self._faults[token].base.update(self._counts())  # for `_list_overflowed`
+        results = self._verify(token, pairs, {**obstacles, **waiting})
         for pair in results:  # a link to a node that is down cannot be verified yet; `reapply` degrades it after the restart
             if (pair["src"], pair["dst"]) in waiting:
                 pair["waits"] = pair.pop("why")
@@ -360,7 +362,17 @@ class Shapes:
             ProbePath(a, b, at_source, at_destination) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)
         ]
 
-    def _verify(self, pairs: list[tuple[str, str]], obstacles: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
+    def _limits_rate(self) -> bool:
+        return any(link.quality.rate_kbit for link in self._applied.values())
+
+    def _list_overflowed(self, token: str) -> set[AddressPair]:
+        """Return the pairs on which a rate limit's full queue has dropped packets since this fault began."""
+        if token not in self._faults or not self._limits_rate():
+            return set()
+        base = self._faults[token].base
+        return {pair for pair, counts in self._counts().items() if counts["overflowed"] > base.get(pair, {}).get("overflowed", 0)}
+
+    def _verify(self, token: str, pairs: list[tuple[str, str]], obstacles: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
         """Send probe bursts over the links and return the evidence for each pair of nodes.
 
         `obstacles` says for each pair why it could not be degraded, or has "". Blocked links are not probed. A pair's "proof" is "probe" if
@@ -372,19 +384,24 @@ class Shapes:
         }
         qualities = {path: desired[path.source, path.destination].quality for each in paths.values() for path in each}
         measurements, failed = measure(qualities)
+        overflowed = self._list_overflowed(token)
         results = []
         for source, destination in pairs:
-            pair: dict[str, Any] = {"src": source, "dst": destination}
-            why = obstacles[source, destination]
-            measured_paths = [path for path in paths[source, destination] if path in measurements]
-            for path in measured_paths:
-                why = why or describe_mismatch(qualities[path], burst_for(qualities[path]), measurements[path])
-            why = why or next((failed[path] for path in paths[source, destination] if path in failed), "")
-            is_probed = all(is_conclusive(burst_for(qualities[path]), qualities[path]) for path in measured_paths) and bool(measured_paths)
-            measured = {"measured": measurements[measured_paths[0]].summary()} if measured_paths else {}
-            results.append(
-                {**pair, "in_place": not why, "proof": "probe" if is_probed else "rule", **measured, **({"why": why} if why else {})}
-            )
+            checks = [
+                _check_path(path, qualities[path], measurements[path], (path.source, path.destination) in overflowed)
+                for path in paths[source, destination]
+                if path in measurements
+            ]
+            mismatches = [check for check in checks if check.why]
+            errors = [failed[path] for path in paths[source, destination] if path in failed]
+            why = obstacles[source, destination] or next(iter([check.why for check in mismatches] + errors), "")
+            is_probed = bool(checks) and all(check.is_conclusive for check in checks)
+            pair: dict[str, Any] = {"src": source, "dst": destination, "in_place": not why, "proof": "probe" if is_probed else "rule"}
+            if checks:
+                pair["measured"] = (mismatches or checks)[0].measurement.summary()
+            if why:
+                pair["why"] = why
+            results.append(pair)
         return results
 
     def _packet_statistics(self, shape: Shape, pair: tuple[str, str], counts: dict[AddressPair, dict[str, int]]) -> dict[str, Any]:
@@ -395,3 +412,18 @@ class Shapes:
             for name, number in counts.get(addresses, {}).items():
                 total[name] = total.get(name, 0) + max(0, number - base.get(name, 0))
         return {"src": pair[0], "dst": pair[1], "packets": total}
+
+
+class _PathCheck(NamedTuple):
+    """A path's measurement, why it does not match the requested quality or "", and whether it would have shown every effect."""
+
+    measurement: Measurement
+    why: str
+    is_conclusive: bool
+
+
+def _check_path(path: ProbePath, quality: Quality, measurement: Measurement, overflowed: bool) -> _PathCheck:
+    burst = burst_for(quality)
+    mismatch = describe_mismatch(quality, burst, measurement, overflowed)
+    why = f"{path.source} to {path.destination}: {mismatch}" if mismatch else ""
+    return _PathCheck(measurement, why, is_conclusive(burst, quality) and not overflowed)
