@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ..network.nft import AddressPair, NftError, Selector
-from ..network.probe import ProbePath, ProbeResult, probe
+from ..network.probe import ProbePath, ProbeResult, probe, refresh_neighbours
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 from .blackhole import KIND as BLACKHOLE
@@ -138,6 +138,7 @@ class Cuts:
         # Verify the recovery: probes must arrive again, unless something else explains their absence.
         unprovable = self._unprovable()
         paths = [path for link in cut.links for path in link.paths if (path.source, path.destination) not in unprovable]
+        refresh_neighbours(paths, unprovable)
         probe_result = probe(paths, expect_arrival=True)
         unanswered = [path for path in paths if path not in probe_result.arrived and path not in probe_result.failed]
         idle = [[pair["src"], pair["dst"]] for pair in results if not pair["dropped"]]

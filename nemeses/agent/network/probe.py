@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import socket
 import time
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import NamedTuple
 
 from ..busy import scale_timeout
@@ -61,6 +61,16 @@ def probe(paths: Iterable[ProbePath], expect_arrival: bool) -> ProbeResult:
         for each in sockets.values():
             each.close()
     return result
+
+
+def refresh_neighbours(paths: Iterable[ProbePath], faulty: Container[tuple[str, str]]) -> None:
+    """Have each path's destination contact its source, unless that direction is among the `faulty` address pairs.
+
+    A restarted container may have a new MAC address. Until it contacts a peer, that peer can go on sending to the old one for half a
+    minute, so its probes would be lost on a healthy link.
+    """
+    backwards = [ProbePath(path.destination, path.source, path.destination_netns, path.source_netns) for path in paths]
+    probe([path for path in backwards if (path.source, path.destination) not in faulty], expect_arrival=True)
 
 
 def _open(sockets: dict[tuple[str, str], socket.socket], netns: str, address: str) -> None:

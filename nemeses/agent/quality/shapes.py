@@ -18,7 +18,7 @@ from ..links.topology import Topology
 from ..links.watch import Lookout, Pair, Watch
 from ..network.nft import AddressPair, NftError, normalize_address
 from ..network.ports import Port, no_port_error, ports_of
-from ..network.probe import ProbePath, can_probe
+from ..network.probe import ProbePath, can_probe, refresh_neighbours
 from .lookouts import QueueAudit, list_bridge_lookouts
 from .measure import Measurement, burst_for, describe_mismatch, describe_unhealthy, is_conclusive, measure
 from .quality import Quality, combine_qualities, parse_quality
@@ -111,6 +111,7 @@ class Shapes:
         obstacles = {pair: self._unavailable_reason(*pair) for pair in pairs}
         waiting = {pair: wait_reason for pair, why in obstacles.items() if why and (wait_reason := down_node_message(places, *pair))}
         possible = tuple(pair for pair in pairs if not obstacles[pair] or pair in waiting)
+        self._refresh_neighbours(pair for pair in pairs if not obstacles[pair])
         start = time.monotonic()
         # Install the fault only if at least one pair can be degraded now.
         if len(possible) > len(waiting):
@@ -156,6 +157,7 @@ class Shapes:
         except OSError:
             self._reinstall()
             raise
+        self._refresh_neighbours(shape.pairs)
         # Verify the recovery, on the paths that no other fault still degrades or blocks.
         still_degraded = self._desired_state().keys() | self._others.degraded
         paths = [path for pair in shape.pairs for path in self._paths(*pair) if (path.source, path.destination) not in still_degraded]
@@ -361,6 +363,10 @@ class Shapes:
         return [
             ProbePath(a, b, at_source, at_destination) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)
         ]
+
+    def _refresh_neighbours(self, links: Iterable[Pair]) -> None:
+        faulty = self.degraded_pairs | self._others.degraded | self._all_blocked()
+        refresh_neighbours([path for link in links for path in self._paths(*link)], faulty)
 
     def _limits_rate(self) -> bool:
         return any(link.quality.rate_kbit for link in self._applied.values())
