@@ -11,10 +11,10 @@ import select
 import socket
 import time
 from collections.abc import Iterable
-from typing import TypeVar, Union
+from typing import TypeVar
 
 WANTED_OPEN_FILES = 65_536
-File = TypeVar("File", bound=Union[int, socket.socket])
+File = TypeVar("File", bound="int | socket.socket")
 
 
 def raise_open_file_limit() -> None:

@@ -48,6 +48,7 @@ async def test_a_failed_measurement_is_shown_with_its_addresses():
         found = await lab.plane.shape("1", ONE_WAY, delay_ms=10)
         assert not found["in_place"] and "fd77::2" in found["why"]
         assert found["pairs"][0]["measured"]["arrived"] == 0
+        shell(lab, "n2", "nft delete table ip6 own")
 
 
 async def test_a_delay_that_ends_during_a_partition_delivers_nothing():

@@ -43,7 +43,7 @@ class NoNft(Lab):
 class NoNetem(NoNft):
     """A lab whose agent does not use netem even where it is available."""
 
-    without = "netem_trial.why_not = lambda way: 'not here'"
+    without = "netem_preflight.netem_unavailable_reason = lambda netem: 'not here'"
 
 
 LAB_VARIANTS = {"as-found": Lab, "without-nft": NoNft, "without-netem": NoNetem}
