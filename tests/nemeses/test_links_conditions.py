@@ -1,9 +1,10 @@
 """Link faults in conditions that a quiet lab lacks: unknown neighbours, a saturated link, a new MAC address, and few rights.
 
-Each test uses netem if this kernel has it, and otherwise the forwarder. `./dev vm test` runs them with netem.
+Each test uses netem if this kernel has it, and otherwise the forwarder. `./dev vm test` runs some of them with netem.
 """
 
 import contextlib
+import json
 import socket
 import struct
 import sys
@@ -36,10 +37,11 @@ async def assert_counts(lab, token):
 async def test_a_delay_is_verified_between_unknown_ipv6_neighbours(kind):
     async with open_lab(kind) as lab:
         await lab.kill(NODES)  # their traffic would resolve the addresses
-        for node in NODES:
-            shell(lab, node, "ip neighbour flush all")
-        found = await lab.plane.shape("1", BOTH, delay_ms=400)
-        assert found["in_place"] and {pair["proof"] for pair in found["pairs"]} == {"probe"}, found
+        for token, delay_ms in (("1", 400), ("2", 1)):  # for the second, the addresses must be resolved across a degraded link
+            for node in NODES:
+                shell(lab, node, "ip neighbour flush all")
+            found = await lab.plane.shape(token, BOTH, delay_ms=delay_ms)
+            assert found["in_place"] and {pair["proof"] for pair in found["pairs"]} == {"probe"}, found
 
 
 async def test_a_failed_measurement_is_shown_with_its_addresses():
@@ -100,6 +102,22 @@ async def test_a_saturated_link_queues_one_second_and_its_faults_are_verified(ki
             assert max(delays) < 2  # the queue, and one large packet's transmission
             await assert_counts(lab, "2")
             await assert_counts(lab, "1")
+
+
+async def test_netem_lets_neighbour_discovery_pass_and_sizes_its_queue_for_a_high_rate():
+    async with open_lab(Lab) as lab:
+        mechanism = (await lab.plane.mechanisms())["shape:delay"]
+        if not mechanism.name.startswith("netem"):
+            pytest.skip(mechanism.why)
+        await lab.kill(NODES)
+        assert (await lab.plane.shape("1", BOTH, delay_ms=1000))["in_place"]
+        for node in NODES:
+            shell(lab, node, "ip neighbour flush all")
+        found = await lab.plane.shape("2", ONE_WAY, rate_kbit=20_000)
+        assert found["in_place"] and found["mechanism"] == mechanism.name, found
+        queues = [each["options"] for each in json.loads(shell(lab, "home", "tc -json qdisc show dev lab2")) if each["kind"] == "netem"]
+        held_s = [queue["limit"] * 1514 / queue["rate"]["rate"] for queue in queues]
+        assert held_s == pytest.approx([2, 2], rel=0.01)  # the delay and one second, for IPv4 and IPv6
 
 
 @pytest.mark.parametrize("pairs", [BOTH, ONE_WAY], ids=["both", "one-way"])
