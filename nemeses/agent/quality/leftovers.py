@@ -47,7 +47,7 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     for interface_index, interface in list_interfaces().items():
         try:
             done += [f"a filter on {interface.name}" for _ in range(_drop_filters(interface_index, sink) if sink else 0)]
-            if netem.is_installed(interface.name, run):
+            if _has_netem(interface.name, run):
                 netem.remove_qdisc(interface.name, netem.root_handle(run))
                 done.append(f"netem on {interface.name}")
         except OSError as error:
@@ -56,6 +56,13 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
         remove_sink(sink_name(run))
         done.append(f"the interface {sink_name(run)}")
     return done, failures
+
+
+def _has_netem(port: str, run: str) -> bool:
+    try:
+        return netem.is_installed(port, run)
+    except FileNotFoundError:  # tc is not installed, so the run cannot have added netem
+        return False
 
 
 def _drop_filters(interface_index: int, sink: int) -> int:
