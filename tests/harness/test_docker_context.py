@@ -7,6 +7,7 @@ import json
 import shutil
 import ssl
 import subprocess
+import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import ThreadingUnixStreamServer
@@ -266,6 +267,7 @@ def test_an_engine_behind_ssh_is_reached_as_docker_does(monkeypatch, home):
     (home / "bin").mkdir()
     (home / "bin" / "ssh").write_text(SSH)
     (home / "bin" / "ssh").chmod(0o755)
+    (home / "bin" / "python3").symlink_to(sys.executable)
     (home / "dial.py").write_text(DIAL)
     (home / "login.py").write_text(LOGIN)
     monkeypatch.setenv("PATH", f"{home / 'bin'}:/usr/bin:/bin")
