@@ -36,7 +36,7 @@ from splitbrain.harness.check.operator_commands import COMMAND, explain_untested
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
-from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
 from splitbrain.harness.core.protocols.schedule import EPISODE_FACTS, EPISODES_EVENT
@@ -205,6 +205,7 @@ def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequenc
         **({"all_skipped": True} if of_kind and all(interval.skipped for interval in of_kind) else {}),
         **({"along": list(along)} if along else {}),
         **({"unverified": len(lapses), "unverified_why": lapses[0]} if lapses else {}),
+        **{key: request[key] for key in ("withheld", "danger") if key in request},
         "possible": bool(request.get("possible", True)),
         "asked": len(of_kind),
         "in_place": sum(interval.in_place for interval in of_kind) - len(lapses),
@@ -266,7 +267,7 @@ def _explain_untested_faults(
         if kind in explained or (kind == COMMAND and facts["possible"]):
             continue  # its group was explained above, and each command is checked separately
         if not facts["possible"]:
-            if context.require_faults:
+            if context.require_faults and not facts.get("withheld"):  # nobody asked for a withheld fault
                 yield Reason(NOT_TESTED, f"{kind} cannot be injected here ({facts['why']}), but --require-faults requires it")
             continue
         if facts["in_place"] and _find_killed_phase(context):
@@ -283,7 +284,19 @@ def _explain_untested_faults(
                 hint = f"one node has no peers: {instead}"
             yield Reason(NOT_TESTED, f"the run did not test {kind}", _describe_untested_fault(kind, facts), hint)
     if faults.keys() - explained and not _find_killed_phase(context) and not any(facts["exercised"] for facts in faults.values()):
-        yield Reason(NOT_TESTED, f"none of the requested faults ({', '.join(faults)}) is known to have affected the system")
+        yield _explain_no_effect(faults)
+
+
+def _explain_no_effect(faults: dict[str, dict[str, Any]]) -> Reason:
+    """Return the reason for a run in which no fault affected the system."""
+    if any(facts["possible"] for facts in faults.values()):
+        requested = [kind for kind, facts in faults.items() if not facts.get("withheld")]
+        return Reason(NOT_TESTED, f"none of the requested faults ({', '.join(requested)}) is known to have affected the system")
+    detail = format_exclusions((kind, facts["why"]) for kind, facts in faults.items())
+    if withheld := [kind for kind, facts in faults.items() if facts.get("withheld")]:
+        hint = f"test a copy without valuable data, or accept the risk by naming a fault: --nemesis {withheld[0]}"
+        return Reason(NOT_TESTED, "no fault was injected, because those that were chosen could destroy existing data", detail, hint)
+    return Reason(NOT_TESTED, f"none of the requested faults ({', '.join(faults)}) can be injected here", detail)
 
 
 def _group_unverified_faults(faults: dict[str, dict[str, Any]]) -> dict[str, list[str]]:

@@ -16,6 +16,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
@@ -26,6 +27,7 @@ class BitFlip(Fault):
 
     name: ClassVar[str] = "bit_flip"
     effect: ClassVar[str] = "disk:damage"
+    consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "single bits are flipped in a node's files"
     options: ClassVar = {**DAMAGE_OPTIONS, "count": DAMAGE_OPTIONS["count"]._replace(default=8)}

@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
@@ -27,6 +28,7 @@ class Chunks(Fault):
 
     name: ClassVar[str] = "chunks"
     effect: ClassVar[str] = "disk:damage"
+    consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "chunks of files are overwritten with other chunks, or rolled back to an earlier state"
     options: ClassVar = {

@@ -19,6 +19,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, is_client_group
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Interruption
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.link_quality import PAIRS
@@ -31,6 +32,7 @@ class Clients(Fault):
 
     name: ClassVar[str] = "clients"
     effect: ClassVar[str] = EFFECT
+    consequences: ClassVar = (Consequence.CUTS_CLIENTS,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Interruption(),)
     title: ClassVar[str] = "clients cannot reach nodes: requests, responses or both are dropped"
     options: ClassVar = {"lost": Option("both", "which messages are lost", ("both", "requests", "answers")), "pairs": PAIRS}

@@ -20,6 +20,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import ClockChange, FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
@@ -33,6 +34,7 @@ class Clock(Fault):
 
     name: ClassVar[str] = "clock"
     effect: ClassVar[str] = "clock"
+    consequences: ClassVar = (Consequence.SKEWS_CLOCK, Consequence.ISOLATES_NODE)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a service's wall clock is skewed: bump, drift, strobe, reset"
     options: ClassVar = {
@@ -52,6 +54,10 @@ class Clock(Fault):
         """Return an error message if the parameters would not change the clock, otherwise ""."""
         key, neutral = {"bump": ("offset", 0), "drift": ("rate", 1), "strobe": ("amplitude", 0)}.get(params["shape"], ("shape", ""))
         return f"{key} = {params[key]} does not change the clock" if params[key] == neutral else ""
+
+    def needs(self, params: Mapping[str, Any]) -> list[str]:
+        """Return what these parameters need from the cluster besides `effect`."""
+        return ["clock:real"] if params.get("real") is True else []
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose a skew of at most a few seconds, and only some of the nodes, because disagreement breaks more than a common error."""

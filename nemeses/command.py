@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.commands import run_cancellable, run_local_comm
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster, Completed
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.target import Node, list_secrets
@@ -41,6 +42,7 @@ class Command(Fault):
 
     name: ClassVar[str] = "command"
     effect: ClassVar[str] = "command"
+    consequences: ClassVar = (Consequence.UNKNOWN,)
     title: ClassVar[str] = "your own shell command, run in a node or on this machine; only in schedules"
     options: ClassVar = {
         "run": Option("", "the shell command"),

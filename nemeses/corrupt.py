@@ -15,6 +15,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.link_quality import CHANCE_OPTIONS, LINK_OPTIONS, degrade_links, sample_links
@@ -26,6 +27,7 @@ class Corrupt(Fault):
 
     name: ClassVar[str] = "corrupt"
     effect: ClassVar[str] = "shape:corrupt"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "one bit is flipped in some packets"
     options: ClassVar = CHANCE_OPTIONS | LINK_OPTIONS

@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, degrade_links, sample_links
@@ -28,6 +29,7 @@ class Delay(Fault):
 
     name: ClassVar[str] = "delay"
     effect: ClassVar[str] = "shape:delay"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "packets are delayed: latency and jitter"
     options: ClassVar = {

@@ -19,6 +19,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
@@ -29,6 +30,7 @@ class DiskFull(Fault):
 
     name: ClassVar[str] = "disk_full"
     effect: ClassVar[str] = "disk:full"
+    consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "the disk is full: no space left on device"
     options: ClassVar = {"left_bytes": Option(4096, "space that is left at first; the default is one block of a log", bounds=(0, 1e12))}

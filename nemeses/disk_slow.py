@@ -18,6 +18,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
@@ -28,6 +29,7 @@ class DiskSlow(Fault):
 
     name: ClassVar[str] = "disk_slow"
     effect: ClassVar[str] = "disk:slow"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "the disk is slow: throughput and IOPS are limited"
     options: ClassVar = {

@@ -17,6 +17,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
@@ -27,6 +28,7 @@ class Dns(Fault):
 
     name: ClassVar[str] = "dns"
     effect: ClassVar[str] = "dns"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "DNS lookups fail in a node"
     everywhere: ClassVar[bool] = True  # applies to all nodes if none is selected

@@ -21,6 +21,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
@@ -32,6 +33,7 @@ class Fds(Fault):
 
     name: ClassVar[str] = "fds"
     effect: ClassVar[str] = "limit:fds"
+    consequences: ClassVar = (Consequence.ENDS_PROCESS, Consequence.ISOLATES_NODE)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node runs out of file descriptors: it cannot open files or connections"
     options: ClassVar = {"left": Option(0, "descriptors that may still be opened", bounds=(0, 1e6))}

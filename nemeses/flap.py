@@ -18,6 +18,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, affected_pairs
@@ -32,6 +33,7 @@ class Flap(Fault):
 
     name: ClassVar[str] = "flap"
     effect: ClassVar[str] = "flap"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "links go down and up repeatedly"
     options: ClassVar = {

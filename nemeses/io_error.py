@@ -24,6 +24,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, CallPattern, Hit, Point, describe_call
@@ -45,6 +46,7 @@ class IoError(Fault):
 
     name: ClassVar[str] = "io_error"
     effect: ClassVar[str] = FAILED_CALL_EFFECT
+    consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.DROPS_UNSYNCED, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "one write or fsync fails with EIO or ENOSPC; the node is restarted when the fault ends"
     options: ClassVar = {

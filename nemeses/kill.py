@@ -15,6 +15,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
@@ -25,6 +26,7 @@ class Kill(Fault):
 
     name: ClassVar[str] = "kill"
     effect: ClassVar[str] = "process"
+    consequences: ClassVar = (Consequence.ENDS_PROCESS,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are killed (SIGKILL), and restarted when the fault ends"
 

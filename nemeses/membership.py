@@ -24,6 +24,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.target import Membership as Members
@@ -39,6 +40,7 @@ class Membership(Fault):
 
     name: ClassVar[str] = "membership"
     effect: ClassVar[str] = "membership"
+    consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node leaves the cluster, and joins again as a new member without data"
     options: ClassVar = {"least": Option(2, "minimum number of members that remain", bounds=(1, 1e6))}

@@ -20,6 +20,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
@@ -33,6 +34,7 @@ class Memory(Fault):
 
     name: ClassVar[str] = "memory"
     effect: ClassVar[str] = "limit:memory"
+    consequences: ClassVar = (Consequence.ENDS_PROCESS, Consequence.ISOLATES_NODE)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node's memory is limited to a few megabytes more than it already uses"
     options: ClassVar = {"headroom": Option(4.0, "megabytes above the usage at the start", bounds=(0, 1e7))}

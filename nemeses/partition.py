@@ -21,6 +21,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.schedule.client_sides import CLIENT_SIDES, EVERYWHERE, OTHERS, OWN, TARGET, add_clients, mirror_for_clients
@@ -39,6 +40,7 @@ class Partition(Fault):
 
     name: ClassVar[str] = "partition"
     effect: ClassVar[str] = "links"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(own=True), Progress())
     title: ClassVar[str] = "network partition between nodes: split, one-way, bridge, ring, ..."
     options: ClassVar = {

@@ -19,6 +19,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
@@ -29,6 +30,7 @@ class Pause(Fault):
 
     name: ClassVar[str] = "pause"
     effect: ClassVar[str] = "pause"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "processes are paused (SIGSTOP), and resumed when the fault ends"
 

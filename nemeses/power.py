@@ -28,6 +28,7 @@ from splitbrain.harness.clusters.backends.crash_states import describe_state
 from splitbrain.harness.clusters.volumes import NO_AUTO_FLUSH
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.schedule.random_values import alternatives
@@ -41,6 +42,7 @@ class Power(Fault):
 
     name: ClassVar[str] = "power"
     effect: ClassVar[str] = "disk:power"
+    consequences: ClassVar = (Consequence.DROPS_UNSYNCED, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "power loss: unsynced writes are lost; nodes are restarted when the fault ends"
     options: ClassVar = {

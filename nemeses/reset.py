@@ -18,6 +18,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, sample_links, select_links
@@ -29,6 +30,7 @@ class Reset(Fault):
 
     name: ClassVar[str] = "reset"
     effect: ClassVar[str] = "reset"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "TCP connections between nodes are reset"
     options: ClassVar = LINK_OPTIONS

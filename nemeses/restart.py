@@ -15,6 +15,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved
@@ -25,6 +26,7 @@ class Restart(Fault):
 
     name: ClassVar[str] = "restart"
     effect: ClassVar[str] = "process"
+    consequences: ClassVar = (Consequence.ENDS_PROCESS,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "services are killed (SIGKILL) and restarted immediately"
     instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal

@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.node_by_node import TURN_OPTIONS, restart_in_turn
@@ -27,6 +28,7 @@ class Rolling(Fault):
 
     name: ClassVar[str] = "rolling"
     effect: ClassVar[str] = "process"
+    consequences: ClassVar = (Consequence.ENDS_PROCESS,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "rolling restart: one node at a time, each after the previous one is serving again"
     options: ClassVar = {"by": Option("stop", "how a node is taken down", ("stop", "kill", "delete")), **TURN_OPTIONS}
@@ -36,6 +38,10 @@ class Rolling(Fault):
     def in_turn(params: Mapping[str, Any]) -> bool:
         """Return True if the nodes go down one after the other."""
         return True
+
+    def needs(self, params: Mapping[str, Any]) -> list[str]:
+        """Return what these parameters need from the cluster besides `effect`."""
+        return ["delete"] if params.get("by") == "delete" else []
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose all nodes, mostly with a graceful stop, as an operator would."""

@@ -19,6 +19,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
@@ -30,6 +31,7 @@ class Scheduling(Fault):
 
     name: ClassVar[str] = "scheduling"
     effect: ClassVar[str] = "limit:scheduling"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "thread priorities of a node are randomized several times a second"
     options: ClassVar = {

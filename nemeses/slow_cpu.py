@@ -20,6 +20,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
@@ -31,6 +32,7 @@ class SlowCpu(Fault):
 
     name: ClassVar[str] = "slow_cpu"
     effect: ClassVar[str] = "limit:cpu"
+    consequences: ClassVar = (Consequence.ISOLATES_NODE,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node's processes are limited to a few percent of one CPU"
     options: ClassVar = {"percent": Option(5.0, "percent of one CPU for all processes of a node", bounds=(0.1, 100))}

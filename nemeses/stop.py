@@ -19,6 +19,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
@@ -29,6 +30,7 @@ class Stop(Fault):
 
     name: ClassVar[str] = "stop"
     effect: ClassVar[str] = "process"
+    consequences: ClassVar = (Consequence.ENDS_PROCESS,)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are stopped gracefully (SIGTERM), and restarted when the fault ends"
     options: ClassVar = {

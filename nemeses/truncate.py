@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
@@ -26,6 +27,7 @@ class Truncate(Fault):
 
     name: ClassVar[str] = "truncate"
     effect: ClassVar[str] = "disk:damage"
+    consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node's files are truncated"
     options: ClassVar = {

@@ -19,6 +19,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.util.user_code import call_hook
@@ -30,6 +31,7 @@ class Upgrade(Fault):
 
     name: ClassVar[str] = "upgrade"
     effect: ClassVar[str] = "version"
+    consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "nodes are restarted with another version of the system, on the same data"
     options: ClassVar = {

@@ -8,7 +8,7 @@ Only these names are public and stable. Every module below `splitbrain` is priva
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
-    a fault      Fault, Outcome, View, FaultPlane, ClockChange, proved, undone, Unsupported
+    a fault      Fault, Consequence, Outcome, View, FaultPlane, ClockChange, proved, undone, Unsupported
     conditions   what a run must exercise, for a workload: Overlap, ReadAfterWrite, FinalRead; for a fault: Failover, Recovery, Progress,
                  Interruption
     a checker    Invariant, Act, Anomaly; for full control Checker, CheckContext, History, Verdict, Model, Seen
@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.conditions import Progress as Progress
     from splitbrain.harness.core.protocols.conditions import ReadAfterWrite as ReadAfterWrite
     from splitbrain.harness.core.protocols.conditions import Recovery as Recovery
+    from splitbrain.harness.core.protocols.consequences import Consequence as Consequence
     from splitbrain.harness.core.protocols.containers import Container as Container
     from splitbrain.harness.core.protocols.containers import Instance as Instance
     from splitbrain.harness.core.protocols.containers import Survey as Survey
@@ -119,6 +120,7 @@ _HOME = {
     "ClockChange": "splitbrain.harness.core.protocols.fault_backend",
     "Compacted": "splitbrain.harness.core.errors",
     "Completion": "splitbrain.harness.core.protocols.workload",
+    "Consequence": "splitbrain.harness.core.protocols.consequences",
     "Container": "splitbrain.harness.core.protocols.containers",
     "Definite": "splitbrain.harness.core.errors",
     "Embedded": "splitbrain.targets.embedded",

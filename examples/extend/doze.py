@@ -10,6 +10,7 @@ class Doze:
     """`effect` is what the cluster must support (`splitbrain doctor` lists the effects)."""
 
     name, effect, title = "doze", "pause", "a node is paused"
+    consequences = (sb.Consequence.ISOLATES_NODE,)
 
     def draw(self, rng, nodes, failover_s):  # random nodes and params, used if no schedule specifies them
         return rng.choice(["one", "primary-or-one"]), {}

@@ -128,6 +128,7 @@ def fault(
     quiet: Quiet = False,
     json: Json = False,
     offline: Offline = False,
+    yes: Yes = False,
 ) -> int:
     """Inject one fault into a running cluster.
 
@@ -142,13 +143,14 @@ def fault(
     """
     from splitbrain.harness.cli.commands.fault_command import fault_command
     from splitbrain.harness.cli.options import normalize_labels, split_list_option
-    from splitbrain.harness.store.plan import Plan
+    from splitbrain.harness.store.plan import Admission, Plan
 
     plan = Plan(target="by-hand", compose=compose, service=service, label=normalize_labels(label), containers=split_list_option(containers))
     plan.seed, plan.offline = seed, offline
     plan.context, plan.namespace, plan.agent_image, plan.agent_namespace = context, namespace, agent_image, agent_namespace
     plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = split_list_option(ssh_hosts), ssh_user, ssh_key, ssh_jump
     plan.ssh_password, plan.ssh_accept_new = ssh_password, ssh_accept_new
+    plan.admission = Admission(confirmed=yes)
     return fault_command(kind, plan, for_, nodes, target, param, quiet, json)
 
 

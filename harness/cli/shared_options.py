@@ -65,7 +65,8 @@ Urls = Annotated[
     list[str] | None, typer.Argument(metavar="URL", help="Connection URLs of a running system: its primary, then any read replicas.")
 ]
 Yes = Annotated[
-    bool, flag("--yes", "Do not ask before writing to a server given by URL, despite a preflight risk, or before restoring data.", ADVANCED)
+    bool,
+    flag("--yes", "Answer yes to questions about writing by URL, a preflight risk, a dangerous fault you named, or a restore.", ADVANCED),
 ]
 SshHosts = Annotated[
     list[str], value("H1,H2", "One host per node, each [user@]host[:port][=address]; or @FILE with one per line.", group=SSH)

@@ -11,9 +11,11 @@ import re
 import signal
 import sys
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from splitbrain.harness.core.errors import AccessError, SplitbrainError, UsageError, summarize_error
+from splitbrain.harness.core.fault_gate import format_warnings
+from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.masking import mask_distinctive
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Site, Target
@@ -79,6 +81,19 @@ def is_agreed(question: str) -> bool:
         signal.signal(signal.SIGINT, handler)
 
 
+def confirm_dangerous_faults(dangerous: Mapping[str, str], confirmed: bool) -> list[str]:
+    """Print and return the warnings about faults that the user has named. Raise UsageError if a user at a terminal declines them.
+
+    Without a terminal they are injected, since a script has asked for them. `confirmed` is --yes.
+    """
+    warnings = format_warnings(dangerous)
+    print_notices(f"warning: {text}" for text in warnings)
+    names = ", ".join(dangerous)
+    if dangerous and not confirmed and can_ask() and not is_agreed(f"Inject {names} anyway?"):
+        raise UsageError(f"injecting {names} was not confirmed", "no fault was injected", CONSENT_HINT)
+    return warnings
+
+
 def count_usable_connections(free: int) -> int:
     """Return how many of a server's free connections Splitbrain may open."""
     return max(0, free - max(MIN_APPLICATION_CONNECTIONS, math.ceil(free * APPLICATION_SHARE)))
@@ -116,20 +131,22 @@ def fit_clients(survey: Survey, clients: int, may_reduce: bool) -> int:
     raise UsageError(f"{needed}, but {describe_free_connections(free)}", NOTHING_WRITTEN, hint)
 
 
-async def admit_ready_system(target: Target, site: Site, clients: int, confirmed: bool, accepted: Collection[str] = ()) -> None:
+async def admit_ready_system(target: Target, site: Site, clients: int, confirmed: bool, accepted: Collection[str] = ()) -> Hazards:
     """Inspect a system from a run's process, which cannot ask the user. Raise UsageError if the run must not write to it.
 
-    `confirmed` accepts any risk, and `accepted` has those to which the user has agreed at the terminal.
+    Return what faults could destroy. `confirmed` accepts any risk, and `accepted` has those that the user has agreed to at the terminal.
     """
     try:
         survey = await call_hook(target.survey, site)
         if not isinstance(survey, Survey):
             raise UsageError(f"the `survey` method of {target.name} returned {type(survey).__name__}")
+        hazards = assess_survey(type(target), survey)
     except AccessError:
         raise
     except Exception as error:  # the target's code may fail in any way
         known = error if isinstance(error, SplitbrainError) else to_user_error(error)
         survey = Survey(risk=format_unchecked_risk(known.seen if known else summarize_error(error)), way_out=known.way_out if known else "")
+        hazards = assess_survey(type(target), None)
     if survey.unsafe:
         raise UsageError(survey.unsafe, NOTHING_WRITTEN, survey.way_out or "test a copy of it")
     fit_clients(survey, clients, may_reduce=False)
@@ -137,6 +154,7 @@ async def admit_ready_system(target: Target, site: Site, clients: int, confirmed
     if survey.risk and not confirmed and survey.risk not in accepted:
         hint = "; or, ".join(filter(None, [survey.way_out, CONSENT_HINT]))
         raise UsageError(f"{survey.risk}, and this was not confirmed", NOTHING_WRITTEN, hint)
+    return hazards
 
 
 class StartupWait:

@@ -3,26 +3,26 @@
 Such a cluster is not created anew for each run. Damage would accumulate, and a later run would be blamed for what an earlier one broke. So
 the runs are made one at a time, each after `admit_run`, and `await_recovery` ends the series unless the cluster is as healthy as before.
 
-A run trusts every fault in its schedule file, because a user has asked for it by name. The schedules of a series are generated, so the
-series itself must leave out the faults that could destroy existing data.
+Each run passes its own faults through the gate. But it cannot ask, so the series ends if a fault that the user has named becomes dangerous
+only after the first inspection.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_faults
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import read_node_labels
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 
 RECOVERY_POLL_S = 1.0
-UNLISTED_REASON = "it is not among the faults that are known to be harmless for this system's data"
 
 
 class NotRecoveredError(LostError):
@@ -34,15 +34,13 @@ class ClusterState(NamedTuple):
 
     running   the names of its running containers; empty for pods, whose names may change
     trouble   why the system is unhealthy or does not answer; "" if it is healthy, or if its target cannot tell
-    harmful   kind of fault -> the data or container that it could destroy
-    harmless  if a random mix is restricted there, the only kinds of fault that it may choose; otherwise None
+    hazards   what faults could destroy there
     risk      what a run's writes put at risk; it needs the user's consent
     """
 
     running: frozenset[str] = frozenset()
     trouble: str = ""
-    harmful: Mapping[str, str] = {}
-    harmless: frozenset[str] | None = None
+    hazards: Hazards = Hazards()
     risk: str = ""
 
 
@@ -76,33 +74,19 @@ class AttachedSeries:
         """Whether the runs get --yes. They cannot ask, and the user has agreed before the first one."""
         return self.accepts_any_risk or bool(self.first.risk)
 
-    def explain_exclusion(self, fault: str) -> str:
-        """Return why a generated schedule must not have this kind of fault, or "" if it may."""
-        is_new_harm = fault in self.state.harmful and fault not in self.first.harmful
-        if fault in self.named and not is_new_harm:  # the user was warned only of what the first inspection found
-            return ""
-        if fault in self.state.harmful:
-            return self.state.harmful[fault]
-        if self.state.harmless is not None and fault not in self.state.harmless:
-            return UNLISTED_REASON
-        return ""
-
-    def refuse_excluded(self, faults: Iterable[str]) -> None:
-        """Raise SetupError if one of these kinds of fault must not be injected."""
-        for fault in faults:
-            if why := self.explain_exclusion(fault):
-                message = f"the fault {fault} is not injected into this cluster unless it is asked for by name: {why}"
-                raise SetupError(message, way_out=f"use a copy without valuable data, or start with --nemesis {fault}")
+    def judge(self, plan: Plan, state: ClusterState) -> Clearance:
+        """Return what the gate decides for runs of this plan, on a cluster in this state."""
+        hazards = state.hazards.add_entry_point() if plan.via else state.hazards
+        return judge_faults(load_faults(plan.own_faults), hazards, self.named)
 
     def admit_run(self, plan: Plan) -> None:
-        """Raise SplitbrainError unless this run may be made now. The plan's schedule file, if it has one, must exist."""
+        """Raise SplitbrainError unless this run may be made now."""
         if self.state.risk not in ("", self.first.risk) and not self.accepts_any_risk:
             raise UsageError(f"{self.state.risk}, and this was not confirmed", way_out="repeat the command, which then asks")
-        if plan.schedule:
-            lines = set_up(plan).schedule([], elections=True).lines
-            self.refuse_excluded(line.fault for line in lines if not line.is_left_out)
-        else:  # the run itself takes the harmful faults out of a mix, but not out of a list
-            self.refuse_excluded(fault for fault in plan.nemesis if fault in self.state.harmful)
+        warned = self.judge(plan, self.first).dangerous
+        for fault, harm in self.judge(plan, self.state).dangerous.items():
+            if fault not in warned:
+                raise SetupError(f"{fault} could now destroy existing data: {harm}", way_out="repeat the command to inject it anyway")
 
     def await_recovery(self, run: str, folder: Path | None, say: Callable[[str], None]) -> None:
         """Wait until the cluster is healthy after a run. Raise NotRecoveredError if it is not.

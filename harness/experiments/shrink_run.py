@@ -345,7 +345,7 @@ class RunShrinker:
             scratch = tempfile.TemporaryDirectory(dir=self.store, prefix="shrink-")
         with scratch as folder:
             schedule = Path(folder) / "schedule.toml"
-            write_case_schedule(case, schedule)
+            write_case_schedule(case, schedule, self.attached)
             base_plan = msgspec.structs.replace(case.plan, schedule=str(schedule), nemesis=[], store=folder)
             base_plan.stop_on_anomaly = self.stops_early
             plans = [msgspec.structs.replace(base_plan, seed=derive_seed(base_plan.seed, seed_offset + number)) for number in range(count)]
@@ -432,18 +432,20 @@ def _choose_shortest(examples: Iterable[Sql | None]) -> Sql | None:
     return min(filter(None, examples), key=lambda sql: len(sql.statements), default=None)
 
 
-def write_case(case: ShrinkCase, plan: Path, schedule: Path) -> None:
+def write_case(case: ShrinkCase, plan: Path, schedule: Path, attached: AttachedSeries | None = None) -> None:
     """Write a case as a schedule and a plan that `splitbrain run` can repeat from any folder."""
-    write_case_schedule(case, schedule)
+    write_case_schedule(case, schedule, attached)
     store_plan(msgspec.structs.replace(case.plan, schedule=str(schedule.absolute()), nemesis=[]), plan)
 
 
-def write_case_schedule(case: ShrinkCase, path: Path) -> None:
+def write_case_schedule(case: ShrinkCase, path: Path, attached: AttachedSeries | None = None) -> None:
     """Write a case's faults as a schedule. Its episodes go into a folder next to it."""
     import tomli_w
 
     # A relative line may wait in vain, which must not cost the run its verdict.
     tables: dict[str, Any] = {"drawn": True} if case.is_relative else {}
+    if attached is not None:
+        tables["named"] = sorted(attached.named & {line["fault"] for line in case.all_lines})
     if case.lines or not case.episodes:
         tables["line"] = [dict(line) for line in case.lines]
     folder = path.with_name(f"{path.stem}-episodes")

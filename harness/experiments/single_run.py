@@ -38,6 +38,7 @@ from splitbrain.harness.core.util.user_code import to_user_error
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.commands import announce_commands
+from splitbrain.harness.run.fault_notices import confirm_named_faults
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.run.supervise import ProcessExit, supervise
 from splitbrain.harness.store.crashes import SweepSettings
@@ -189,6 +190,7 @@ def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True, confi
     """Complete a run with a history. If `allow_commands` is false, a schedule with commands is shown and refused."""
     setup = set_up(plan)
     announce_commands(setup, allow_commands)
+    confirm_named_faults(setup, confirmed)
     return complete_run(HistoryRun(setup, quiet, confirmed))
 
 

@@ -152,7 +152,7 @@ def advise_on_unknown(results: Results) -> str:
 
 def _advise_on_untested_faults(results: Results) -> str:
     """Return what to do about a fault that was not verified, could not be injected, or had no effect. Return "" if there is none."""
-    faults = _get_faults(results)
+    faults = [facts for facts in _get_faults(results) if not facts.get("withheld")]
     if any(facts.get("unverified") and not facts["exercised"] for facts in faults):
         return "resolve the reason above and run again, or choose another fault (--nemesis)"
     command = (results.coverage.get("faults") or {}).get("command")

@@ -67,7 +67,7 @@ LABEL_COLUMNS = 16  # columns before the text
 OTHERS_LABEL = "also found"
 OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
-ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind")
+ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind", "your data")
 COMMAND_LABELS = ("replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
 UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "path")  # they are, or may have, something to copy
 NEXT_STEP_LABEL = "next step"
@@ -104,7 +104,7 @@ def collect_parts(results: Results, writers: Iterable[Callable[[Results], Iterab
     """Return what the writers yield, with the longest outage and the warnings. A writer that fails becomes a warning."""
     parts: list[Part] = []
     failures: list[str] = []
-    for describe in (*writers, _describe_outage):
+    for describe in (*writers, _describe_outage, _describe_existing_data):
         with isolate_failure("a line of the summary", results.path) as failed:
             for part in describe(results):  # those before a failure are kept
                 parts.append(part)
@@ -398,6 +398,15 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
     yield "note", "; ".join(notes)
 
 
+def _describe_existing_data(results: Results) -> Iterator[Part]:
+    """Yield the parts about faults that could destroy an attached system's data: those that were left out, and those that were not."""
+    faults = results.coverage.get("faults") or {}
+    if withheld := [kind for kind, facts in faults.items() if facts.get("withheld")]:
+        yield "left out", f"{', '.join(withheld)}, to protect existing data; --details says why"
+    if injected := [(kind, facts["danger"]) for kind, facts in faults.items() if facts.get("danger") and facts["asked"]]:
+        yield "your data", f"may have been harmed by {format_exclusions(injected)}"
+
+
 def _describe_injected_faults(results: Results) -> str:
     """Describe the faults that affected a run, as in `kill ×3 within 20 s; the primary changed twice; no other kind ...`."""
     faults = results.coverage.get("faults")
@@ -431,6 +440,8 @@ def _list_untested_faults(coverage: Mapping[str, Any]) -> list[tuple[str, str]]:
     """Return (name, why) for each fault that could not be injected, had no effect, or was left out."""
     untested = []
     for kind, facts in (coverage.get("faults") or {}).items():
+        if facts.get("withheld"):  # these have a part of their own
+            continue
         if not facts["possible"] or not facts["exercised"]:
             untested.append((kind, _explain_untested_fault(kind, facts)))
     untested += [(fault["name"], fault["why"]) for fault in coverage.get("out_of_reach") or ()]

@@ -45,6 +45,7 @@ from splitbrain.harness.run.client_restarts import ClientRestarts
 from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
 from splitbrain.harness.run.early_check import wait_for_violation
+from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
 from splitbrain.harness.run.impatient_clients import ImpatientClients
@@ -122,6 +123,7 @@ class LoadDriver:
         driver = self.driver = self.setup.schedule(
             self.running.names, mechanisms=mechanisms, known=aliases, members=member_count, elections=elections, services=services
         )
+        announce_decisions(driver, self.events)
         if driver.cuts_clients or self.plan.urls:
             await self.plane.start_relay()
         # Record what the run is meant to exercise. The checkers later compare that with what happened.

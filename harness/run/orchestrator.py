@@ -18,6 +18,8 @@ from collections.abc import Awaitable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+import msgspec
+
 from splitbrain.harness.clusters.admission import admit_ready_system
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, SetupError, format_error
@@ -283,7 +285,9 @@ class _Orchestrator:
     async def _admit(self) -> None:
         """Apply the preflight check that the command could not: the system was not ready then, or only this cluster reaches it."""
         clients, admission = self.plan.threads(len(serving_nodes(self.target, self.cluster))), self.plan.admission
-        await admit_ready_system(self.target, make_target_site(self.cluster), clients, admission.confirmed, admission.warned)
+        hazards = await admit_ready_system(self.target, make_target_site(self.cluster), clients, admission.confirmed, admission.warned)
+        hazards = msgspec.structs.replace(hazards, no_restart=self.setup.hazards.no_restart)  # a survey does not see the containers
+        self.plan.admission = msgspec.structs.replace(admission, hazards=hazards)
 
     async def _run_directed(self, names: Sequence[str], workload: Workload) -> None:
         from splitbrain.harness.run.step_runner import StepRunner

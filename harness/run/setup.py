@@ -11,11 +11,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.hazards import Hazards, assume_worst
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.primary_support import explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
@@ -65,6 +65,16 @@ class Setup(NamedTuple):
         """The failover time T. It is not cached, because an attached run may learn target options from the containers."""
         return get_failover_time(self.target)
 
+    @property
+    def hazards(self) -> Hazards:
+        """What the run's faults could destroy. Nodes that it starts hold nobody's data, and by URL no fault reaches a server."""
+        if not self.plan.attach or self.plan.urls:
+            return Hazards()
+        hazards = self.plan.admission.hazards
+        if hazards is None:
+            hazards = assume_worst("the system was not inspected")
+        return hazards.add_entry_point() if self.plan.via else hazards
+
     def has_elections(self, members: int) -> bool:
         """Return whether a failover is possible among this many nodes that hold data."""
         return members > 1 and self.target.elections
@@ -84,19 +94,22 @@ class Setup(NamedTuple):
             plan.schedule,
             own=plan.own_faults,
             allowed=plan.allowed_faults,
+            chosen=plan.chosen_faults,
         )
         if not plan.schedule:
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)
         known.setdefault("elections", self.has_elections(len(nodes)))
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
-            unpromised = {effect: Mechanism(effect, works=False, why=why) for effect, why in self.target.unpromised().items()}
-            known["mechanisms"] = {**known["mechanisms"], **unpromised}
+            known["unpromised"] = self.target.unpromised()
+        known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, **known))
 
     def list_possible_schedules(self) -> list[Any]:
         """Return a driver for each form that the schedule may take. Only the running cluster decides between episodes and `otherwise`."""
-        return [self.schedule(self.nodes, elections=elections) for elections in sorted({False, self.target.elections})]
+        # If the run's process has yet to inspect the system, it may find that nothing needs to be withheld.
+        hazards = self.hazards if self.plan.admission.inspected else Hazards()
+        return [self.schedule(self.nodes, elections=elections, hazards=hazards) for elections in sorted({False, self.target.elections})]
 
     def client(self, access: Access) -> Any:
         """Create an unopened client of the target, with the methods that the workload calls."""

@@ -20,6 +20,7 @@ import tomli_w
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.registry import Untrusted, split_file
 from splitbrain.harness.core.urls import strip_credentials
@@ -39,6 +40,7 @@ class Admission(msgspec.Struct, frozen=True):
     may_reduce_clients  the user has not chosen --concurrency
     connections         the most that the clients may open to one server, so that the application keeps its share; 0 if unlimited
     warned              the warnings that have been printed
+    hazards             what faults could destroy there; None if nothing has found that out
     """
 
     inspected: bool = False
@@ -46,6 +48,7 @@ class Admission(msgspec.Struct, frozen=True):
     may_reduce_clients: bool = False
     connections: int = 0
     warned: tuple[str, ...] = ()
+    hazards: Hazards | None = None
 
 
 class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
@@ -58,7 +61,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     nemesis: list[str] = []
     schedule: str = ""
     own_faults: list[str] = []  # files with faults that the schedule may name; those of `nemesis` are added, for replays
-    allowed_faults: list[str] = []  # if others could destroy an attached system's data: the only ones that mixes and episodes use
+    allowed_faults: list[str] = []  # only in plans of earlier releases: the faults that mixes and episodes may use
+    chosen_faults: list[str] = []  # if the user gave no faults: those that Splitbrain chose, including any that it had to leave out
     interval: float = defaults.INTERVAL
     rate: float = defaults.RATE
     concurrency: str = defaults.CONCURRENCY

@@ -14,7 +14,8 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Mapping, Sequence
+import threading
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -140,19 +141,22 @@ def check(
 
 def _run_process(command: list[str]) -> tuple[int, str, str]:
     """Run the command and return its exit code, stdout and stderr. If the caller is interrupted, interrupt the run and let it heal."""
-    pipe = subprocess.PIPE
-    with subprocess.Popen(
-        command,
-        stdin=subprocess.DEVNULL,
-        stdout=pipe,
-        stderr=pipe,
-        text=True,
-        start_new_session=True,
-        preexec_fn=_end_with_caller,
-        env=make_command_environment(),
-    ) as process:
+    errors: list[str] = []
+    with (
+        _collect_errors(errors) as stderr,
+        subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=stderr,
+            text=True,
+            start_new_session=True,
+            preexec_fn=_end_with_caller,
+            env=make_command_environment(),
+        ) as process,
+    ):
         try:
-            out, err = process.communicate()
+            out, _ = process.communicate()
         except BaseException:  # Ctrl-C, or the time limit of a test
             note_interruption()
             for _ in range(2):  # the second signal ends it at once
@@ -161,7 +165,28 @@ def _run_process(command: list[str]) -> tuple[int, str, str]:
                     process.communicate(timeout=HEAL_TIMEOUT_S)
                     break
             raise
-    return process.returncode, out, err
+    return process.returncode, out, "".join(errors)
+
+
+@contextlib.contextmanager
+def _collect_errors(lines: list[str]) -> Iterator[int]:
+    """Yield a descriptor for a run's stderr, and collect its lines. Warnings are passed on at once: they may be a reason to interrupt."""
+    source, sink = os.pipe()
+
+    def read() -> None:
+        with open(source, errors="replace") as stream:
+            for line in stream:
+                lines.append(line)
+                if line.startswith("warning: "):
+                    print(line, end="", file=sys.stderr, flush=True)
+
+    reader = threading.Thread(target=read, daemon=True)
+    reader.start()
+    try:
+        yield sink
+    finally:
+        os.close(sink)
+        reader.join(HEAL_TIMEOUT_S)
 
 
 def _end_with_caller() -> None:

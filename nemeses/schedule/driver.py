@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.generators import any_of
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
 from splitbrain.harness.core.options import get_options
@@ -25,7 +26,7 @@ from splitbrain.harness.core.protocols.fault import Fault, View, load_fault_clas
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.protocols.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.store.named_faults import list_named_faults, list_withheld_faults
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
@@ -33,7 +34,7 @@ from splitbrain.nemeses.schedule.episode_player import EpisodePlayer, Slot
 from splitbrain.nemeses.schedule.episodes import Episode, list_missing_faults, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
-from splitbrain.nemeses.schedule.line import Line, ScheduleContext
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext, normalize_fault_name
 from splitbrain.nemeses.schedule.node_selectors import simplify_selector
 from splitbrain.nemeses.schedule.opening import min_time_limit
 from splitbrain.nemeses.schedule.point_triggers import PointTriggers
@@ -49,6 +50,7 @@ from splitbrain.nemeses.schedule.schedule_file import (
     schedule_path,
 )
 from splitbrain.nemeses.schedule.service_faults import generate_service_lines
+from splitbrain.nemeses.schedule.support import explain_unsupported_line, find_unsupported_faults
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 
 DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the default mix
@@ -62,17 +64,23 @@ class ScheduleDriver:
 
     `lines` has first the schedule's own lines, and then those of its episodes. `episodes` names the episodes that will be played, and
     `left_out_episodes` maps the others to the faults that they lack.
+
+    `clearance` is the gate's decision on all known faults. `left_out` maps those that this schedule has to do without to the reason.
+    `passed_over` does so for the unsupported ones that it does not depend on: those of mixes, episodes, and lines with a fallback.
     """
 
     def __init__(self, request: ScheduleRequest, cluster: ScheduleCluster) -> None:
         self.seed, self.time_limit_s, self.nodes = request.seed, request.time_limit_s, cluster.nodes
         nemesis = [name for name in request.nemesis if name not in DEFAULT_MIX_NAMES]
         own = request.own if request.schedule else ()
-        instances = {name: load_fault_class(name)() for name in dict.fromkeys([*list_registered("faults"), *own, *nemesis])}
-        self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
-        fault_names = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
+        self.faults = load_faults([*own, *nemesis])
+        fault_names = [load_fault_class(name)().name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         path = schedule_path(request.schedule) if request.schedule else None
+        self.clearance = self._judge(request, cluster, self._find_named_faults(request, fault_names, path))
         self._context = self._build_context(request, cluster)
+        self.left_out: dict[str, str] = {}
+        self.passed_over: dict[str, str] = {}
+        self._note_left_out([*fault_names, *request.chosen, *(list_withheld_faults(path) if path else ())])
         self.left_out_episodes: dict[str, list[str]] = {}
         file_lines, episodes = self._read_request(request, cluster)
         episode_lines = [episode.parse_lines(self._context) for episode in episodes]
@@ -89,22 +97,60 @@ class ScheduleDriver:
         needed_s = min_time_limit(request.failover_s)
         too_short = not path and not request.lines and self.time_limit_s < needed_s
         self.failover_hint = f"--time-limit {math.ceil(needed_s)} leaves time for one" if too_short else ""
-        explicit = [line.fault for line in self.lines if not line.loose and not line.is_left_out]
-        self.asked: list[str] = list(dict.fromkeys([*fault_names, *explicit, *(line.fault for line in self.lines if not line.is_left_out)]))
-        self.asked = self.asked or self._list_left_out_faults()  # the run must not pass as one for which no fault was requested
-        self.loose = set(self.asked) - {*fault_names, *explicit}
+        active = [line for line in self.lines if not line.is_left_out]
+        explicit = [*fault_names, *(line.fault for line in active if not line.loose)]
+        self.asked: list[str] = list(dict.fromkeys([*explicit, *(line.fault for line in active), *self.left_out]))
+        self.asked = self.asked or list(self.passed_over)  # the run must not pass as one for which no fault was requested
+        self.loose = set(self.asked) - set(explicit) - (self.left_out.keys() & self.clearance.named)
 
-    def _list_left_out_faults(self) -> list[str]:
-        of_lines = [line.fault for line in self.lines if line.is_left_out]
-        return list(dict.fromkeys(chain(of_lines, *self.left_out_episodes.values())))
+    def _find_named_faults(self, request: ScheduleRequest, fault_names: Sequence[str], path: Path | None) -> set[str]:
+        """Return the faults that the user has asked for by name."""
+        if path is None:
+            written = {*fault_names, *(str(line.get("fault")) for line in request.lines)}
+        else:
+            written = list_named_faults(load_schedule(path), path)
+        return {normalize_fault_name(name, self.faults) for name in written} - set(request.chosen)
+
+    def _judge(self, request: ScheduleRequest, cluster: ScheduleCluster, named: set[str]) -> Clearance:
+        """Pass all faults through the gate, so that mixes, episodes and fallbacks can choose among those that it permits."""
+        unfit = {}
+        for name in self.faults.keys() - named:
+            if request.allowed and name not in request.allowed:
+                unfit[name] = "it is not among the plan's allowed_faults"
+            elif why := cluster.unpromised.get(self.faults[name].effect):
+                unfit[name] = why
+        return judge_faults(self.faults, cluster.hazards, named, unfit | find_unsupported_faults(self.faults, cluster.mechanisms))
+
+    def _note_left_out(self, wanted: Iterable[str]) -> None:
+        """Record which of these faults the gate has refused."""
+        for name in wanted:
+            if name in self.faults and (why := self.clearance.explain_refusal(name)):
+                self.left_out[name] = why
+
+    def _note_refused_options(self, tables: Iterable[Mapping[str, Any]]) -> None:
+        """Record the faults of these lines or kinds that the gate has refused, and likewise their fallbacks."""
+        for table in tables:
+            for key in ("fault", "fallback"):
+                name = normalize_fault_name(table.get(key, ""), self.faults)
+                if name in self.clearance.withheld:
+                    self._note_left_out([name])
+                elif name in self.clearance.unsupported:
+                    self.passed_over[name] = self.clearance.unsupported[name]
+                else:
+                    break
+
+    def _leave_out_refused(self, line: Line, cluster: ScheduleCluster) -> Line:
+        """Mark a line that cannot or must not be injected. It is skipped when its turn comes, since other lines may wait for that."""
+        if line.is_left_out:
+            return line
+        why = self.clearance.explain_refusal(line.fault) or explain_unsupported_line(line, self.faults[line.fault], cluster.mechanisms)
+        if not why:
+            return line
+        self.left_out[line.fault] = why
+        return msgspec.structs.replace(line, is_left_out=True)
 
     def _build_context(self, request: ScheduleRequest, cluster: ScheduleCluster) -> ScheduleContext:
-        impossible = set()
-        if cluster.mechanisms is not None:
-            mechanisms = cluster.mechanisms
-            impossible = {name for name, fault in self.faults.items() if not _availability(mechanisms.get(fault.effect))["possible"]}
-        if request.allowed:
-            impossible |= self.faults.keys() - set(request.allowed)
+        impossible = self.faults.keys() - self.clearance.permitted.keys()
         return ScheduleContext(
             self.faults,
             request.failover_s,
@@ -134,9 +180,19 @@ class ScheduleDriver:
             replacement = schedule_path(data["otherwise"], path.parent)
             if "episode" in load_schedule(replacement):
                 raise UsageError(f"{path}: otherwise = {data['otherwise']!r} has episodes too", way_out='write otherwise = "mix"')
-            return read_schedule(replacement, context), []
+            return self._read_lines(replacement), []
         self.left_out_episodes = {episode.name: missing[episode.path] for episode in listed if missing[episode.path]}
-        return read_schedule(path, context), playable
+        self._note_refused_options(table for episode in listed for table in episode.tables)
+        return self._read_lines(path), playable
+
+    def _read_lines(self, path: Path) -> list[Line]:
+        """Return a file's own lines and those of its mix."""
+        lines, data = read_schedule(path, self._context), load_schedule(path)
+        if unknown := [name for name in data.get("named", ()) if normalize_fault_name(name, self.faults) not in self.faults]:
+            raise UsageError(f"{path}: named: unknown fault {unknown[0]!r}", way_out=f"available: {', '.join(sorted(self.faults))}")
+        kinds = data["kind"] if "mix" in data else []
+        self._note_refused_options([*data["line"], *kinds])
+        return lines
 
     def _build_lines(
         self,
@@ -150,13 +206,12 @@ class ScheduleDriver:
         faults, impossible, members = self.faults, self._context.impossible, cluster.members or len(self.nodes)
         timing = (request.interval_s, self.seed, request.failover_s, self.time_limit_s)
         uses_default_mix = any(name in DEFAULT_MIX_NAMES for name in request.nemesis)
-        lines = [_leave_out_forbidden(line, request.allowed) for line in requested]
+        lines = [self._leave_out_refused(line, cluster) for line in requested]
         # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
-        if fault_names and not request.schedule:
-            opens_with = (
-                [kind for kind in fault_names if kind not in impossible] if cluster.elections and not (lines or episode_lines) else []
-            )
-            generated = generate_schedule(fault_names, faults, *timing, self.nodes, opens_with)
+        permitted = [name for name in fault_names if name not in impossible]
+        if permitted and not request.schedule:
+            opens_with = permitted if cluster.elections and not (lines or episode_lines) else []
+            generated = generate_schedule(permitted, faults, *timing, self.nodes, opens_with)
             generated = serialize_faults(generated, faults, self.time_limit_s) if members == 1 else generated
             lines += [_ensure_selection(line, members) for line in generated]
         lines = [_ensure_selection(line, members) if line.loose and uses_default_mix else line for line in lines]
@@ -169,7 +224,7 @@ class ScheduleDriver:
     @property
     def effects(self) -> frozenset[str]:
         """The effects that the schedule's faults need. Some must be known before the cluster is created."""
-        effects = frozenset(self.faults[kind].effect for kind in self.asked)
+        effects = frozenset(self.faults[kind].effect for kind in self.asked if kind in self.clearance.permitted)
         effects |= {need for line in self.lines for need in self.faults[line.fault].needs(line.params)}
         calls = [*self.recorded_calls, *(call for line in self.lines if line.point for call in line.point.point.calls)]
         calls += SYNC_CALLS if FAILED_CALL_EFFECT in effects and not self.recorded_calls else ()
@@ -210,13 +265,35 @@ class ScheduleDriver:
         return injections
 
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
-        """Return, for each fault, whether this cluster can inject it and if not, why. "drawn" marks faults that only a mix chose."""
-        return {kind: _availability(mechanisms.get(self.faults[kind].effect), kind in self.loose) for kind in self.asked}
+        """Return, for each fault, whether this run can inject it and if not, why.
+
+        "drawn" marks faults that only a mix chose, "withheld" those that were left out to protect data, and "danger" says what a named one
+        could destroy.
+        """
+        return {kind: self._describe_fault(kind, mechanisms) for kind in self.asked}
+
+    def _describe_fault(self, kind: str, mechanisms: Mapping[str, Mechanism]) -> dict[str, Any]:
+        facts: dict[str, Any] = {"possible": kind in self.clearance.permitted}
+        facts["why"] = self.left_out.get(kind) or self.clearance.explain_refusal(kind)
+        if facts["possible"] and (mechanism := mechanisms.get(self.faults[kind].effect)):
+            facts["mechanism"] = mechanism.name
+        if kind in self.loose:
+            facts["drawn"] = True
+        if kind in self.clearance.withheld:
+            facts["withheld"] = True
+        if kind in self.dangerous:
+            facts["danger"] = self.dangerous[kind]
+        return facts
+
+    @property
+    def dangerous(self) -> dict[str, str]:
+        """The faults that will be injected although they endanger existing data -> what they could destroy."""
+        return {kind: self.clearance.dangerous[kind] for kind in self.asked if kind in self.clearance.dangerous}
 
     @property
     def provokes(self) -> dict[str, list[FaultCondition]]:
         """For each fault of the schedule, the conditions that it is meant to provoke."""
-        return {kind: list(self.faults[kind].provokes) for kind in self.asked}
+        return {kind: list(self.faults[kind].provokes) for kind in self.asked if kind in self.clearance.permitted}
 
     def facts(self) -> set[tuple[str, Any]]:
         """Return the facts that the run must poll and pass to the generator: ("ready", node) or ("primary-changed", "")."""
@@ -237,7 +314,7 @@ class ScheduleDriver:
         for slot in self._slots:
             scopes += [slot.nodes_by_line] * len(slot.episode.tables)
         return {
-            thread: NemesisWorker(plane, self.faults, view, active_faults, self.seed, scope, self.triggers.arrivals)
+            thread: NemesisWorker(plane, self.clearance, view, active_faults, self.seed, scope, self.triggers.arrivals)
             for thread, scope in zip(self.threads(), scopes, strict=True)
         }
 
@@ -253,7 +330,8 @@ class ScheduleDriver:
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:
         """Return the text of schedule.toml: the faults that really happened."""
-        return record_schedule(ops, start_ns, self.faults)
+        is_all_named = not self.loose and self.clearance.named.issuperset(self.asked)
+        return record_schedule(ops, start_ns, self.faults, None if is_all_named else self.clearance.named)
 
     def idle(self, ops: Iterable[Op]) -> list[dict[str, Any]]:
         """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix.
@@ -321,11 +399,6 @@ def _name_line(index: int, line: Line) -> str:
     return f"line {index + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
 
 
-def _leave_out_forbidden(line: Line, allowed: Sequence[str]) -> Line:
-    """Disable a generated line whose fault could destroy existing data. It keeps its place, since other lines may refer to it."""
-    return line.leave_out() if line.loose and allowed and line.fault not in allowed else line
-
-
 def _ensure_selection(line: Line, node_count: int) -> Line:
     """Replace a generated line's selector by "one" if it would select nothing, such as a minority of two nodes."""
     targets = tuple("one" if node_count and simplify_selector(each, node_count) is None else each for each in alternatives(line.target))
@@ -334,12 +407,3 @@ def _ensure_selection(line: Line, node_count: int) -> Line:
 
 def _format_selector(target: Any) -> str:
     return ", ".join(map(str, target)) if isinstance(target, list) else str(target)
-
-
-def _availability(mechanism: Mechanism | None, generated: bool = False) -> dict[str, Any]:
-    marker = {"drawn": True} if generated else {}
-    if mechanism is None:
-        return {"possible": False, "why": "this cluster does not support it", **marker}
-    if not mechanism.works:
-        return {"possible": False, "why": mechanism.why + (f"; {mechanism.mend}" if mechanism.mend else ""), **marker}
-    return {"possible": True, "why": "", "mechanism": mechanism.name, **marker}

@@ -117,7 +117,7 @@ class ScheduleContext(NamedTuple):
     """The context in which lines are parsed and checked.
 
     `nodes` is empty if they are not known yet, and `known` holds the user's own names for them. `impossible` lists the faults that the
-    cluster is known not to support; no mix chooses them. `elections` says whether a fault can provoke a failover.
+    gate has not permitted; no mix chooses them. `elections` says whether a fault can provoke a failover.
     """
 
     faults: Mapping[str, Fault]
@@ -149,8 +149,13 @@ def read_line(
     return substitute if line.fault in context.impossible else line
 
 
+def normalize_fault_name(requested: str, faults: Mapping[str, Fault]) -> str:
+    """Return the name as it is registered: a schedule may write `slow-cpu` for `slow_cpu`."""
+    return requested if requested in faults else requested.replace("-", "_")
+
+
 def _find_fault_name(requested: str, location: str, context: ScheduleContext) -> str:
-    name = requested if requested in context.faults else requested.replace("-", "_")
+    name = normalize_fault_name(requested, context.faults)
     if name not in context.faults:
         raise UsageError(f"{location}: unknown fault {requested!r}", way_out=f"available: {', '.join(sorted(context.faults))}")
     return name

@@ -31,7 +31,7 @@ import msgspec
 from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS as BETWEEN_NODES
-from splitbrain.nemeses.schedule.line import Line, ScheduleContext, read_line
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext, normalize_fault_name, read_line
 from splitbrain.nemeses.schedule.opening import OPENING_SELECTOR, choose_opening, min_time_limit, opening_length
 from splitbrain.nemeses.schedule.random_values import ValueRange, parse_time_or_range
 
@@ -109,6 +109,7 @@ def _parse_entries(data: Mapping[str, Any], location: str, context: ScheduleCont
         if isinstance(weight, bool) or not isinstance(weight, int | float) or weight <= 0:
             raise UsageError(f"{location}, kind {number}: weight = {weight!r} is not a valid weight", way_out="weight = 10")
         raw = {key: value for key, value in entry.items() if key not in ("weight", "class")}
+        raw["fault"] = normalize_fault_name(str(raw.get("fault", "")), context.faults)
         read_line({**raw, "at": 0}, f"{location}, kind {number}", 0, {}, 1, context)  # check every entry, even one that is never chosen
         effect = context.faults[raw["fault"]].effect.partition(":")[0]
         kinds.append(_MixEntry(float(weight), str(entry.get("class") or ("links" if effect in LINKS else effect)), raw))

@@ -6,7 +6,7 @@ history's nemesis operations are used, so that a killed run gets its schedule to
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import involves_clients
@@ -16,8 +16,11 @@ from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
 
 
-def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> str:
-    """Return the text of a schedule.toml with the injections that took effect or may have. Times count from `start_ns`."""
+def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault], named: Collection[str] | None = None) -> str:
+    """Return the text of a schedule.toml with the injections that took effect or may have. Times count from `start_ns`.
+
+    `named` has the faults that the user asked for by name, or is None if the user asked for each of the lines.
+    """
     import tomli_w
 
     lines: dict[int, dict[str, Any]] = {}  # history index of an injection -> its line
@@ -40,7 +43,9 @@ def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault
     ordered = sorted(lines.values(), key=lambda line: int(line["began_ns"]))  # in the order in which they began
     for line in ordered:
         line.pop("began_ns")
-    return tomli_w.dumps({"line": ordered})
+    if named is None:
+        return tomli_w.dumps({"line": ordered})
+    return tomli_w.dumps({"named": sorted({line["fault"] for line in ordered} & set(named)), "line": ordered})
 
 
 def _has_run(failed: Op) -> bool:

@@ -21,7 +21,7 @@ from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext, read_line
 from splitbrain.nemeses.schedule.mix import generate_mix
 
-TOP_LEVEL_KEYS = ("says", "drawn", "line", "mix", "kind", "record", "episode", "otherwise")
+TOP_LEVEL_KEYS = ("says", "drawn", "named", "line", "mix", "kind", "record", "episode", "otherwise")
 NAME_PATTERN = re.compile(r"[A-Za-z][\w-]*")
 LINE_HINT = 'write one [[line]] per fault, with at = "5s", fault = "partition", ...'
 SHIPPED_FOLDER = Path(__file__).parent.parent / "schedules"
@@ -64,6 +64,8 @@ def load_schedule(path: Path) -> dict[str, Any]:
         raise UsageError(f"{path}: unknown key {unknown[0]!r}", way_out=f"available: {', '.join(TOP_LEVEL_KEYS)}")
     if not isinstance(drawn := data.get("drawn", False), bool):
         raise UsageError(f"{path}: drawn = {drawn!r} must be true or false", way_out="drawn = true, or remove it")
+    if not isinstance(named := data.get("named", []), list) or not all(isinstance(name, str) for name in named):
+        raise UsageError(f"{path}: named = {named!r} is not a list of faults", way_out='named = ["kill"], or remove it')
     if not isinstance(otherwise := data.get("otherwise", ""), str) or (otherwise and "episode" not in data):
         hint = 'beside [[episode]] tables, otherwise = "mix" names the schedule for systems without elections'
         raise UsageError(f"{path}: otherwise = {otherwise!r} does not name a replacement for episodes", way_out=hint)

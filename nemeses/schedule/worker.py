@@ -13,7 +13,9 @@ from random import Random
 from typing import Any
 
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
+from splitbrain.harness.core.fault_gate import Clearance
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -25,10 +27,11 @@ from splitbrain.nemeses.schedule.point_triggers import Arrival
 # Effects that need the process to run, or to be traced. At a point, the thread is released just before they are injected.
 RELEASING_EFFECTS = ("clock", "command", "version", "membership")
 RELEASING_FAULTS = ("stop", "restart", "rolling")
+TRANSIENT_CONSEQUENCES = (Consequence.ISOLATES_NODE, Consequence.CUTS_CLIENTS)
 
 
 class NemesisWorker:
-    """The worker of one nemesis thread.
+    """The worker of one nemesis thread. It injects only the faults that the gate's `clearance` permits.
 
     All workers of a run share two dicts. `active_faults` maps the history index of each injection that is not yet healed to its fault, and
     `nodes_by_line` maps each named line to the nodes that it affected last. `arrivals` has the point at which a line is about to inject.
@@ -41,7 +44,7 @@ class NemesisWorker:
     def __init__(
         self,
         plane: FaultPlane,
-        faults: Mapping[str, Fault],
+        clearance: Clearance,
         view: View,
         active_faults: dict[int, Fault],
         seed: int = 0,
@@ -49,7 +52,7 @@ class NemesisWorker:
         arrivals: Mapping[int, Arrival] | None = None,
     ) -> None:
         self.arrivals = {} if arrivals is None else arrivals
-        self.plane, self.faults, self.active_faults, self.seed = plane, faults, active_faults, seed
+        self.plane, self.clearance, self.active_faults, self.seed = plane, clearance, active_faults, seed
         self.nodes_by_line: dict[str, list[str]] = (
             {} if nodes_by_line is None else nodes_by_line
         )  # line name -> the nodes that it affected last
@@ -71,7 +74,9 @@ class NemesisWorker:
             return _completion(op, Outcome("unknown", str(error).partition("\n")[0] or type(error).__name__), op.value)
 
     async def _inject(self, op: Op) -> Op:
-        fault, request = self.faults[op.f], op.value
+        if why := self.clearance.explain_refusal(op.f):
+            return _completion(op, Outcome("skipped", why), {**op.value, "nodes": []})
+        fault, request = self.clearance.permitted[op.f], op.value
         self._repetition += 1
         view = self.view._replace(rng=Random(f"{self.seed} {request['line']} {self._repetition}"))
         if (
@@ -80,6 +85,8 @@ class NemesisWorker:
             view = view._replace(linkless=frozenset())
         else:  # the links of a stopped node can be broken too, for when it returns
             view = view._replace(stopped=frozenset)
+        if op.f not in self.clearance.named and not set(fault.consequences).issubset(TRANSIENT_CONSEQUENCES):
+            view = _spare_fragile_backends(view)
         arrival = self.arrivals.get(request["line"])
         if arrival is not None:
             if arrival.hit is None:
@@ -127,6 +134,13 @@ class NemesisWorker:
     async def close(self) -> None:
         """Do nothing: the cluster closes the fault backend."""
         await asyncio.sleep(0)
+
+
+def _spare_fragile_backends(view: View) -> View:
+    """Return a view whose size selectors skip other databases, and containers that would not restart. The survey covers neither."""
+    fragile = view.cluster.fragile if view.cluster is not None else ()
+    robust = [node for node in view.backends() if view.roles[node] not in fragile]
+    return view._replace(backends=lambda: robust)
 
 
 def _affected(targets: list[str], evidence: Mapping[str, Any]) -> dict[str, Any]:

@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Indefinite
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -25,7 +26,6 @@ from splitbrain.targets.local_connections import count_local_connections
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
 
 QUERY_TIMEOUT_S = 3.0
-SAFE_FAULTS = ("partition", "pause", "kill")
 TOKEN_HINT = "export CONSUL_HTTP_TOKEN=…; add -o token=env:CONSUL_HTTP_TOKEN"
 IMPOSSIBLE_INDEX = 1 << 62
 ENFORCING, UNLIMITED_RATE = 2, 1e9  # the mode of `request_limits` that refuses requests; no limit is shown as -1 or a huge number
@@ -52,15 +52,14 @@ async def inspect_consul(site: Site, options: Mapping[str, Any]) -> Survey:
     about = {node.name: agent.about for node, agent in zip(site.nodes, agents, strict=True) if agent.about}
     leaderless = [node for node, agent in zip(site.nodes, agents, strict=True) if not agent.peers]
     servers = [each["DebugConfig"] for each in about.values() if each["Config"]["Server"]]
-    in_memory = any(settings.get("DevMode") for settings in servers)
     survey = Survey(
         roles={name: "primary" if is_leader(each) else "replica" if each["Config"]["Server"] else "client" for name, each in about.items()},
         versions={name: str(each["Config"]["Version"]) for name, each in about.items()},
         failover_s=max(filter(None, map(_estimate_failover, servers)), default=None),
         holds="keys" if any(agent.has_keys for agent in agents) else "",
-        losing=dict.fromkeys(("kill", "stop", "restart", "rolling"), DEV_MODE_REASON) if in_memory else {},
+        endangered_by={Consequence.ENDS_PROCESS: _explain_restart_loss(servers)},
         trouble=f"{display_names(leaderless)} has no leader" if leaderless else "",
-        faults=tuple(kind for kind in SAFE_FAULTS if not (in_memory and kind == "kill")),
+        faults=DEFAULT_FAULTS,
         hidden=(BLOCKING_QUERIES,),
     )
     if not all(agent.may_lock for agent in agents):
@@ -93,6 +92,13 @@ def _add_settings(survey: Survey, access: Access, settings: Mapping[str, Any] | 
 def is_leader(about: Mapping[str, Any]) -> bool:
     """Return whether an agent's description of itself says that it is the leader."""
     return bool(about["Stats"]["consul"].get("leader") == "true")
+
+
+def _explain_restart_loss(servers: Sequence[Mapping[str, Any]]) -> str:
+    """Return what a restart could lose, given the settings of the servers that show them; "" if nothing."""
+    if not servers:
+        return "no server shows this token whether it keeps its data on disk; that needs agent:read"
+    return DEV_MODE_REASON if any(settings.get("DevMode") for settings in servers) else ""
 
 
 def _estimate_failover(settings: Mapping[str, Any]) -> float:

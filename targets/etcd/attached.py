@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.protocols.containers import Container, Instance, Survey, find_option_value
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey, find_option_value
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
@@ -24,7 +25,6 @@ from splitbrain.targets.etcd.quota import MIB, is_nearly_full
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
 
 QUERY_TIMEOUT_S = 3.0
-SAFE_FAULTS = ("partition", "pause", "kill")
 WARN_BELOW_BYTES = 256 * MIB
 KUBERNETES_PREFIXES = ("/registry/namespaces/", "compact_rev_key")  # its API server writes the second whatever --etcd-prefix is
 WATCHERS_METRIC, COMPACTED_METRIC = "etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_compact_revision"
@@ -102,7 +102,8 @@ async def inspect_etcd(site: Site, options: Mapping[str, Any]) -> Survey:
         versions={name: str(status["version"]) for name, status in statuses.items()},
         holds=format_count(key_count, "key") if key_count else "",
         trouble=f"{', '.join(leaderless)} has no leader" if leaderless else "",
-        faults=SAFE_FAULTS,
+        faults=DEFAULT_FAULTS,
+        endangered_by={Consequence.SKEWS_CLOCK: ""},  # leases expire by the monotonic clock
     )
     if any(member.serves_kubernetes for member in members):
         message = "it holds the state of a Kubernetes cluster, whose control plane would suffer a run's load and faults"

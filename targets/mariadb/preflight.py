@@ -13,7 +13,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError, is_denied
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -27,7 +28,7 @@ from splitbrain.targets.mariadb.topology import connect, is_applying, is_running
 from splitbrain.targets.mariadb.variables import is_on, normalize, read_session_variables, read_variables
 from splitbrain.targets.preflight_errors import REPLY, AccessError, login_hint, no_answer_hint
 from splitbrain.targets.sql.client import SCHEMA_PREFIX
-from splitbrain.targets.sql.failover import STOPPING_FAULTS, list_failover_damage
+from splitbrain.targets.sql.failover import list_failover_damage
 from splitbrain.targets.sql.reach import Reach
 from splitbrain.targets.sql.tls import explain_tls_error
 
@@ -113,7 +114,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
     in_galera, members = any(each.member for each in server_states), [each.group for each in server_states if each.group]
     is_group = in_galera or bool(members)
     existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
-    candidate_faults = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
+    candidate_faults = ("partition", "pause") if is_group else DEFAULT_FAULTS  # a fully stopped group may not come back
     destructive = (
         _find_destructive_faults(
             [states[node.name] for node in primaries], is_group, [node for node in site.nodes if _is_bootstrap_node(node)]
@@ -124,6 +125,8 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
     if existing_data and not is_group and any(states[node.name].logs for node in primaries):
         roles = [node.instance.role for node in nodes if node.instance is not None]
         destructive = list_failover_damage(next((role for role in roles if role in OPERATOR_MARKS.values()), "")) | destructive
+    if existing_data and await _has_memory_tables(primaries[0], site, options):
+        destructive[Consequence.ENDS_PROCESS] = "a restart empties its MEMORY tables"
     reach = Reach()
     replica_counts = [
         await _find_reach(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), states[node.name], reach) for node in nodes
@@ -136,12 +139,12 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         versions={name: re.split("[-+]", each.version)[0] for name, each in states.items()},
         failover_s=max(expel_s, default=None),
         holds=existing_data,
-        losing=destructive,
+        endangered_by=destructive,
         trouble=_find_problem(nodes, states, primaries, in_galera)
         or ("" if is_by_url(options) else _describe_missing_members(states.values(), len(site.nodes))),
         # such a server loses acknowledged writes when it is killed
         workload="set" if any(states[node.name].flush == 0 for node in primaries) else "",
-        faults=tuple(kind for kind in candidate_faults if kind not in destructive),
+        faults=candidate_faults,
         way_out="" if primaries or is_group else _explain_followers(nodes, states),
     )
     return reach.add_to(survey)
@@ -318,31 +321,34 @@ async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, 
     return f"{tables} table{'s' * (tables > 1)} with about {rows} rows" if tables else ""
 
 
+async def _has_memory_tables(node: Node, site: Site, options: Mapping[str, Any]) -> bool:
+    async with connect(Access(node, site, options, QUERY_TIMEOUT_S)) as connection:
+        return bool(await connection.ask(f"select 1 {USER_TABLES_SQL} and engine = 'MEMORY' limit 1"))
+
+
 def _is_bootstrap_node(node: Node) -> bool:
     return node.instance is not None and node.instance.role == BOOTSTRAP_ROLE
 
 
 def _find_destructive_faults(primaries: Sequence[ServerState], is_group: bool, bootstrap_nodes: Sequence[Node]) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to existing data."""
+    """Return consequence of a fault -> the damage that it could do to existing data."""
     damage: dict[str, str] = {}
     if is_group:
-        damage = dict.fromkeys(STOPPING_FAULTS, "once all members are down, the cluster must be bootstrapped by hand")
+        damage[Consequence.ENDS_PROCESS] = "once all members are down, the cluster must be bootstrapped by hand"
     if any(each.group and not each.group.rejoins for each in primaries):
-        damage |= dict.fromkeys(("partition", "pause"), "an expelled member stays out of the group (group_replication_autorejoin_tries)")
+        damage[Consequence.ISOLATES_NODE] = "an expelled member stays out of the group (group_replication_autorejoin_tries)"
     if bootstrap_nodes:
-        damage = dict.fromkeys(
-            STOPPING_FAULTS, f"{display_names(bootstrap_nodes)} bootstraps a new cluster at each start, and will not rejoin this one"
+        damage[Consequence.ENDS_PROCESS] = (
+            f"{display_names(bootstrap_nodes)} bootstraps a new cluster at each start, and will not rejoin this one"
         )
     if any(each.flush == 0 for each in primaries):
-        damage |= dict.fromkeys(
-            (*STOPPING_FAULTS, "power"), "innodb_flush_log_at_trx_commit is 0: a killed server loses its last second of commits"
-        )
+        damage[Consequence.ENDS_PROCESS] = "innodb_flush_log_at_trx_commit is 0: a killed server loses its last second of commits"
     if any(each.flush != 1 or (each.logs and not each.syncs_log) for each in primaries):
-        damage["power"] = (
+        damage[Consequence.DROPS_UNSYNCED] = (
             "commits are not synced to disk: a power cut loses the most recent ones (innodb_flush_log_at_trx_commit, sync_binlog)"
         )
     if not all(each.whole_pages for each in primaries):
-        damage["power"] = "innodb_doublewrite is off: after a power cut the database may be unusable"
+        damage[Consequence.DROPS_UNSYNCED] = "innodb_doublewrite is off: after a power cut the database may be unusable"
     return damage
 
 

@@ -7,11 +7,12 @@ are used. If the user may not run one of them, the cautious answer is assumed.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -39,7 +40,6 @@ QUERY_TIMEOUT_S = 3.0
 ROLE_NAMES = {PRIMARY: "primary", SECONDARY: "secondary", ARBITER: "arbiter", STANDALONE: "standalone", UNINITIATED: "not initiated"}
 SYSTEM_DATABASES = ("admin", "config", "local")
 NEEDED_ACTIONS = {"find", "insert", "update", "createCollection", "dropCollection"}
-STOPPING_FAULTS = ("kill", "restart", "stop", "memory", "power")
 DEFAULT_ELECTION_TIMEOUT_MS, ELECTION_S = 10_000, 2.0
 OTHER_CLIENTS = {
     "client": {"$exists": True},
@@ -172,29 +172,28 @@ async def add_data_and_faults(survey: Survey, primary: MongoConnection, failover
     losing = await _find_destructive_faults(primary, can_fail_over=failover_s is not None) if names else {}
     return survey._replace(
         holds=f"the database{'s' * (len(names) > 1)} {', '.join(names)}" if names else "",
-        losing=losing,
+        endangered_by=losing,
         failover_s=failover_s,
         workload="register" if primary.role == STANDALONE else "list-append",
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in losing),
+        faults=DEFAULT_FAULTS,
     )
 
 
 async def _find_destructive_faults(primary: MongoConnection, can_fail_over: bool) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to existing data, or to what other clients write meanwhile."""
+    """Return consequence of a fault -> the damage that it could do to existing data, or to what other clients write meanwhile."""
     damage: dict[str, str] = {}
     concern = (await ask_if_allowed(primary, {"getDefaultRWConcern": 1})).get("defaultWriteConcern", {})
     if concern.get("w") != "majority" and await _has_other_clients(primary):
         reason = "other clients are connected, and the default write concern is not known to be majority: their latest writes may be lost"
-        failovers: Sequence[str] = ("partition", "pause") if can_fail_over else ()
-        damage = dict.fromkeys((*failovers, *STOPPING_FAULTS), reason)
+        damage = dict.fromkeys(FAILOVER_CAUSES if can_fail_over else [Consequence.ENDS_PROCESS], reason)
     return damage | await find_storage_damage(primary)
 
 
 async def find_storage_damage(server: MongoConnection) -> dict[str, str]:
-    """Return kind of fault -> its damage, if the server has no data on disk."""
+    """Return consequence of a fault -> its damage, if the server has no data on disk."""
     if (await ask_if_allowed(server, {"serverStatus": 1})).get("storageEngine", {}).get("persistent", True):
         return {}
-    return dict.fromkeys(STOPPING_FAULTS, "the storage engine keeps all data in memory only")
+    return {Consequence.ENDS_PROCESS: "the storage engine keeps all data in memory only"}
 
 
 async def _has_other_clients(connection: MongoConnection) -> bool:

@@ -117,21 +117,22 @@ async def _inspect_shard(members: Sequence[_Server]) -> Survey:
     primary = next(each for each in members if each.state.member.role == PRIMARY)
     facts = {each.access.node: each.state.facts for each in members if each.state.facts}
     async with topology.connect(primary.access) as connection:
-        survey = Survey(failover_s=await preflight.read_failover_s(connection), losing=await preflight.find_storage_damage(connection))
+        survey = Survey(
+            failover_s=await preflight.read_failover_s(connection), endangered_by=await preflight.find_storage_damage(connection)
+        )
         survey = await reach.add_reach(survey, connection, facts, primary.access.node)
     return survey if primary.has_login else survey._replace(hidden=(NO_SHARD_LOGIN,))
 
 
 def _merge_reach(survey: Survey, parts: Sequence[Survey]) -> Survey:
     """Return the survey with the findings of the router, which comes first, and of each shard."""
-    losing = dict(survey.losing)
+    losing = dict(survey.endangered_by)
     if survey.holds:
         for part in parts:
-            losing.update(part.losing)
+            losing.update(part.endangered_by)
     obstacle = next((part for part in parts if part.unsafe), Survey())
     return survey._replace(
-        losing=losing,
-        faults=tuple(kind for kind in survey.faults if kind not in losing),
+        endangered_by=losing,
         unsafe=obstacle.unsafe,
         way_out=obstacle.way_out,
         risk=next((part.risk for part in parts if part.risk), ""),

@@ -13,7 +13,8 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -27,7 +28,6 @@ from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, di
 from splitbrain.targets.tls import CERTIFICATE_HINT, diagnose_tls, get_tls_hint, uses_tls
 
 QUERY_TIMEOUT_S = 3.0
-RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
 MIB = 1 << 20
 # A run is refused if less is free than the smaller of the first two, and gets a warning below the third.
 RESERVE_SHARE, MAX_RESERVE, WARN_BELOW_BYTES = 0.25, 32 * MIB, 256 * MIB
@@ -55,16 +55,16 @@ async def inspect_nats(site: Site, options: Mapping[str, Any]) -> Survey:
             message, "nothing was touched", "log in to another account of the same servers: -o user=NAME -o password=env:NAME"
         )
     non_empty = [each for each in user_streams if each["state"]["messages"]]
-    destructive = _find_destructive_faults(non_empty)
+    destructive = _find_destructive_faults(user_streams)
     report = Survey(
         roles=dict.fromkeys(server_infos, "server"),
         versions={name: each["version"] for name, each in server_infos.items()},
         holds=f"{format_count(sum(each['state']['messages'] for each in non_empty), 'message')} in {format_count(len(non_empty), 'stream')}"
         if non_empty
         else "",
-        losing=destructive,
+        endangered_by=destructive,
         trouble="" if is_by_url(options) else _find_problem(user_streams, {each["server_name"] for each in server_infos.values()}),
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
+        faults=DEFAULT_FAULTS,
     )
     report = report._replace(warnings=list_version_warnings(report.versions.values()))
     async with connect(Access(nodes[0], site, options, scale_limit(QUERY_TIMEOUT_S))) as connection:
@@ -199,12 +199,13 @@ async def _check_permissions(connection: NatsConnection) -> None:
                 raise
 
 
-def _find_destructive_faults(non_empty: list[dict[str, Any]]) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to existing messages."""
-    in_memory = [each["config"]["name"] for each in non_empty if each["config"]["storage"] == "memory"]
-    damage = dict.fromkeys(RESTARTING_FAULTS, f"{', '.join(in_memory)} is stored in memory only") if in_memory else {}
-    if non_empty:
-        damage["power"] = "servers sync messages to disk every two minutes, unless sync_interval is set"
+def _find_destructive_faults(user_streams: list[dict[str, Any]]) -> dict[str, str]:
+    """Return consequence of a fault -> the damage that it could do to existing messages."""
+    # Even an empty stream in memory is lost, with its configuration and its consumers.
+    in_memory = [each["config"]["name"] for each in user_streams if each["config"]["storage"] == "memory"]
+    damage: dict[str, str] = {Consequence.ENDS_PROCESS: f"{', '.join(in_memory)} is stored in memory only"} if in_memory else {}
+    if any(each["state"]["messages"] for each in user_streams):
+        damage[Consequence.DROPS_UNSYNCED] = "servers sync messages to disk every two minutes, unless sync_interval is set"
     return damage
 
 

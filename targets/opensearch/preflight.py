@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -23,7 +24,6 @@ from splitbrain.targets.opensearch.connection import PORT, Denied, Rejected, Sea
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint, no_answer_hint
 
 QUERY_TIMEOUT_S = 5.0
-STOPPING_FAULTS = ("kill", "restart", "stop", "memory", "power")
 NOT_USER_INDEXES = (".", "security-auditlog-", "top_queries-", topology.INDEX_PREFIX)
 CHECK_SETTINGS = "cluster.fault_detection.follower_check"
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60}
@@ -84,13 +84,13 @@ async def _add_data_and_faults(survey: Survey, connection: SearchConnection, exp
     indexes = await list_indexes(connection, "*")
     names = sorted(name for name in indexes if not name.startswith(NOT_USER_INDEXES))
     unsynced = [name for name in names if indexes[name].get("index.translog.durability", "").lower() == "async"]
-    losing = dict.fromkeys(STOPPING_FAULTS, f"the index {unsynced[0]} has translog.durability async") if unsynced else {}
+    losing: dict[str, str] = {Consequence.ENDS_PROCESS: f"the index {unsynced[0]} has translog.durability async"} if unsynced else {}
     settings = await _read_settings(connection)
     survey = survey._replace(
         holds=format_count(len(names), "index", "indexes") if names else "",
-        losing=losing,
+        endangered_by=losing,
         failover_s=_compute_failover_s(settings) if health["number_of_nodes"] > 1 else None,
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in losing),
+        faults=DEFAULT_FAULTS,
     )
     survey = await limits.add_templates(survey, connection, topology.index_name(connection.access.site.run_id or "0a1b2c"))
     return survey if survey.unsafe else await limits.add_capacity(survey, connection, health, settings)

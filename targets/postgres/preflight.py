@@ -13,7 +13,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -25,7 +26,7 @@ from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TAB
 from splitbrain.targets.postgres.topology import ask, connect
 from splitbrain.targets.preflight_errors import REPLY, AccessError, login_hint, no_answer_hint
 from splitbrain.targets.sql.client import SCHEMA_PREFIX
-from splitbrain.targets.sql.failover import STOPPING_FAULTS, list_failover_damage
+from splitbrain.targets.sql.failover import list_failover_damage
 from splitbrain.targets.sql.reach import Reach
 from splitbrain.targets.sql.tls import explain_tls_error
 
@@ -44,6 +45,8 @@ OTHER_CLIENTS_SQL = """select count(*) from pg_stat_activity where datid is not 
 and coalesce(backend_type, 'client backend') = 'client backend'
 and application_name <> 'splitbrain' and application_name !~ '^(Patroni|pgautofailover|pg_autoctl)'"""
 CHANGED_ROWS_SQL = "select coalesce(sum(tup_inserted + tup_updated + tup_deleted), 0)::bigint from pg_stat_database"
+DATABASES_SQL = "select datname from pg_database where datallowconn and not datistemplate"
+UNLOGGED_TABLE_SQL = "select 1 from pg_class where relkind = 'r' and relpersistence = 'u' limit 1"
 OTHER_DATABASES_SQL = (
     "select datname from pg_database where not datistemplate and datname not in ('postgres', current_database()) order by 1"
 )
@@ -101,17 +104,20 @@ async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
     destructive = {}
     if existing_data or (tests_failover and harmful_manager):
         destructive = _find_destructive_faults([states[node.name] for node in primaries], harmful_manager)
+    if existing_data and not is_by_url(options) and (loss := await _explain_unlogged_loss(primaries[0], site, options)):
+        # A standby has no copy of such a table, so a failover empties it too.
+        destructive = dict.fromkeys(FAILOVER_CAUSES if manager.name else [Consequence.ENDS_PROCESS], loss) | destructive
     survey = Survey(
         roles={name: "replica" if each.follows else "primary" for name, each in states.items()},
         versions={name: each.version.split()[0] for name, each in states.items()},
         failover_s=manager.failover_s,
         warnings=manager.warnings,
         holds=existing_data,
-        losing=destructive,
+        endangered_by=destructive,
         trouble=_find_problem(nodes, states, primaries),
         workload="" if all(states[node.name].waits for node in primaries) and not tests_failover else "set",  # writes may be lost
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
-        schedule="abandoned-primary" if tests_failover and "partition" not in destructive else "",
+        faults=DEFAULT_FAULTS,
+        schedule="abandoned-primary" if tests_failover else "",
     )
     if options.get("unlogged"):  # a crash empties such tables
         survey = survey._replace(faults=tuple(kind for kind in survey.faults if kind != "kill"))
@@ -213,6 +219,17 @@ async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, 
     return " and ".join(parts)
 
 
+async def _explain_unlogged_loss(node: Node, site: Site, options: Mapping[str, Any]) -> str:
+    """Return which database has unlogged tables or may have them, or "" if none does."""
+    try:
+        for (database,) in await ask(Access(node, site, options, QUERY_TIMEOUT_S), DATABASES_SQL):
+            if await ask(Access(node, site, {**options, "database": database}, QUERY_TIMEOUT_S), UNLOGGED_TABLE_SQL):
+                return f"the database {database} has unlogged tables, which a crash or a failover empties"
+    except Definite:
+        return "a database that this user may not read may have unlogged tables, which a crash or a failover empties"
+    return ""
+
+
 async def _has_other_writers(node: Node, site: Site, options: Mapping[str, Any]) -> bool:
     """Return whether rows are changing in any database, or another client is connected and so might write later."""
     access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
@@ -222,14 +239,12 @@ async def _has_other_writers(node: Node, site: Site, options: Mapping[str, Any])
 
 
 def _find_destructive_faults(primaries: Sequence[ServerState], failover_manager: str) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to existing data."""
+    """Return consequence of a fault -> the damage that it could do to existing data."""
     damage = list_failover_damage(failover_manager)
     if not all(each.waits for each in primaries):
-        damage |= dict.fromkeys(
-            (*STOPPING_FAULTS, "power"), "synchronous_commit is off: a killed server loses its most recent transactions"
-        )
+        damage[Consequence.ENDS_PROCESS] = "synchronous_commit is off: a killed server loses its most recent transactions"
     if not all(each.syncs and each.whole_pages for each in primaries):
-        damage["power"] = "fsync or full_page_writes is off: after a power cut the database may be unusable"
+        damage[Consequence.DROPS_UNSYNCED] = "fsync or full_page_writes is off: after a power cut the database may be unusable"
     return damage
 
 

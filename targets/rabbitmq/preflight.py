@@ -18,7 +18,8 @@ from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import SERVER_NAME, Server, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -30,8 +31,6 @@ from splitbrain.targets.rabbitmq.topology import PORT, QUEUE_PREFIX, connect
 from splitbrain.targets.tls import build_context
 
 QUERY_TIMEOUT_S = 3.0
-RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")
-ISOLATING_FAULTS = ("partition", "pause")
 MAX_FAULT_FAILOVER_TIMES = 4  # a run partitions or pauses a node for up to about this many times the failover time
 REPLICATED_QUEUE_TYPES = ("quorum", "stream")
 NODES_PATH = (
@@ -77,7 +76,8 @@ async def inspect_rabbitmq(site: Site, options: Mapping[str, Any], failover_s: f
         survey = Survey(
             versions=versions,
             holds="an unknown number of queues (the management plugin does not answer or rejects this user)",
-            losing=dict.fromkeys((*ISOLATING_FAULTS, *RESTARTING_FAULTS), "the contents of its queues are unknown"),
+            endangered_by=dict.fromkeys(FAILOVER_CAUSES, "the contents of its queues are unknown"),
+            faults=DEFAULT_FAULTS,
         )
     if limit := properties[nodes[0].name].get(QUEUE_LIMIT):
         survey = survey._replace(unsafe=limit, way_out="raise max-queues, or use another virtual host: -o vhost=NAME")
@@ -115,9 +115,9 @@ def _describe_queues(versions: Mapping[str, str], members: ApiRecords, queues: A
     return Survey(
         versions=versions,
         holds=_describe_existing_data(user_queues),
-        losing=destructive,
+        endangered_by=destructive,
         trouble=_find_problem(members, user_queues),
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
+        faults=DEFAULT_FAULTS,
     )
 
 
@@ -192,7 +192,7 @@ def _describe_existing_data(queues: ApiRecords) -> str:
 
 
 def _find_destructive_faults(queues: ApiRecords, may_split: bool, tick_s: float) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do.
+    """Return consequence of a fault -> the damage that it could do.
 
     `tick_s` is net_ticktime, after which a node considers a silent one down. `may_split` means that a fault can last that long.
     """
@@ -202,14 +202,14 @@ def _find_destructive_faults(queues: ApiRecords, may_split: bool, tick_s: float)
             f"nodes that lose contact for {f'{tick_s:g} s' if tick_s else 'an unknown time'} declare a partition; depending on "
             "cluster_partition_handling, one side then discards its data, or the nodes stay partitioned until they are restarted"
         )
-        damage = dict.fromkeys(ISOLATING_FAULTS, reason)
+        damage[Consequence.ISOLATES_NODE] = reason
     classic = [queue for queue in queues if queue["type"] not in REPLICATED_QUEUE_TYPES]
     if any("messages_persistent" not in queue for queue in classic):
-        damage |= dict.fromkeys(RESTARTING_FAULTS, "some of its queues have no statistics, so their messages may not be persistent")
+        damage[Consequence.ENDS_PROCESS] = "some of its queues have no statistics, so their messages may not be persistent"
     if any(not queue["durable"] for queue in queues):
-        damage |= dict.fromkeys(RESTARTING_FAULTS, "some of its queues are not durable: they are lost when their node restarts")
+        damage[Consequence.ENDS_PROCESS] = "some of its queues are not durable: they are lost when their node restarts"
     if any(queue.get("messages", 0) > queue.get("messages_persistent", math.inf) for queue in classic):
-        damage |= dict.fromkeys(RESTARTING_FAULTS, "some of its messages are not persistent: they are lost when their node restarts")
+        damage[Consequence.ENDS_PROCESS] = "some of its messages are not persistent: they are lost when their node restarts"
     return damage
 
 

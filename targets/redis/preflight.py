@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -37,7 +38,6 @@ from splitbrain.targets.redis.topology import (
 QUERY_TIMEOUT_S, WRITE_SAMPLE_S = 3.0, 1.0
 ELECTION_S = 2.0  # after Sentinels agree that the primary is down; measured: 1.3 to 1.8 s
 DEFAULT_NODE_TIMEOUT_MS = 15_000  # Redis's default for cluster-node-timeout
-RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
 LOGIN_HINT = "export REDIS_PASSWORD=…; add -o user=NAME -o password=env:REDIS_PASSWORD"
 UNTRIED = "whether user {} may write and remove the keys; that needs ACL DRYRUN, but a run checks it before its first write"
 PERMISSION_HINT = f"{LOGIN_HINT} for a user with that permission"
@@ -63,7 +63,8 @@ async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
     down_ms = max((int(each["down-after-milliseconds"]) for each in sentinel_views.values() if each), default=0)
     key_count = sum(_count_keys(infos[node.name]) for node in primaries)
     has_other_writers = await _has_other_writers(primaries, site, options, infos)
-    destructive = _find_destructive_faults(infos, primaries, has_other_writers and bool(sentinel_views)) if key_count else {}
+    candidates = nodes if sentinel_views else primaries  # a replica that restarted empty may be promoted
+    destructive = _find_destructive_faults(infos, candidates, has_other_writers and bool(sentinel_views)) if key_count else {}
     survey = _build_survey(infos, key_count, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views))
     return await _add_limits(survey, site, infos, options)
 
@@ -82,18 +83,18 @@ def _check_url_servers(nodes: list[Node], infos: InfoByNode) -> None:
 
 def _build_survey(infos: InfoByNode, key_count: int, destructive: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
     """Assemble the survey. `down_ms` is how long a primary may be silent before a replica is promoted; 0 means never."""
-    safe = [kind for kind in ("partition", "pause", "kill") if kind not in destructive]
-    may_lose_writes = down_ms or ("kill" in safe and any(each.get("aof_enabled") != "1" for each in infos.values()))
+    may_kill = Consequence.ENDS_PROCESS not in destructive
+    may_lose_writes = down_ms or (may_kill and any(each.get("aof_enabled") != "1" for each in infos.values()))
     return Survey(
         roles={name: {"master": "primary", "slave": "replica"}.get(each["role"], each["role"]) for name, each in infos.items()},
         versions={name: format_version(each) for name, each in infos.items()},
         failover_s=down_ms / 1000 + ELECTION_S if down_ms else None,
         holds=f"{key_count} key{'s' * (key_count > 1)}" if key_count else "",
-        losing=destructive,
+        endangered_by=destructive,
         trouble=trouble,
         workload="set" if may_lose_writes else "register",  # a set shows every lost write, but is read only at the end
-        schedule="abandoned-primary" if down_ms and "partition" in safe else "",
-        faults=tuple(safe),
+        schedule="abandoned-primary" if down_ms else "",
+        faults=DEFAULT_FAULTS,
     )
 
 
@@ -263,17 +264,17 @@ async def _has_other_writers(primaries: list[Node], site: Site, options: Mapping
 
 
 def _find_destructive_faults(infos: InfoByNode, primaries: list[Node], writing: bool) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to existing data.
+    """Return consequence of a fault -> the damage that it could do to existing data.
 
-    `failover_loses_writes` means that other clients are writing, and that a fault can cause a failover.
+    `writing` means that other clients are writing, and that a fault can cause a failover.
     """
     damage: dict[str, str] = {}
     if any(infos[node.name].get("aof_enabled") != "1" for node in primaries):
         reason = "there is no append-only file: a restarted server recovers only its last snapshot, if any"
-        damage = dict.fromkeys(RESTARTING_FAULTS, reason)
+        damage[Consequence.ENDS_PROCESS] = reason
     if writing:
         reason = "other clients are writing there: a failover loses writes that were not replicated"
-        damage |= dict.fromkeys(("partition", "pause", *RESTARTING_FAULTS), reason)
+        damage |= dict.fromkeys(FAILOVER_CAUSES, reason)
     return damage
 
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
@@ -20,7 +20,6 @@ from splitbrain.targets.s3.connection import BAD_LOGIN, DENIED, NOT_FOUND, PORT,
 from splitbrain.targets.s3.reach import inspect_reach
 
 QUERY_TIMEOUT_S = 5.0
-SAFE_FAULTS = ("partition", "pause", "kill")
 LOGIN_HINT = "export SECRET_KEY=…; add -o user=ACCESS_KEY_ID -o password=env:SECRET_KEY"
 UNTRIED = "whether this user may write and delete, and whether a quota has room: a run tries that with one object, before its load"
 UNSHOWN = "what the S3 API does not show: replication of the whole store, soft delete, and charges for requests or a minimum storage time"
@@ -36,7 +35,7 @@ async def inspect_store(site: Site, options: Mapping[str, Any]) -> Survey:
     if len(filers) > 1 and all(node.instance is not None and node.instance.system == "SeaweedFS" for node in filers):
         warnings += (f"{display_names(filers)} are filers: unless they share one metadata store, stale reads between them are by design",)
     versions = {name: version for survey in surveys for name, version in survey.versions.items()}
-    return surveys[0]._replace(versions=versions, faults=SAFE_FAULTS, warnings=warnings, hidden=(*surveys[0].hidden, UNSHOWN))
+    return surveys[0]._replace(versions=versions, faults=DEFAULT_FAULTS, warnings=warnings, hidden=(*surveys[0].hidden, UNSHOWN))
 
 
 async def _inspect_node(access: Access) -> Survey:

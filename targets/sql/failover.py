@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES
 from splitbrain.harness.core.protocols.containers import Container
-
-STOPPING_FAULTS = ("kill", "restart", "stop", "memory", "rolling", "delete")  # faults that stop a server
 
 
 def find_failover_manager(container: Container, marks: Mapping[str, str]) -> str:
@@ -19,6 +18,6 @@ def find_failover_manager(container: Container, marks: Mapping[str, str]) -> str
 
 
 def list_failover_damage(manager: str) -> dict[str, str]:
-    """Return kind of fault -> the damage, for the faults that make this manager fail over; {} if there is none."""
+    """Return consequence of a fault -> the damage, for those that make this manager fail over; {} if there is none."""
     reason = f"{manager} then promotes a standby, and writes that the old primary has not replicated are lost"
-    return dict.fromkeys(("partition", "flap", "pause", *STOPPING_FAULTS), reason) if manager else {}
+    return dict.fromkeys(FAILOVER_CAUSES, reason) if manager else {}

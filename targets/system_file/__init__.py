@@ -24,9 +24,10 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENT_FAULTS
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.hazards import assume_data
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.primary_support import NoPrimary
-from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
@@ -92,10 +93,10 @@ class DescribedSystem(FileTarget):
         primaries: Sequence[str] = ()
         with contextlib.suppress(NotImplementedError):  # `look` runs no commands in pods
             primaries = await self.primaries(site)
-        # Nothing says whether the system keeps its owner's data on disk, or starts again without an operator.
         has_links = len(site.nodes) > 1 or not self.file.loads_by_command  # to a peer, or to the clients
-        faults = ("partition", "pause") if has_links else ("pause",)
-        return Survey(roles=dict.fromkeys(primaries, "primary"), faults=faults, warnings=tuple(warnings))
+        faults = tuple(kind for kind in DEFAULT_FAULTS if has_links or kind != "partition")
+        harms = assume_data(f"{self.path.name} does not tell how the system stores its data").by_consequence
+        return Survey(roles=dict.fromkeys(primaries, "primary"), faults=faults, warnings=tuple(warnings), endangered_by=harms)
 
     async def preflight(self, site: Site) -> Sequence[str]:
         """Check the nodes, and warn if the run's data will stay."""

@@ -14,7 +14,8 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
@@ -41,8 +42,6 @@ QUERY_TIMEOUT_S = 3.0
 MAX_ZNODES_INSPECTED = 2000
 MAX_ZXID_GAP = 10_000  # the most transactions that other clients are assumed to make during the check
 IMPOSSIBLE_VERSION = 2**31 - 1  # a version that a new znode does not have
-DEFAULT_FAULTS = ("partition", "pause", "kill")
-SESSION_ENDING_FAULTS = (*DEFAULT_FAULTS, "restart", "stop", "memory", "power")
 ROLES = {"leader": "primary", "standalone": "primary", "follower": "replica"}
 LOGIN_ERRORS = ("NoAuthError", "AuthFailedError", "SessionClosedRequireSaslError")
 LOGIN_HINT = "export ZOOKEEPER_PASSWORD=…; add -o user=NAME -o password=env:ZOOKEEPER_PASSWORD for a user with that permission"
@@ -77,11 +76,11 @@ async def inspect_zookeeper(site: Site, options: Mapping[str, Any]) -> Survey:
         holds=f"{'more than ' * (znode_count > MAX_ZNODES_INSPECTED)}{format_count(min(znode_count, MAX_ZNODES_INSPECTED), 'znode')}"
         if znode_count
         else "",
-        losing=destructive,
+        endangered_by=destructive,
         trouble=f"its configuration lists {voter_count} servers, but {running_voters} of them run here"
         if voter_count > running_voters
         else "",
-        faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in destructive),
+        faults=DEFAULT_FAULTS,
         hidden=(WATCHES_UNKNOWN,) if all("maxClientCnxns" in each for each in settings) else (WATCHES_UNKNOWN, LIMIT_UNKNOWN),
         free_connections=_count_free_connections(accesses, settings),
     )
@@ -165,7 +164,7 @@ async def _read_user_znodes(connection: ZookeeperConnection) -> dict[str, Any]:
 
 
 def _find_destructive_faults(stats: Sequence[Any], syncs: bool) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to the existing znodes, whose stats are given."""
+    """Return consequence of a fault -> the damage that it could do to the existing znodes, whose stats are given."""
     finding = ""
     if ephemeral_count := sum(bool(stat and stat.ephemeralOwner) for stat in stats):
         finding = f"it has {format_count(ephemeral_count, 'ephemeral znode')}"
@@ -173,9 +172,9 @@ def _find_destructive_faults(stats: Sequence[Any], syncs: bool) -> dict[str, str
         finding = "znodes that this user may not read may be ephemeral"
     elif len(stats) > MAX_ZNODES_INSPECTED:
         finding = f"znodes beyond the first {MAX_ZNODES_INSPECTED} may be ephemeral"
-    damage = dict.fromkeys(SESSION_ENDING_FAULTS, f"{finding}, and such a fault may expire the owning session") if finding else {}
+    damage: dict[str, str] = dict.fromkeys(FAILOVER_CAUSES, f"{finding}, and such a fault may expire the owning session") if finding else {}
     if not syncs:
-        damage["power"] = "forceSync is off: a power cut loses the most recent writes"
+        damage[Consequence.DROPS_UNSYNCED] = "forceSync is off: a power cut loses the most recent writes"
     return damage
 
 

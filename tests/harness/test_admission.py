@@ -18,8 +18,10 @@ from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.url import session
 from splitbrain.harness.core.errors import AccessError, Definite, SetupError, StartingError, UsageError
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import Caps
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.registry import find
@@ -327,7 +329,10 @@ async def admit_in_runs_process(plan, survey):
         return await step
 
     orchestrator, target = object.__new__(run_orchestrator._Orchestrator), Own({"ready_timeout": 1.0})
-    cluster, setup = SimpleNamespace(needs_tidying=True, nodes=[]), SimpleNamespace(workload=None, options={})
+    cluster, setup = (
+        SimpleNamespace(needs_tidying=True, nodes=[]),
+        SimpleNamespace(workload=None, options={}, hazards=Hazards(no_restart="--rm")),
+    )
     vars(orchestrator).update(plan=plan, target=target, cluster=cluster, folder=None, setup=setup, _run_with_deadline=run_with_deadline)
     with pytest.MonkeyPatch.context() as patch, contextlib.suppress(UsageError):
         patch.setattr(run_orchestrator, "await_ready", lambda *_: succeed_with(None))
@@ -342,6 +347,12 @@ async def admit_in_runs_process(plan, survey):
 @pytest.mark.parametrize(("survey", "written"), [(REACH, ["set_up", "tidy"]), (RISK, []), (Survey(unsafe="no"), [])])
 async def test_run_writes_nothing_before_its_own_check_has_passed(survey, written):
     assert await admit_in_runs_process(Plan("own", compose="shop"), survey) == written
+
+
+async def test_a_late_check_tells_the_gate_of_the_data_and_keeps_what_the_containers_showed():
+    plan = Plan("own", compose="shop")
+    await admit_in_runs_process(plan, Survey(endangered_by={Consequence.ISOLATES_NODE: "sessions expire"}))
+    assert Consequence.ISOLATES_NODE in plan.admission.hazards.by_consequence and plan.admission.hazards.no_restart == "--rm"
 
 
 def test_answer_at_the_terminal_accepts_only_the_risk_that_was_shown(system, monkeypatch):

@@ -4,25 +4,25 @@ import json
 import math
 from pathlib import Path
 
-import msgspec
 import pytest
 import tomli_w
 
 from splitbrain.harness.cli.commands import series_admission, shrink_command
-from splitbrain.harness.cli.diagnostics.look import BROKEN_PREFIX, RESTARTING_FAULTS, NodeRow, ProjectReport, SystemReport
+from splitbrain.harness.cli.diagnostics.look import BROKEN_PREFIX, NodeRow, ProjectReport, SystemReport
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.experiments import attached_series, shrink_run
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, NotRecoveredError
 from splitbrain.harness.experiments.batch import ChildResult
-from splitbrain.harness.experiments.reductions import ShrinkCase, Variant
+from splitbrain.harness.experiments.reductions import ShrinkCase
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.results import Results
 from splitbrain.targets.etcd import Etcd
 
 HEALTHY = ClusterState(frozenset({"shop_db_1", "shop_db_2"}))
-WITH_DATA = HEALTHY._replace(harmful={"kill": "there is no append-only file"}, harmless=frozenset({"partition"}))
+WITH_DATA = HEALTHY._replace(hazards=Hazards({Consequence.ENDS_PROCESS: "there is no append-only file"}))
 KILL = {"at": "1s", "fault": "kill", "target": "n1", "for": "1s"}
 
 
@@ -40,7 +40,7 @@ def write_events(folder, *events):
 def system(monkeypatch):
     """A Redis with data and no append-only file, as every inspection reports it."""
     report = SystemReport("redis", "Redis", [NodeRow("n1", "shop_db_1", "primary")], faults=["partition"], answered=True)
-    report.holds, report.losing = "7 keys", {"kill": "there is no append-only file"}
+    report.holds, report.hazards = "7 keys", WITH_DATA.hazards
     for module in ("series_admission", "look_command"):
         monkeypatch.setattr(f"splitbrain.harness.cli.commands.{module}.inspect_project", lambda *_: ProjectReport([report], {}))
     return report
@@ -58,17 +58,14 @@ def test_a_generated_schedule_cannot_bring_back_a_fault_that_the_mix_leaves_out(
     assert not plan.keep_data
     series.admit_run(plan)
     plan.nemesis, plan.schedule = [], str(tmp_path / "schedule.toml")
-    for fault, reason in (("kill", "no append-only file"), ("restart", "known to be harmless")):
+    for fault in ("kill", "restart"):
         (tmp_path / "schedule.toml").write_text(f'drawn = true\n[[line]]\nat = "1s"\nfault = "{fault}"\ntarget = "one"\n')
         assert [line.is_left_out for line in set_up(plan).schedule([]).lines] == [True]
         series.admit_run(plan)
-        with pytest.raises(SetupError, match=reason):
-            series.admit_run(msgspec.structs.replace(plan, allowed_faults=[]))
-    assert series.explain_exclusion("partition") == ""
 
 
 def test_a_named_fault_is_allowed_unless_its_harm_is_new():
-    assert make_series(WITH_DATA, named=["kill"]).explain_exclusion("kill") == ""
+    make_series(WITH_DATA, named=["kill"]).admit_run(Plan("redis", nemesis=["kill"]))
     series = make_series(HEALTHY, [WITH_DATA], named=["kill"])
     series.await_recovery("run 1", None, print)
     with pytest.raises(SetupError, match="no append-only file"):
@@ -78,7 +75,7 @@ def test_a_named_fault_is_allowed_unless_its_harm_is_new():
 def test_a_risk_needs_consent_and_so_does_a_new_one(system):
     system.risk = "the writes may evict keys"
     with pytest.raises(UsageError, match="not confirmed"):
-        series_admission.open_attached_series(Plan("redis", compose="shop"), 1, "", False)
+        series_admission.open_attached_series(Plan("redis", "docker", compose="shop"), 1, "", False)
     series = make_series(HEALTHY._replace(risk="one"), [HEALTHY._replace(risk="another")])
     series.admit_run(Plan("redis"))
     series.await_recovery("run 1", None, print)
@@ -89,7 +86,7 @@ def test_a_risk_needs_consent_and_so_does_a_new_one(system):
 def test_an_unhealthy_cluster_is_refused(system):
     system.wrong = f"{BROKEN_PREFIX}shop_db_2 has no link to the primary"
     with pytest.raises(SetupError, match=r"not healthy.*: shop_db_2 has no link"):
-        series_admission.open_attached_series(Plan("redis", compose="shop"), 1, "", False)
+        series_admission.open_attached_series(Plan("redis", "docker", compose="shop"), 1, "", False)
 
 
 def test_a_slow_recovery_is_awaited(monkeypatch):
@@ -131,40 +128,41 @@ def test_shrinking_stops_at_once_and_keeps_the_run(tmp_path, monkeypatch):
     assert len(plans) == 2 and (tmp_path / "shrunk" / "not-recovered" / "events.jsonl").is_file()
 
 
-@pytest.mark.parametrize(
-    ("facts", "yes", "refusal"), [({"drawn": True}, True, "asked for by name"), ({}, False, "not confirmed"), ({}, True, "")]
-)
-def test_shrink_repeats_a_harmful_fault_only_if_it_was_named_and_is_confirmed(system, tmp_path, facts, yes, refusal):
-    folder = write_events(tmp_path, {"event": "faults", "faults": {"kill": facts}})
-    arguments = ShrinkCase(Plan("redis", compose="shop"), [KILL]), folder, shrink_command.ShrinkOptions("", "1m", 1, "store", yes=yes)
-    if refusal:
-        with pytest.raises((SetupError, UsageError), match=refusal):
-            shrink_command._admit_attached(*arguments)
-    else:
-        assert shrink_command._admit_attached(*arguments).confirmed
+def admit_shrink(folder, named, yes):
+    (folder / "schedule.toml").write_text(tomli_w.dumps({"named": named, "line": [KILL]}))
+    case = ShrinkCase(Plan("redis", compose="shop"), [KILL])
+    series = shrink_command._admit_attached(case, folder, shrink_command.ShrinkOptions("", "1m", 1, "store", yes=yes))
+    return shrink_command._drop_withheld_lines(case, series).lines
+
+
+def test_shrink_repeats_a_harmful_fault_only_if_it_was_named_and_is_confirmed(system, tmp_path):
+    assert admit_shrink(tmp_path, [], yes=True) == []
+    assert admit_shrink(tmp_path, ["kill"], yes=True) == [KILL]
+    with pytest.raises(UsageError, match="not confirmed"):
+        admit_shrink(tmp_path, ["kill"], yes=False)
 
 
 def test_containers_that_would_not_come_back_are_spared_by_a_target_without_a_survey_too(system, monkeypatch):
     monkeypatch.setattr(Etcd, "survey", Target.survey)
-    system.avoided = dict.fromkeys(RESTARTING_FAULTS, "it was started with --rm")
+    system.hazards = Hazards(no_restart="it was started with --rm")
     plan = Plan("etcd", "docker", compose="shop", nemesis=["default"])
     series_admission.open_attached_series(plan, 1, "", True)
-    faults = set_up(plan).schedule(["n1", "n2", "n3"]).asked
-    assert "partition" in faults and system.avoided.keys().isdisjoint(faults)
+    faults = {line.fault for line in set_up(plan).schedule(["n1", "n2", "n3"]).lines if not line.is_left_out}
+    assert "partition" in faults and {"kill", "restart", "power", "fds"}.isdisjoint(faults)
 
 
 def test_what_an_unhealthy_system_reports_does_not_lift_an_exclusion():
     series = make_series(WITH_DATA, [HEALTHY._replace(trouble="no node is the primary")])
     with pytest.raises(NotRecoveredError):
         series.await_recovery("run 1", None, print)
-    assert series.explain_exclusion("kill") == "there is no append-only file"
+    assert series.judge(Plan("redis"), series.state).withheld["kill"] == "there is no append-only file"
 
 
-@pytest.mark.parametrize(("injected", "tried"), [([], ["pause"]), ([KILL], ["kill", "pause"])])
-def test_shrink_tries_no_harmful_fault_that_was_named_but_never_injected(tmp_path, monkeypatch, injected, tried):
-    cases = [Variant(fault, ShrinkCase(Plan("redis"), [KILL | {"fault": fault}])) for fault in ("kill", "pause")]
-    monkeypatch.setattr(shrink_command, "read_results", lambda _: Results(1, "", False))
-    monkeypatch.setattr(shrink_command, "list_relative_cases", lambda *_: cases)
-    (tmp_path / "schedule.toml").write_text(tomli_w.dumps({"line": injected}))
-    shrinker = shrink_run.RunShrinker("lost-write", tmp_path, 1, math.inf, print, attached=make_series(WITH_DATA, named=["kill"]))
-    assert [each.what for each in shrink_command._list_candidates(Plan("redis"), "", tmp_path, shrinker)] == tried
+def test_shrink_tries_no_harmful_fault_that_was_named_but_never_injected(system, tmp_path):
+    pause = KILL | {"fault": "pause"}
+    (tmp_path / "schedule.toml").write_text(tomli_w.dumps({"line": [pause]}))
+    case = ShrinkCase(Plan("redis", "docker", compose="shop", nemesis=["kill", "pause"]), [pause])
+    series = shrink_command._admit_attached(case, tmp_path, shrink_command.ShrinkOptions("", "1m", 1, "store"))
+    shrink_run.write_case_schedule(case.with_changes([KILL, pause]), tmp_path / "case.toml", series)
+    case.plan.schedule = str(tmp_path / "case.toml")
+    assert [line.is_left_out for line in set_up(case.plan).schedule([]).lines] == [True, False]

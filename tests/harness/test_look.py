@@ -27,7 +27,6 @@ from splitbrain.harness.core.protocols.containers import Container, Instance, Su
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import check_fit, list_supported_workloads, make_target, supports_workload
 from splitbrain.targets.redis import Redis
@@ -169,7 +168,7 @@ def test_suggested_command_spells_out_all_automatic_choices():
     _apply_survey(
         one, Survey(roles={"n1": "replica"}, failover_s=7.0, holds="7 keys", losing={"kill": "why"}, schedule="abandoned-primary")
     )
-    assert one.nodes[0].role == "replica" and set(one.losing) >= {"kill", "bit_flip"}
+    assert one.nodes[0].role == "replica"
     plan = Plan(target="", compose="my shop", time_limit=60, target_options={"password": "env:PW"})
     shows = "--workload set --schedule abandoned-primary -o password=env:PW -o T=7 --time-limit 60"
     assert format_run_command(plan, one) == f"splitbrain run redis --compose 'my shop' {shows}"
@@ -195,11 +194,10 @@ def test_suggested_command_has_no_secrets_or_foreign_options():
     assert "-o password=env:NAME -o sentinel_password=env:PW " in shown and SECRET not in shown and "stock" not in shown
 
 
-def test_default_fault_mix_spares_data_unless_faults_are_named():
-    holds = found(holds="7 keys", losing={"kill": "why"}, faults=["partition", "pause"])
-    assert "--nemesis partition,pause " in format_run_command(Plan(target="", compose="shop", nemesis=["default"]), holds)
-    assert "--nemesis kill,partition,pause " in format_run_command(Plan(target="", compose="shop", nemesis=["all", "kill"]), holds)
-    assert "--nemesis default " in format_run_command(Plan(target="", compose="shop", nemesis=["default"]), found(faults=["partition"]))
+def test_suggested_command_names_no_fault_that_was_withheld():
+    plan, suggested = Plan(target="", compose="shop"), ["partition", "kill"]
+    assert "--nemesis partition " in format_run_command(plan, found(suggested=suggested, faults=["partition"]))
+    assert "--nemesis default " in format_run_command(plan, found(suggested=suggested, faults=[]))
 
 
 @pytest.mark.parametrize(
@@ -283,13 +281,3 @@ async def test_system_is_broken_if_its_failover_helper_is(monkeypatch, trouble):
     (system,) = detect_systems({"n1": container("db", "postgres", "python3 patroni"), "n2": container("store", "etcd")})
     found = await _inspect_system(SimpleNamespace(nodes=[], site=whole), system, {})
     assert found.wrong == (f"it is already unhealthy: it needs etcd for failovers, and {trouble}" if trouble else "")
-
-
-def test_a_system_with_elections_keeps_the_episodes_that_spare_its_data():
-    holds = found(holds="7 keys", losing={"kill": "why"}, faults=["partition", "pause"])
-    holds.nodes = [NodeRow(f"n{number}", f"db_{number}", "") for number in (1, 2, 3)]
-    plan = Plan(target="", compose="shop", nemesis=["default"])
-    look_command._complete_plan(plan, holds)
-    assert (plan.nemesis, plan.allowed_faults) == (["default"], ["partition", "pause"])
-    plan.cluster = "docker"
-    assert set(set_up(plan).schedule(["n1", "n2", "n3"]).asked) == {"partition", "pause"}

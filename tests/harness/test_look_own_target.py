@@ -8,6 +8,7 @@ import pytest
 from splitbrain.harness.cli.commands import look_command
 from splitbrain.harness.cli.diagnostics import look
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.store.plan import Plan
@@ -52,13 +53,17 @@ def plan_for(tmp_path, monkeypatch):
     return make
 
 
+def judge(plan):
+    return judge_faults(load_faults(), plan.admission.hazards, plan.nemesis)
+
+
 @pytest.mark.parametrize("recognise", [RECOGNISE, ""], ids=["recognised", "by port"])
 def test_run_uses_the_detected_failover_time_and_excludes_harmful_faults(plan_for, capsys, recognise):
     plan = plan_for(recognise=recognise, nemesis=["default"])
     look_command.apply_detected_settings(plan)
-    assert plan.target_options == {"T": 9.0} and plan.allowed_faults == ["partition", "pause"]
+    assert plan.target_options == {"T": 9.0} and judge(plan).withheld["kill"] == judge(plan).withheld["rolling"] == "fsync is off"
     said = capsys.readouterr().err
-    assert "fsync is off" in said and "warning: the disk is 95 % full" in said
+    assert "warning: the disk is 95 % full" in said
 
 
 def test_a_named_fault_is_injected_with_a_warning(plan_for, capsys):
@@ -66,7 +71,7 @@ def test_a_named_fault_is_injected_with_a_warning(plan_for, capsys):
     plan.target_options["T"] = 2.0
     look_command.apply_detected_settings(plan)
     assert plan.nemesis == ["kill"] and plan.target_options == {"T": 2.0}
-    assert "warning: kill could destroy existing data: fsync is off" in capsys.readouterr().err
+    assert judge(plan).dangerous == {"kill": "fsync is off"}
 
 
 def test_no_run_begins_if_its_writes_would_destroy_data(plan_for):
@@ -84,13 +89,11 @@ def test_look_shows_a_users_target(plan_for, capsys):
     plan = plan_for(on_restart=("a restart changes its host port",))
     assert look_command.look_command(plan, False) == 0
     shown = capsys.readouterr().out
-    assert "failover time: about 9 s" in shown and "kill: fsync is off" in shown and "warning: a restart changes its host port" in shown
+    assert "failover time: about 9 s" in shown and "stop: fsync is off" in shown and "warning: a restart changes its host port" in shown
     assert f"splitbrain run {plan.target} --compose bank --workload set --nemesis partition,pause -o T=9" in shown
 
 
 def test_fault_mix_does_not_kill_containers_that_cannot_restart(plan_for, capsys):
     plan = plan_for("def survey(self, site): return Survey()", nemesis=["default"], no_restart="it was started with --rm")
     look_command.apply_detected_settings(plan)
-    assert (
-        plan.allowed_faults == ["partition", "pause"] and "containers are not killed: it was started with --rm" in capsys.readouterr().err
-    )
+    assert "it was started with --rm" in judge(plan).withheld["kill"] and "partition" in judge(plan).permitted

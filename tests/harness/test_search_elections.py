@@ -13,6 +13,7 @@ from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.diagnostics.look import BROKEN_PREFIX, NodeRow, ProjectReport, SystemReport
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import EXIT_USAGE, UsageError
+from splitbrain.harness.core.hazards import assume_data
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.search import election_lines, loop, shrinking
@@ -272,19 +273,26 @@ def project(monkeypatch):
     """A running etcd whose containers would not survive a kill, as every inspection reports it."""
     nodes = [NodeRow(node, f"shop_{node}", "node") for node in NODES]
     report = SystemReport("etcd", "etcd", nodes, faults=["partition", "pause"], answered=True)
-    report.holds, report.losing = "7 keys", {"kill": "its data is in memory", "power": "its data is in memory"}
+    report.holds, report.hazards = "7 keys", assume_data("it has no volume")
     for module in ("series_admission", "look_command"):
         monkeypatch.setattr(f"splitbrain.harness.cli.commands.{module}.inspect_project", lambda *_: ProjectReport([report], {}))
     return report
 
 
+def list_active_faults(plan):
+    return [line.fault for line in set_up(plan).schedule(NODES).lines if not line.is_left_out]
+
+
 def test_an_attached_search_spares_the_data_and_needs_no_crash_points(project, tmp_path, monkeypatch, capsys):
     faults = set()
-    runs = Runs(monkeypatch, lambda plan, schedule: not faults.update(set_up(plan).schedule(NODES).asked))
+    runs = Runs(monkeypatch, lambda plan, schedule: not faults.update(list_active_faults(plan)))
     assert search(tmp_path, 12, "--compose", "shop") == 0
     assert capsys.readouterr().out.count("without faults at log lines") == 1
     assert search(tmp_path, 1, "--compose", "shop", "--yes") == 0 and "resuming after 12 runs" in capsys.readouterr().out
-    assert faults == {"partition", "pause"} and len(runs.plans) == 13 and {plan.compose for plan in runs.plans} == {"shop"}
+    assert (
+        {"partition", "pause"} <= faults <= {"partition", "pause", "clients", "delay", "dns", "flap", "loss", "rate", "reset", "slow_cpu"}
+    )
+    assert len(runs.plans) == 13 and {plan.compose for plan in runs.plans} == {"shop"}
     strategies = {row.strategy for row in Corpus(tmp_path / "search-etcd-shop" / "runs.jsonl").runs}
     assert strategies == {"episodes", "composed"} and load_toml(tmp_path / "search-etcd-shop" / "plan.toml")["target"] == "etcd"
 

@@ -9,6 +9,8 @@ from typing import ClassVar
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.fault_gate import judge_faults
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Completed
@@ -72,7 +74,7 @@ async def run_command(cluster, plane=None, target="n2", **params):
     view = View(["n1", "n2"], {}, None, Random(0), 1.0, running=SimpleNamespace(target=target_), cluster=cluster)
     given = parse_parameters(FAULTS["command"], {"run": "promote", **params}, "a test", failover_s=1.0)
     invocation = Op(4, 10**9, "nemesis:0", "invoke", "command", {"line": 0, "target": target, "params": given, "name": "go"})
-    return invocation, await NemesisWorker(plane or Plane(), FAULTS, view, {}).invoke(invocation)
+    return invocation, await NemesisWorker(plane or Plane(), judge_faults(FAULTS, Hazards()), view, {}).invoke(invocation)
 
 
 async def test_command_gets_addresses_and_its_output_has_passwords_masked():

@@ -68,4 +68,4 @@ def test_every_shipped_fault_declares_what_it_provokes():
 def test_look_proposes_a_partition_only_between_several_nodes(nodes, first):
     found = SystemReport("redis", "Redis", [NodeRow(f"n{number}", f"db_{number}", "") for number in range(nodes)])
     _apply_survey(found, Survey(faults=("partition", "pause", "kill")))
-    assert found.faults == [first, "pause", "kill"]
+    assert found.suggested == [first, "pause", "kill"]

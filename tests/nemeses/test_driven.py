@@ -42,7 +42,7 @@ async def test_four_kinds_overlap_are_exercised_healed_recorded_and_replayed(lab
         return []
 
     view = View(plan["nodes"], {}, no_primaries, Random(5), 0.5)
-    workers = {**driver.workers(plane, view), "nemesis": NemesisWorker(plane, driver.faults, view, {})}
+    workers = {**driver.workers(plane, view), "nemesis": NemesisWorker(plane, driver.clearance, view, {})}
     origin, ops = time.monotonic_ns(), []
     journal = Journal(tmp_path / "history.jsonl", {"splitbrain": 1})
     interpreter = Interpreter(workers, journal, clock=lambda: time.monotonic_ns() - origin, op_timeout_s=2.0, observe=ops.append)

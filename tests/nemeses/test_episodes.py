@@ -245,7 +245,7 @@ def test_an_unsupported_fault_gives_way_to_its_fallback():
     assert made.episodes == default().episodes and not {"power", "delay"} & set(made.asked)
 
 
-@pytest.mark.parametrize("text", [ISOLATE, '[[line]]\nat = "0s"\nfault = "partition"\nfallback = "none"\n'])
+@pytest.mark.parametrize("text", [ISOLATE, 'named = []\n[[line]]\nat = "0s"\nfault = "partition"\nfallback = "none"\n'])
 @pytest.mark.parametrize("obstacle", [{"mechanisms": {}}, {"allowed": ["pause"]}])
 def test_a_run_whose_faults_are_all_left_out_is_not_valid(tmp_path, text, obstacle):
     faults = driver(tmp_path, text, **obstacle).possible(obstacle.get("mechanisms", {"links": Mechanism("links", "m")}))
@@ -264,7 +264,7 @@ def test_only_allowed_faults_are_injected(tmp_path):
     assert {f for _, f, _ in faults} == {"partition", "pause", "heal"} and not summary["unplayed"]
     assert summary["left_out"]["restarts-in-election"] == "needs kill"
     drawn = driver(tmp_path, 'drawn = true\n[[line]]\nat = "0s"\nfault = "kill"\nfor = "1s"\n' + ISOLATE, allowed=["partition"])
-    assert {f for _, f, _ in play(tmp_path, drawn, ModelSystem(0.2))[0]} == {"partition", "heal"}
+    assert drawn.lines[0].is_left_out and list(drawn.clearance.permitted) == ["partition"]
 
 
 def test_a_forbidden_episode_is_left_out_although_an_allowed_one_has_its_name(tmp_path):

@@ -5,6 +5,8 @@ from random import Random
 import pytest
 
 from splitbrain.harness.core.errors import LostError, Unsupported
+from splitbrain.harness.core.fault_gate import judge_faults
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.clock import Clock
@@ -70,7 +72,7 @@ def worker(plane, primaries=()):
         return primaries
 
     view = View(NODES, {}, ask, Random(0), 1.0)
-    return NemesisWorker(plane, FAULTS, view, {}, seed=3)
+    return NemesisWorker(plane, judge_faults(FAULTS, Hazards()), view, {}, seed=3)
 
 
 def op(f, target="one", index=4, **params):

@@ -7,6 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import LostError
+from splitbrain.harness.core.fault_gate import judge_faults
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.nemeses.pause import Pause
@@ -15,7 +17,9 @@ from splitbrain.nemeses.schedule.worker import NemesisWorker
 
 
 def make_worker(plane, fault, active):
-    return NemesisWorker(plane, {"pause": fault}, View(["n1"], {}, AsyncMock(return_value=[]), Random(0), 1.0), active)
+    return NemesisWorker(
+        plane, judge_faults({"pause": fault}, Hazards(), ["pause"]), View(["n1"], {}, AsyncMock(return_value=[]), Random(0), 1.0), active
+    )
 
 
 def heal(of):

@@ -7,6 +7,8 @@ from unittest.mock import AsyncMock, MagicMock, call
 import pytest
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.fault_gate import judge_faults
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
@@ -31,7 +33,7 @@ def fault(monkeypatch):
 
 
 def make_worker(fault, **options):
-    return NemesisWorker(fault.plane, {"f": fault}, VIEW, {}, **options)
+    return NemesisWorker(fault.plane, judge_faults({"f": fault}, Hazards(), ["f"]), VIEW, {}, **options)
 
 
 def inject(**changes):

@@ -16,6 +16,7 @@ from splitbrain.targets.etcd.coordination import CoordinatingClient
 from splitbrain.targets.nats import reach as nats
 from splitbrain.targets.opensearch import limits as opensearch
 from splitbrain.targets.rabbitmq import limits, preflight
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.owners import attach
 from tests.targets.tls_servers import make_site, make_target
 
@@ -105,7 +106,7 @@ async def test_rabbitmq_without_statistics_is_not_taken_for_empty_and_unalarmed(
     queue = {"name": "orders", "vhost": "/", "type": "classic", "durable": True}
     imitate_rabbitmq(monkeypatch, {preflight.NODES_PATH: [{"name": "rabbit@a", "running": True}], preflight.QUEUES_PATH: [queue]})
     found = await make_target("rabbitmq").survey(make_site(1))
-    assert found.holds == "1 queue" and "kill" not in found.faults and "may not be persistent" in found.losing["kill"]
+    assert found.holds == "1 queue" and "kill" not in default_faults(found) and "may not be persistent" in withheld(found)["kill"]
     assert "alarms" in found.hidden[0] and "statistics" in found.hidden[0]
 
 

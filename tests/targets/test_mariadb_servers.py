@@ -10,6 +10,7 @@ from splitbrain.targets.mariadb import Mariadb
 from splitbrain.targets.mariadb.topology import connect
 from testkit.lab import Lab, LoopbackSite
 from testkit.programs import needs_programs
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.sql_servers import check_all_capabilities, wait_until_caught_up
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -48,7 +49,7 @@ async def test_galera_member_recovers_state_after_restart(tmp_path):
         await lab.ready()
         assert await _add_and_read(lab, 3) == [1, 2, 3] and await lab.target.in_sync(lab.access("n1")) is None
         found = await lab.target.survey(lab.site)
-        assert found.roles == {"n1": "member"} and found.failover_s == 3.0 and "kill" not in found.faults
+        assert found.roles == {"n1": "member"} and found.failover_s == 3.0 and "kill" not in default_faults(found)
         assert await lab.target.primaries(lab.site) == []
     finally:
         lab.kill()
@@ -144,10 +145,10 @@ async def _check_roles_and_preflight(lab):
     await wait_until_caught_up(lab)
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.trouble == "" and found.holds.startswith("1 table")
-    assert found.losing == {} and found.workload == "" and "kill" in found.faults
+    assert found.endangered_by == {} and found.workload == "" and "kill" in default_faults(found)
     await _ask(lab, "n1", "set global innodb_flush_log_at_trx_commit = 0")
     found = await lab.target.survey(lab.site)
-    assert found.workload == "set" and "kill" in found.losing and "kill" not in found.faults
+    assert found.workload == "set" and "kill" in withheld(found) and "kill" not in default_faults(found)
     with pytest.raises(UsageError, match="does not allow this user to create a database"):
         await Mariadb({**lab.target.opt, "user": "reader"}).survey(lab.site)
     with pytest.raises(UsageError, match="requires a password, and none was found: Access denied for user 'nobody'"):

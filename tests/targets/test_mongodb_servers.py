@@ -12,6 +12,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.mongodb import topology
 from testkit.lab import Lab, LoopbackSite
+from tests.targets.judged_surveys import default_faults
 from tests.targets.loopback_nodes import needs_micromamba
 from tests.targets.tls_servers import get_refusal, make_target, real_server, write_and_read
 
@@ -166,10 +167,10 @@ async def test_a_standalone_server_is_killed_by_default_only_without_other_clien
         with pymongo.MongoClient(lab.site.listen(lab.site.nodes[0])) as application:
             application.shop.orders.insert_one({})
             survey = await lab.target.survey(lab.site)
-        assert (survey.holds, survey.workload, survey.faults) == ("the database shop", "register", ("partition", "pause"))
+        assert (survey.holds, survey.workload, default_faults(survey)) == ("the database shop", "register", ("partition", "pause"))
 
         async def allows_kill():
-            return "kill" in (await lab.target.survey(lab.site)).faults
+            return "kill" in default_faults(await lab.target.survey(lab.site))
 
         await wait_for(allows_kill)
 

@@ -8,6 +8,7 @@ from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.mariadb import Mariadb
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.mysql_mock import Server, attach
 
 ONLINE = ("ONLINE",) * 3
@@ -37,14 +38,14 @@ async def test_read_only_may_be_an_enumeration(monkeypatch, value):
 )
 async def test_doublewrite_setting_decides_whether_power_cut_is_safe(monkeypatch, variables, unsafe):
     target, (access,) = attach(monkeypatch, Server(**variables))
-    assert ("power" in (await target.survey(access.site)).losing) is unsafe
+    assert ("power" in withheld(await target.survey(access.site))) is unsafe
 
 
 async def test_healthy_group_is_not_reported_as_broken(monkeypatch):
     target, accesses = attach(monkeypatch, *make_group())
     found = await target.survey(accesses[0].site)
     assert found.trouble == "" and found.roles == {"n1": "secondary", "n2": "primary", "n3": "secondary"}
-    assert found.failover_s == 17 and found.faults == ("partition", "pause")
+    assert found.failover_s == 17 and default_faults(found) == ("partition", "pause")
     assert [(await target.ready(access), await target.in_sync(access)) for access in accesses] == [(None, None)] * 3
 
 

@@ -10,6 +10,7 @@ from splitbrain.harness.core.protocols.capabilities import AckQueue, client_of
 from splitbrain.targets.nats import Nats, run_streams
 from splitbrain.targets.nats.bulk import BulkReader
 from testkit.lab import Lab, LoopbackSite
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.nats_binary import PROGRAM
 
 pytestmark = [
@@ -150,13 +151,13 @@ async def test_preflight_reports_existing_data_and_destructive_faults(lab):
     client = await lab.client("n1")
     await client.add("t-s", 1)
     found = await lab.target.survey(lab.site)
-    assert found.roles == {"n1": "server"} and found.holds == "" and found.trouble == "" and found.losing == {}
+    assert found.roles == {"n1": "server"} and found.holds == "" and found.trouble == "" and found.endangered_by == {}
     for name, storage in (("ORDERS", "file"), ("PRICES", "memory")):
         await client.connection.api(f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.>"], "storage": storage})
         await client.connection.publish(f"{name}.new", "apples")
     found = await lab.target.survey(lab.site)
-    assert found.holds == "2 messages in 2 streams" and found.faults == ("partition", "pause")
-    assert "PRICES is stored in memory" in found.losing["kill"] and "sync_interval" in found.losing["power"]
+    assert found.holds == "2 messages in 2 streams" and default_faults(found) == ("partition", "pause")
+    assert "PRICES is stored in memory" in withheld(found)["kill"] and "sync_interval" in withheld(found)["power"]
     assert await lab.target.tidy(lab.site, "other-") == 0
     assert await lab.target.tidy(lab.site, "test-") == 1
     assert sorted((await client.connection.api("STREAM.NAMES"))["streams"]) == ["ORDERS", "PRICES"]

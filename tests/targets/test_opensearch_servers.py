@@ -8,6 +8,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite
 from splitbrain.targets.opensearch import topology
 from tests.harness.runs import splitbrain
+from tests.targets.judged_surveys import default_faults
 from tests.targets.loopback_nodes import needs_micromamba, start_nodes
 from tests.targets.tls_servers import make_target
 
@@ -31,7 +32,7 @@ async def ask(access, *request, **parameters):
 
 async def test_the_preflight_spares_an_index_that_a_kill_would_damage(access):
     survey = await make_target("opensearch").survey(access.site)
-    assert (survey.holds, survey.faults, survey.trouble) == ("1 index", ("partition", "pause"), "")
+    assert (survey.holds, default_faults(survey), survey.trouble) == ("1 index", ("partition", "pause"), "")
     assert list(await ask(access, "GET", "/_alias", expand_wildcards="all")) == ["letters"]
 
 

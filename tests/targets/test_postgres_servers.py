@@ -10,6 +10,7 @@ from splitbrain.targets.postgres import Postgres, preflight
 from splitbrain.targets.postgres.topology import ask
 from testkit.lab import Lab, LoopbackSite
 from testkit.programs import needs_programs
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.sql_servers import check_all_capabilities, wait_until_caught_up
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -89,11 +90,11 @@ async def _check_roles_and_preflight(lab):
     await wait_until_caught_up(lab)
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.trouble == "" and found.holds.startswith("1 table")
-    assert "fsync" in found.losing["power"] and "kill" in found.faults
+    assert "fsync" in withheld(found)["power"] and "kill" in default_faults(found)
     assert found.workload == ""
     await ask(lab.access("n1"), "alter database postgres set synchronous_commit = off")
     found = await lab.target.survey(lab.site)
-    assert found.workload == "set" and "kill" in found.losing and "kill" not in found.faults
+    assert found.workload == "set" and "kill" in withheld(found) and "kill" not in default_faults(found)
     with pytest.raises(UsageError, match="may not create a schema"):
         await Postgres({**lab.target.opt, "user": "reader", "database": "postgres"}).survey(lab.site)
     with pytest.raises(UsageError, match='rejects the login: role "nobody" does not exist'):

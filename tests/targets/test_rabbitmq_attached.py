@@ -14,6 +14,7 @@ from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.rabbitmq import RabbitMQ, connection, preflight, start, topology
 from splitbrain.targets.rabbitmq.connection import classify_error
 from splitbrain.targets.rabbitmq.detect import detect_rabbitmq
+from tests.targets.judged_surveys import default_faults, withheld
 
 pytestmark = pytest.mark.cluster
 
@@ -96,12 +97,12 @@ async def run_preflight_with_mocks(monkeypatch, queues, *clusters):
 async def test_destructive_faults_are_excluded(monkeypatch, queues, tick_s, holds, spared):
     found = await run_preflight_with_mocks(monkeypatch, queues, [{**each, "net_ticktime": tick_s} for each in MEMBERS])
     assert found.holds == holds and found.trouble == "" and found.versions == {"n1": "3.10.8", "n2": "3.10.8"}
-    assert set(found.faults) == {"partition", "pause", "kill"} - spared and spared <= set(found.losing)
+    assert set(default_faults(found)) == {"partition", "pause", "kill"} - spared and spared <= set(withheld(found))
 
 
 async def test_no_fault_is_safe_without_management_plugin(monkeypatch):
     found = await run_preflight_with_mocks(monkeypatch, [])
-    assert found.faults == () and "management plugin" in found.holds and {"kill", "partition"} <= set(found.losing)
+    assert default_faults(found) == () and "management plugin" in found.holds and {"kill", "partition"} <= set(withheld(found))
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from testkit.owner import beside_owner
 from testkit.programs import needs_programs
 from testkit.servers import find_free_port, run_rabbitmq
 from testkit.url_servers import wait_until
+from tests.targets.judged_surveys import withheld
 from tests.targets.owners import assert_valid_run, attach, run, survey
 
 pytestmark = [
@@ -196,7 +197,7 @@ def test_a_broker_without_statistics_keeps_its_transient_messages():
     with run_rabbitmq(config, "rabbitmq_management") as port:
         asyncio.run(publish(f"amqp://127.0.0.1:{port}"))
         found = survey("rabbitmq", f"amqp://127.0.0.1:{port}", management=f"http://127.0.0.1:{http_port}")
-    assert found.holds == "1 queue" and "kill" in found.losing and "no statistics" in " ".join(found.hidden)
+    assert found.holds == "1 queue" and "kill" in withheld(found) and "no statistics" in " ".join(found.hidden)
 
 
 def test_an_alarm_ends_a_run_before_its_load():

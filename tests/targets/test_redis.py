@@ -8,12 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.targets.redis import Redis, client, connection, preflight, start, topology
 from splitbrain.targets.redis.connection import classify_error
 from splitbrain.targets.redis.topology import ask, find_primaries
 from testkit.lab import Lab, LoopbackSite
 from testkit.programs import needs_programs
+from tests.targets.judged_surveys import default_faults, withheld
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_programs("redis-server")]
 
@@ -210,10 +212,10 @@ async def test_preflight_reports_roles_destructive_faults_and_refusals(lab):
     await ask(lab.access("n1"), "SET", "product:1", "apples")
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.holds == "1 key" and found.trouble == ""
-    assert "kill" in found.faults and found.schedule == "" and found.losing == {}
+    assert "kill" in default_faults(found) and found.schedule == "" and found.endangered_by == {}
     await ask(lab.access("n1"), "CONFIG", "SET", "appendonly", "no")
     found = await lab.target.survey(lab.site)
-    assert "kill" not in found.faults and "append-only" in found.losing["kill"]
+    assert "kill" not in default_faults(found) and "append-only" in withheld(found)["kill"]
     await ask(lab.access("n1"), "ACL", "SETUSER", "reader", "on", ">pw", "~*", "+@read", "+info", "+multi", "+role")
     with pytest.raises(UsageError, match="accepts no writes"):
         await Redis({**lab.target.opt, "user": "reader", "password": "pw"}).preflight(_FirstNodeSite(lab.site))
@@ -302,7 +304,7 @@ async def test_other_writers_make_failover_faults_destructive(lab):
     await ask(n1, "INCR", "visits")
     assert await asking
     losing = preflight._find_destructive_faults(before, [primary], writing=True)
-    assert {"partition", "pause", "kill"} <= set(losing) and preflight._find_destructive_faults(before, [primary], writing=False) == {}
+    assert set(losing) == set(FAILOVER_CAUSES) and preflight._find_destructive_faults(before, [primary], writing=False) == {}
 
 
 @pytest.mark.parametrize("changed", [False, True])

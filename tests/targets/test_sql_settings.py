@@ -13,6 +13,7 @@ from splitbrain.targets.postgres import Postgres
 from splitbrain.targets.postgres.preflight import _find_destructive_faults
 from splitbrain.targets.sql.isolation.interleave import Interleaving
 from tests.targets import mysql_mock
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.postgres_mock import make_connection
 
 OWN_UUID, OTHER_UUID = (f"{digit * 8}-0000-11f0-8000-000000000007" for digit in "12")
@@ -53,7 +54,7 @@ async def test_faults_that_make_an_operator_promote_a_replica_are_withheld(monke
     target, (access,) = mysql_mock.attach(monkeypatch, mysql_mock.Server())
     access.site.nodes = [msgspec.structs.replace(access.node, instance=Mariadb.recognise(container))]
     found = await target.survey(access.site)
-    assert found.losing.get("kill", "").partition(" then promotes")[0] == manager and bool(found.faults) is not bool(manager)
+    assert withheld(found).get("kill", "").partition(" then promotes")[0] == manager and bool(default_faults(found)) is not bool(manager)
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from splitbrain.targets.zookeeper import Zookeeper, connection, topology
 from splitbrain.targets.zookeeper.connection import Refused, classify_error
 from testkit.lab import Lab, LoopbackSite
 from testkit.programs import needs_programs
+from tests.targets.judged_surveys import default_faults, withheld
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -173,11 +174,11 @@ async def _check_dump_and_cleanup(lab, client):
 async def _check_preflight(lab):
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary"} and found.versions["n1"][:2] == "3." and found.holds == "1 znode" and found.trouble == ""
-    assert found.faults == ("partition", "pause", "kill") and list(found.losing) == ["power"]
+    assert default_faults(found) == ("partition", "pause", "kill") and "power" in withheld(found)
     async with topology.connect(lab.access("n1")) as connection:
         await connection.ask("create", "/waiter", ephemeral=True)
         found = await lab.target.survey(lab.site)
-        assert found.faults == () and "it has 1 ephemeral znode, and such a fault may expire" in found.losing["pause"]
+        assert default_faults(found) == () and "it has 1 ephemeral znode, and such a fault may expire" in withheld(found)["pause"]
 
 
 async def _check_acls(lab):

@@ -12,6 +12,7 @@ from splitbrain.targets.zookeeper import preflight
 from testkit.owner import beside_owner
 from testkit.programs import needs_programs
 from testkit.url_servers import wait_until
+from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.loopback_nodes import start_nodes
 from tests.targets.owners import assert_valid_run, survey
 from tests.targets.tls_servers import make_target
@@ -111,12 +112,12 @@ def test_znodes_that_were_not_inspected_may_be_ephemeral(hosts, monkeypatch):
         try:
             for path in ("/menu", "/menu/a", "/menu/b", "/menu/c"):
                 owner.create(path)
-            assert survey("zookeeper", *list_urls(hosts[1:])).faults
+            assert default_faults(survey("zookeeper", *list_urls(hosts[1:])))
             monkeypatch.setattr(preflight, "MAX_ZNODES_INSPECTED", 2)
-            assert "beyond the first 2 may be ephemeral" in survey("zookeeper", *list_urls(hosts[1:])).losing["pause"]
+            assert "beyond the first 2 may be ephemeral" in withheld(survey("zookeeper", *list_urls(hosts[1:])))["pause"]
             monkeypatch.undo()
             owner.set_acls("/menu/c", [make_acl("world", "anyone", admin=True)])
-            assert "may not read may be ephemeral" in survey("zookeeper", *list_urls(hosts[1:])).losing["pause"]
+            assert "may not read may be ephemeral" in withheld(survey("zookeeper", *list_urls(hosts[1:])))["pause"]
         finally:
             owner.set_acls("/menu/c", OPEN_ACL_UNSAFE)
             owner.delete("/menu", recursive=True)

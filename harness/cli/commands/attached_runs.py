@@ -81,7 +81,8 @@ def _is_starting_server(container: Container) -> bool:
 
 def admit_attached_run(plan: Plan, system: SystemReport | None, confirmed: bool, may_reduce_clients: bool) -> None:
     """Raise SplitbrainError unless the plan may write to the system. If that has not answered, the run's process decides."""
-    plan.admission = Admission(confirmed=confirmed)
+    hazards = plan.admission.hazards
+    plan.admission = Admission(confirmed=confirmed, hazards=hazards)
     if system is None or not system.answered:
         return
     survey, clients = system.to_survey(), plan.threads(system.serving)
@@ -91,7 +92,7 @@ def admit_attached_run(plan: Plan, system: SystemReport | None, confirmed: bool,
     _confirm(survey, system.writes, confirmed)
     # An unhealthy system may have shown only a part of itself, so the run's process inspects it again once it is ready.
     warned = (survey.risk, *survey.warnings) if survey.risk and not confirmed else ()
-    plan.admission = Admission(inspected=not system.wrong, confirmed=confirmed, warned=warned)
+    plan.admission = Admission(inspected=not system.wrong, confirmed=confirmed, warned=warned, hazards=hazards)
 
 
 def admit_attached_table(system: SystemReport, confirmed: bool) -> None:

@@ -11,7 +11,7 @@ import math
 import re
 import shlex
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -22,11 +22,12 @@ from splitbrain.harness.cli.commands.url_commands import look_at_urls
 from splitbrain.harness.cli.diagnostics.application import Api, format_application, read_openapi_option
 from splitbrain.harness.cli.diagnostics.draft import write_draft, write_new_file
 from splitbrain.harness.cli.diagnostics.look import (
-    ALWAYS_DESTRUCTIVE_FAULTS,
     ProjectReport,
     SystemReport,
+    can_name_in_nemesis,
     inspect_hosts,
     inspect_project,
+    list_schedule_faults,
     probe_possible_faults,
     probe_project,
     select_only_system,
@@ -39,14 +40,14 @@ from splitbrain.harness.clusters.kubernetes.selection import open_namespace, sel
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.store.plan import Plan, check_attach
+from splitbrain.harness.store.plan import Admission, Plan, check_attach
 
-MIXES = frozenset({"default", "all"})  # values of --nemesis that mean a mix of all faults
 FAILOVER_SCHEDULE, FAILOVER_MARGIN = "abandoned-primary", 1.5  # it needs a time limit of this many failover times
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 
@@ -192,38 +193,15 @@ def choose_target(plan: Plan, may_extend_time: bool = False) -> SystemReport:
     if may_extend_time:
         plan.time_limit = _fit_time_limit(plan, system)
     print(f"{_format_headline(system)}\nequivalent command: {format_run_command(plan, system)}", file=sys.stderr)
-    chosen_by_user = bool(plan.schedule) or (bool(plan.nemesis) and MIXES.isdisjoint(plan.nemesis))
     _complete_plan(plan, system)
-    if not chosen_by_user:
-        _print_kill_exclusion(plan, system)
-    _print_excluded_faults(plan, system)
-    _warn_about_data(plan, system)
+    plan.admission = Admission(hazards=system.hazards)
+    _print_survey_warnings(plan, system)
     return system
 
 
-def _print_excluded_faults(plan: Plan, system: SystemReport) -> None:
-    """Print the faults that are excluded because they could destroy existing data, and the command that includes them."""
-    excluded = {kind: why for kind, why in system.losing.items() if kind not in plan.nemesis}
-    if excluded and plan.schedule in ("", system.schedule):
-        message = f"{_describe_data_risk(system)} are skipped: {format_exclusions(excluded.items())}"
-        print(f"{message}\nto include them: {format_risky_command(plan, system, list(excluded))}", file=sys.stderr, flush=True)
-
-
-def _describe_data_risk(system: SystemReport) -> str:
-    return f"it holds {system.holds}; faults that could destroy some of it" if system.holds else "faults that could destroy data"
-
-
-def _print_kill_exclusion(plan: Plan, system: SystemReport) -> None:
-    """Print why containers are not killed, if so, and the command that kills them anyway."""
-    if system.avoided and "kill" not in plan.nemesis and not plan.schedule:
-        _print_notice(f"containers are not killed: {system.avoided['kill']}")
-        _print_notice(f"to kill them anyway: {format_risky_command(plan, system, ['kill'])}")
-
-
-def _warn_about_data(plan: Plan, system: SystemReport) -> None:
-    """Warn about requested faults that could destroy existing data, and print the warnings of the target's `survey`."""
-    data_warnings = [f"{kind} could destroy existing data: {system.losing[kind]}" for kind in plan.nemesis if kind in system.losing]
-    for text in [*data_warnings, *([] if _has_preflight(plan) else system.warnings)]:
+def _print_survey_warnings(plan: Plan, system: SystemReport) -> None:
+    """Print the warnings of the target's `survey`, unless the run will."""
+    for text in [] if _has_preflight(plan) else system.warnings:
         _print_notice(f"warning: {text}")
 
 
@@ -239,29 +217,32 @@ def _print_notice(line: str) -> None:
 def apply_detected_settings(plan: Plan) -> SystemReport | None:
     """Apply the result of a named target's `survey` (its inspection of the running system) to the plan.
 
-    This sets the failover time T, prints warnings, and removes harmful faults from a mix of all faults. It also works for targets in users'
-    files. Return the system, or None if it was not inspected. Raise SetupError if the run's writes would destroy data.
+    This sets the failover time T, prints warnings, and notes what faults could destroy. It also works for targets in users' files.
+    Return the system, or None if it was not inspected. Raise SetupError if the run's writes would destroy data.
     """
     if plan.via:
         parse_via(plan.via)
-    if load_target_class(plan.target).survey is Target.survey:
+    target = load_target_class(plan.target)
+    uninspected = assess_survey(target, None)
+    plan.admission = Admission(hazards=uninspected)
+    if target.survey is Target.survey:
         with contextlib.suppress(SplitbrainError):  # only pods must be ready before a run attaches to them
             await_startup(plan, lambda: _select_pods(plan))
         return None
     try:
-        system = next(iter(await_startup(plan, partial(_detect_systems, plan), needs_health=False).systems), None)
+        project = await_startup(plan, partial(_detect_systems, plan), needs_health=False)
     except SplitbrainError:  # the run will hit the same error and report it
         return None
-    if system is None:
+    if not project.systems:
+        plan.admission = Admission(hazards=uninspected.add_containers(project.unknown))
         return None
+    system = project.systems[0]
+    plan.admission = Admission(hazards=system.hazards)
     if system.unsafe:
         raise SetupError(f"{system.system}: {system.wrong}", "nothing was touched", system.way_out)
     if not system.answered and (plan.nemesis or plan.schedule):
         _print_notice(f"warning: the preflight check failed, so the failover time T and risks to existing data are unknown: {system.wrong}")
-    if system.answered and _exclude_harmful_faults(plan, system):
-        _print_kill_exclusion(plan, system)
-        _print_excluded_faults(plan, system)
-    _warn_about_data(plan, system)
+    _print_survey_warnings(plan, system)
     if system.failover_s is not None and "T" not in plan.target_options:
         plan.target_options["T"] = system.failover_s
         _print_notice(f"failover time T = {system.failover_s:g} s, from the system's settings; override it with -o T=SECONDS")
@@ -298,33 +279,27 @@ def _complete_plan(plan: Plan, system: SystemReport) -> None:
     plan.workload = plan.workload or system.workload
     if system.failover_s is not None:
         plan.target_options.setdefault("T", system.failover_s)
-    if not plan.nemesis and not plan.schedule:
-        plan.schedule = system.schedule
-        plan.nemesis = [] if system.schedule else system.faults
-    _exclude_harmful_faults(plan, system)
+    choose_default_faults(plan, system)
 
 
-def _exclude_harmful_faults(plan: Plan, system: SystemReport) -> bool:
-    """Replace a mix of all faults by the harmless ones if it could destroy data or a container. Return whether it was replaced.
-
-    Harmful faults are only injected when requested by name. A system with elections keeps its episodes, as far as they are harmless.
-    """
-    # ALWAYS_DESTRUCTIVE_FAULTS are never part of a mix, so they need no replacement.
-    is_harmful = bool(system.losing.keys() - ALWAYS_DESTRUCTIVE_FAULTS or system.avoided) and not MIXES.isdisjoint(plan.nemesis)
-    if not is_harmful:
-        return False
-    allowed = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *system.faults]))
-    if len(system.nodes) > 1 and "partition" in allowed and load_target_class(plan.target).elections:
-        plan.allowed_faults = allowed
+def choose_default_faults(plan: Plan, system: SystemReport | None) -> None:
+    """Give a plan without faults those that `look` lists, and mark them as Splitbrain's choice."""
+    if plan.nemesis or plan.schedule:
+        return
+    if system is None or (system.wrong and not system.answered):  # the run's process inspects it, and its gate then leaves out what it must
+        plan.nemesis = ["default"]
+    elif system.schedule:
+        plan.schedule, plan.chosen_faults = system.schedule, list_schedule_faults(system.schedule)
     else:
-        plan.nemesis = allowed
-    return True
+        plan.nemesis, plan.chosen_faults = list(system.faults), list(system.suggested)
 
 
 def format_run_command(plan: Plan, system: SystemReport) -> str:
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     completed = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
     _complete_plan(completed, system)
+    if completed.chosen_faults and not completed.nemesis and not completed.schedule:
+        completed.nemesis = ["default"]  # all were withheld; with a named target and no faults, the verdict would not say so
     parts = ["splitbrain", "run", system.target]
     options = {
         **_list_pod_options(plan),
@@ -414,6 +389,11 @@ def _format_host_lines(system: SystemReport, detection: ProjectReport) -> Iterat
         yield f"you can still inject network faults between the hosts:\n\n  {system.command}"
 
 
+def _select_offered(plan: Plan, kinds: Iterable[str]) -> list[str]:
+    """Return those of the faults that a user could name for the plan's containers or pods."""
+    return [kind for kind in kinds if can_name_in_nemesis(kind) and (plan.namespace or kind != "delete")]
+
+
 def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectReport) -> Iterator[str]:
     if system.wrong:
         yield f"cannot start a run: {system.wrong}"
@@ -434,15 +414,15 @@ def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectRe
     yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
     if system.avoided:
         yield (
-            f"{', '.join(system.avoided)} are injected only if named in --nemesis: {system.avoided['kill']}\n    "
+            f"{', '.join(_select_offered(plan, system.avoided))} are injected only if named in --nemesis: {system.avoided['kill']}\n    "
             f"{format_risky_command(plan, system, ['kill'])}"
         )
-    if system.losing:
+    if losing := _select_offered(plan, system.losing):
         intro = f"it holds {system.holds}. These faults could destroy some of it" if system.holds else "These faults could destroy data"
         yield f"{intro}, so they are injected only if named in --nemesis:"
         by_reason: dict[str, list[str]] = {}
-        for kind, why in system.losing.items():
-            by_reason.setdefault(why, []).append(kind)
+        for kind in losing:
+            by_reason.setdefault(system.losing[kind], []).append(kind)
         yield from (f"  {', '.join(kinds)}: {why}\n    {format_risky_command(plan, system, kinds)}" for why, kinds in by_reason.items())
     yield f"\n  {system.command}"
     for entry in system.entry_points:

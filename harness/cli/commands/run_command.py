@@ -106,9 +106,11 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, b
         plan.api_server, plan.namespace_uid = namespace.server, namespace.uid
     if not plan.urls and (not plan.target or plan.attach):
         from splitbrain.harness.cli.commands.attached_runs import admit_attached_run
-        from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_target
+        from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_default_faults, choose_target
 
         system = apply_detected_settings(plan) if plan.target else choose_target(plan, may_extend_time="time_limit" not in explicit)
+        if is_system_file(str(options["target"])) and "nemesis" not in explicit:  # --nemesis "" asks for no faults
+            choose_default_faults(plan, system)
         may_reduce_clients = "concurrency" not in explicit and not is_plan_file(str(options["target"]))
         admit_attached_run(plan, system, bool(options.get("yes")), may_reduce_clients)
     if not is_plan_file(str(options["target"])):  # a plan file is complete
@@ -247,6 +249,8 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         plan.nemesis = []  # a replay replaces the plan's random faults
     elif replay is not None and to_apply & {"nemesis", "schedule"} == {"nemesis"}:
         plan.schedule = ""
+    if to_apply & {"nemesis", "schedule"}:  # a recorded schedule says itself which of its faults the user named
+        plan.chosen_faults = []
     if to_apply & {"context", "namespace"}:  # the user has named where to run, so it need not be where the stored run was
         plan.api_server, plan.namespace_uid = "" if "context" in to_apply else plan.api_server, ""
     if "final_wait" in explicit:

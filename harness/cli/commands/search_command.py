@@ -39,6 +39,7 @@ from splitbrain.harness.experiments.search.coverage import describe_coverage
 from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
 from splitbrain.harness.experiments.search.shrinking import find_pending_shrinks, get_case_paths, read_shrink_progress, shrink_all
 from splitbrain.harness.experiments.search.workloads import list_other_workloads
+from splitbrain.harness.run.fault_notices import announce_series, confirm_named_faults
 from splitbrain.harness.run.setup import choose_default_options, set_up
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, locate_files, read_plan
 from splitbrain.harness.store.provenance import store_plan
@@ -46,7 +47,7 @@ from splitbrain.harness.store.resolve import load_workload_class, make_target
 from splitbrain.harness.store.runs import report_write_errors
 
 SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
-CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults")  # plan fields that may differ when a search is resumed
+CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults", "allowed_faults")  # plan fields that may differ when a search is resumed
 MIN_EPISODES_T = 20  # the default length of a run with episodes, in failover times, if that is more than a run's own default
 QUARTERS = 4
 
@@ -119,6 +120,9 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
 
         series = open_attached_series(plan, options.jobs, options.scheduler, options.yes)
     setup = set_up(plan)
+    if series is not None:
+        announce_series(setup)
+        confirm_named_faults(setup, options.yes)
     if not is_from_plan and "time_limit" not in options.explicit and setup.schedule(setup.nodes or node_names(plan.nodes)).episodes:
         plan.time_limit = max(defaults.TIME_LIMIT, float(math.ceil(MIN_EPISODES_T * setup.failover_s)))
     folder = Path(plan.store) / f"search-{options.name or _name_search(plan)}"
@@ -203,6 +207,8 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         target, without_options = make_target(plan), msgspec.structs.replace(plan, workload_options={})
         implied = choose_default_options(without_options, target, load_workload_class(plan, target), None)
         stored.workload_options = {name: implied[name] for name in plan.workload_options if name in implied} | stored.workload_options
+        if stored.allowed_faults == sorted(stored.nemesis):  # an earlier release stored the harmless faults in place of `default`
+            stored.nemesis = plan.nemesis
         compared = (name for name in STORED_FIELDS if name not in CHANGEABLE_FIELDS)
         if changed := [name for name in compared if mask_option(getattr(stored, name)) != mask_option(getattr(plan, name))]:
             message = f"{folder} holds a search with different settings: {changed[0].replace('_', '-')} is {getattr(stored, changed[0])!r}"

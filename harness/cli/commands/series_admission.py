@@ -5,24 +5,27 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import partial
 
+import msgspec
+
 from splitbrain.harness.cli.commands.attached_runs import admit_attached_run, await_startup, read_ready_timeout
-from splitbrain.harness.cli.commands.look_command import MIXES, apply_detected_settings, choose_target
-from splitbrain.harness.cli.diagnostics.look import ALWAYS_DESTRUCTIVE_FAULTS, BROKEN_PREFIX, ProjectReport, inspect_project
+from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_target
+from splitbrain.harness.cli.diagnostics.look import BROKEN_PREFIX, ProjectReport, inspect_project
 from splitbrain.harness.clusters.admission import STARTUP_LIMIT_S
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, refuse_parallel_runs
+from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan, check_attach
 
 
 def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool, named: Collection[str] | None = None) -> AttachedSeries:
     """Return the guard for a series of runs on the plan's containers or pods. Raise SplitbrainError if the series must not start.
 
-    The plan is completed as `run` would: with the detected target if it has none, the failover time, and only harmless faults in place of a
-    mix. `confirmed` is --yes. `named` has the faults that the user has asked for by name; by default, those in the plan's `nemesis`.
+    The plan is completed as `run` would: with the detected target if it has none, and the failover time. `confirmed` is --yes. `named` has
+    the faults that the user has asked for by name; by default, those of the plan.
     """
     refuse_parallel_runs(plan, jobs, scheduler)
     check_attach(plan)
@@ -31,8 +34,6 @@ def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool,
 
         namespace = check_access(plan.attach)
         plan.api_server, plan.namespace_uid = namespace.server, namespace.uid
-    if named is None:
-        named = set(plan.nemesis) - MIXES
     plan.keep_data = False  # each of the many runs would keep its data
     system = apply_detected_settings(plan) if plan.target else choose_target(plan)
     inspect = partial(inspect_project, plan.attach, plan.target_options, plan.target)
@@ -40,8 +41,9 @@ def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool,
     if state.trouble:
         message = f"the cluster is not healthy, so its recovery from a run could not be checked: {state.trouble}"
         raise SetupError(message, "nothing was touched", "repair it first; `splitbrain look` shows its state")
-    if state.harmless:  # so that the runs leave out episodes with other faults, and choose harmless fallbacks
-        plan.allowed_faults = sorted({*state.harmless, *named})
+    plan.admission = msgspec.structs.replace(plan.admission, hazards=state.hazards)  # it may have become healthy only now
+    if named is None:
+        named = set_up(msgspec.structs.replace(plan)).schedule([]).clearance.named
     admit_attached_run(plan, system, confirmed, may_reduce_clients=False)
     limit_s = read_ready_timeout(plan)
     if limit_s is None:
@@ -53,13 +55,11 @@ def _summarize(plan: Plan, project: ProjectReport, was_detected: bool) -> Cluste
     """Return what a series needs from an inspection. `was_detected` says that the system was found before the first run."""
     names = [row.name for system in project.systems for row in system.nodes] + [container.name for container in project.unknown]
     running = frozenset(() if plan.namespace else names)
+    target = load_target_class(plan.target)
     if not project.systems:
-        return ClusterState(running, f"{plan.target} is no longer detected there" if was_detected else "")
+        trouble = f"{plan.target} is no longer detected there" if was_detected else ""
+        return ClusterState(running, trouble, assess_survey(target, None))
     system = project.systems[0]
-    if load_target_class(plan.target).survey is Target.survey:  # it cannot tell its health, but containers may still not restart
-        others = frozenset(list_registered("faults")).difference(system.avoided) if system.avoided else None
-        return ClusterState(running, harmful=system.avoided, harmless=others)
-    harmful = {**system.losing, **system.avoided}
-    is_restricted = bool(harmful.keys() - ALWAYS_DESTRUCTIVE_FAULTS)  # those are in no mix anyway
-    harmless = frozenset(system.faults) if is_restricted else None
-    return ClusterState(running, system.wrong.removeprefix(BROKEN_PREFIX), harmful, harmless, system.risk)
+    if target.survey is Target.survey:  # it cannot tell its health
+        return ClusterState(running, hazards=system.hazards)
+    return ClusterState(running, system.wrong.removeprefix(BROKEN_PREFIX), system.hazards, system.risk)

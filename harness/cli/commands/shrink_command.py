@@ -18,7 +18,9 @@ from splitbrain.harness.cli.options import parse_duration_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.stored_verdict import read_results, require_history
 from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
+from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError
+from splitbrain.harness.core.fault_gate import format_warnings
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.experiments.attached_series import AttachedSeries
 from splitbrain.harness.experiments.batch import forward_signals
@@ -28,6 +30,7 @@ from splitbrain.harness.experiments.shrink_run import CONFIRMATION_RUNS, Reprodu
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.run.url_runs import admit_series
 from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.named_faults import list_named_faults
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.runs import find_stored_run, report_write_errors
@@ -66,6 +69,11 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     if by_url := bool(case.plan.urls):
         _admit_urls(case.plan, folder, options._replace(urls=urls))
     attached = _admit_attached(case, folder, options) if case.plan.attach and not by_url else None
+    if attached is not None and case.lines:
+        case = _drop_withheld_lines(case, attached)
+        if not case.lines:
+            print(f"UNKNOWN  whether {anomaly} can be reproduced: each of the run's faults was left out to protect existing data")
+            return EXIT_UNKNOWN
     until, confirmed_by_user = time.monotonic() + limit_s, by_url or options.yes
     shrinker = RunShrinker(anomaly, Path(options.store), options.jobs, until, _print_step, confirmed_by_user, attached)
     print(f"{anomaly} in {folder.name}: {describe_case(case)}", flush=True)
@@ -78,7 +86,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
         with forward_signals():
             start = shrinker.find_relative_case(_list_candidates(case.plan, schedule, folder, shrinker))
             if start is not None:  # that is most of the answer, so the user need not wait for the rest
-                _print_step(f"to replay that already: splitbrain run {_write_result(start, folder / 'shrunk')}{url_words}")
+                _print_step(f"to replay that already: splitbrain run {_write_result(start, folder / 'shrunk', attached)}{url_words}")
             else:
                 baseline = shrinker.measure_baseline(case, BASELINE_RUNS)
                 _print_step(f"original run: {baseline if baseline.rate.tried else 'out of time'}")
@@ -90,7 +98,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
         return EXIT_INTERRUPTED
     is_decided = confirmed.is_decided or not confirmed.rate.tried
     shrinker.finish(is_decided)
-    plan_path = _write_result(shrunk, folder / "shrunk")
+    plan_path = _write_result(shrunk, folder / "shrunk", attached)
     _print_result(case, shrunk, confirmed, shrinker, is_decided)
     print(f"replay  splitbrain run {plan_path}{url_words}")
     return 0 if is_decided else EXIT_UNKNOWN
@@ -105,13 +113,7 @@ def _list_candidates(plan: Plan, schedule: str, folder: Path, shrinker: RunShrin
     results = read_results(folder)
     if results is None:
         return []
-    candidates = list_relative_cases(plan, schedule, folder, results, shrinker.anomaly)
-    if shrinker.attached is None:
-        return candidates
-    # The user has agreed only to the faults that the run injected, and the schedule may have others.
-    injected = {line["fault"] for line in _read_lines(folder / "schedule.toml")}
-    unconfirmed = shrinker.attached.state.harmful.keys() & (shrinker.attached.named - injected)
-    return [each for each in candidates if unconfirmed.isdisjoint(line["fault"] for line in each.case.all_lines)]
+    return list_relative_cases(plan, schedule, folder, results, shrinker.anomaly)
 
 
 def _print_result(case: ShrinkCase, shrunk: ShrinkCase, confirmed: Reproduction, shrinker: RunShrinker, is_decided: bool) -> None:
@@ -151,21 +153,27 @@ def _admit_attached(case: ShrinkCase, folder: Path, options: ShrinkOptions) -> A
     """Return the guard for repeats on the run's containers or pods. Raise SplitbrainError unless its faults may be repeated there."""
     from splitbrain.harness.cli.commands.series_admission import open_attached_series
 
-    events = read_events(folder / "events.jsonl")
-    requested: dict[str, Any] = next((event["faults"] for event in events if event["event"] == "faults"), {})
-    named = [fault for fault, facts in requested.items() if not facts.get("drawn")]
-    case.plan.nemesis = []  # the recorded lines replace it
+    # Only the faults that the run injected count as named. Its original schedule may have others.
+    recorded = folder / "schedule.toml"
+    named = list_named_faults(load_toml(recorded), recorded) if case.lines else set()
+    case.plan.nemesis, case.plan.chosen_faults = [], []  # the recorded lines replace them
     attached = open_attached_series(case.plan, options.jobs, options.scheduler, options.yes, named)
-    faults = list(dict.fromkeys(line["fault"] for line in case.lines))
-    attached.refuse_excluded(faults)
     # Asking for a fault once is no consent to dozens of them, and the data may be newer than the run.
-    harmful = {fault: why for fault, why in attached.state.harmful.items() if fault in faults}
-    print_notices(f"warning: {fault} could destroy existing data: {why}" for fault, why in harmful.items())
+    harmful = attached.judge(case.plan, attached.state).dangerous
+    print_notices(f"warning: {text}" for text in format_warnings(harmful))
     if harmful and not options.yes and not is_agreed("Repeat these faults many times?"):
         raise UsageError(
             f"shrinking would repeat {', '.join(harmful)} many times, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT
         )
     return attached
+
+
+def _drop_withheld_lines(case: ShrinkCase, attached: AttachedSeries) -> ShrinkCase:
+    """Return the case without the faults that the gate withholds, and name those."""
+    withheld = attached.judge(case.plan, attached.state).withheld
+    if dropped := {line["fault"]: withheld[line["fault"]] for line in case.lines if line["fault"] in withheld}:
+        print(escape_line(f"left out to protect existing data: {format_exclusions(dropped.items())}"), flush=True)
+    return case.with_changes([line for line in case.lines if line["fault"] not in withheld])
 
 
 def _admit_urls(plan: Plan, folder: Path, options: ShrinkOptions) -> None:
@@ -231,9 +239,9 @@ def _remove_link(folder: Path) -> None:
         folder.unlink()
 
 
-def _write_result(shrunk: ShrinkCase, folder: Path) -> Path:
+def _write_result(shrunk: ShrinkCase, folder: Path, attached: AttachedSeries | None = None) -> Path:
     with report_write_errors(folder.parent, "the result is shown above"):
         _remove_link(folder)
         folder.mkdir(exist_ok=True)
-        write_case(shrunk, folder / "plan.toml", folder / "schedule.toml")
+        write_case(shrunk, folder / "plan.toml", folder / "schedule.toml", attached)
     return folder / "plan.toml"

@@ -109,8 +109,9 @@ class {name}(sb.Target):
         return sb.Instance(PROGRAM, options=login)
 
     def survey(self, site):
-        # ... change nothing here. Raise sb.UsageError for a refused login; add failover_s, holds and losing from the system's settings
-        return sb.Survey(roles=dict.fromkeys(self.primaries(site), "primary"))
+        # ... change nothing here. Raise sb.UsageError for a refused login; add failover_s and holds from the system's settings
+        endangered_by = {{sb.Consequence.ENDS_PROCESS: "its data may be only in memory"}}  # remove this if the data survives a kill
+        return sb.Survey(roles=dict.fromkeys(self.primaries(site), "primary"), endangered_by=endangered_by)
 
     def ready(self, access):
         with connect(access):

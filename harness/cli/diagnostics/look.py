@@ -19,29 +19,30 @@ from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.detection import DetectedSystem, adopt_instance_options, describe_undetected, detect_systems, find_system
 from splitbrain.harness.clusters.docker.project import Project, open_project
 from splitbrain.harness.clusters.entry_points import EntryPointRow, list_entry_points
+from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
 from splitbrain.harness.clusters.kubernetes.project import PodProject, open_pods
 from splitbrain.harness.clusters.kubernetes.selection import check_label
 from splitbrain.harness.clusters.ssh.inspector import HostServices, open_hosts
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
-from splitbrain.harness.core.protocols.containers import Container, Survey
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Survey
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook, to_user_error
+from splitbrain.harness.run.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.store.resolve import supports_workload
 
 BROKEN_PREFIX, REPAIR_HINT = "it is already unhealthy: ", "repair it first, or name a target to test it as it is"
 INSPECT_TIMEOUT_S = 20.0
 EXAMPLE_PREFIX = "RUN_ID-"
 NO_ANSWER = re.compile(r"answer|refused|reset|closed")  # in the errors of targets about a node that is down
-DISK_DAMAGE_REASON = "damages data on disk"
-ALWAYS_DESTRUCTIVE_FAULTS: Mapping[str, str] = dict.fromkeys(("bit_flip", "truncate", "chunks"), DISK_DAMAGE_REASON)
-DEFAULT_FAULTS = ("partition", "pause", "kill")  # for a user's target that suggests no faults
-RESTARTING_FAULTS = ("kill", "stop", "restart", "rolling", "memory", "fds")  # faults that stop a container, or may do so
 Environment = Project | PodProject | HostServices
 
 
@@ -57,6 +58,8 @@ class NodeRow(msgspec.Struct):
 class SystemReport(msgspec.Struct):
     """A system detected in the project, with its target, its containers, and the result of the target's `survey`.
 
+    faults      the default faults, unless there is a `schedule`; `suggested` also has those that the gate withholds
+    hazards     what faults could destroy; `losing` and `avoided` follow from it
     holds       a description of the existing data
     losing      kind of fault -> the existing data that it could destroy; such faults are only injected if requested by name
     avoided     kind of fault -> why a container would not come back after it; these too must be requested by name
@@ -104,6 +107,8 @@ class SystemReport(msgspec.Struct):
     serving: int = 1
     started: float = 0.0
     entry_points: list[EntryPointRow] = []
+    suggested: list[str] = []
+    hazards: Hazards = msgspec.field(default_factory=Hazards)
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
@@ -172,9 +177,11 @@ def probe_possible_faults(project: ProjectReport) -> None:
 
     probed = probe_clusters(["docker"])
     project.not_tried = probed["docker"].why
-    excluded_effects = EFFECTS_NEEDING_VOLUME | {"command"}  # we do not own the user's disks, and do not know which command to run
     possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
-    project.possible = [name for name in possible if find("faults", name).effect not in excluded_effects]
+    # The probe's node has a disk of its own, so it shows nothing about the user's disks.
+    project.possible = [
+        name for name in possible if can_name_in_nemesis(name) and find("faults", name).effect not in EFFECTS_NEEDING_VOLUME
+    ]
 
 
 async def _inspect_attached(
@@ -187,7 +194,7 @@ async def _inspect_attached(
             report.application, api = await inspect_application(environment, send_requests, openapi)
         if isinstance(environment, PodProject):
             for system in report.systems:  # files in pods are never damaged, so those faults are not offered
-                system.losing = {kind: why for kind, why in system.losing.items() if kind not in ALWAYS_DESTRUCTIVE_FAULTS}
+                system.losing = {kind: why for kind, why in system.losing.items() if find("faults", kind).effect not in UNSUPPORTED_EFFECTS}
             try:
                 check_label(environment.namespace)
             except SetupError as error:
@@ -202,7 +209,7 @@ async def _inspect_systems(environment: Environment, options: Mapping[str, Any],
     systems = list(filter(None, [find_system(target, environment.seen)])) if target else detect_systems(environment.seen)
     reports = [await _inspect_system(environment, system, options) for system in systems]
     for system, each in zip(systems, reports, strict=True):
-        _note_restart_risks(each, [environment.seen[node] for node in system.instances])
+        _judge_system(each, [environment.seen[node] for node in system.instances])
         each.started = max(environment.seen[node].started for node in system.instances)
         if isinstance(environment, Project):  # --via needs Docker
             each.entry_points = list_entry_points(system, environment.seen, load_target_class(system.target).ports.get("client", 0))
@@ -223,6 +230,7 @@ async def _inspect_system(environment: Environment, system: DetectedSystem, opti
     nodes = [node for node in environment.nodes if node.name in system.instances]
     rows = [NodeRow(node.name, node.label, system.instances[node.name].role, system.instances[node.name].version) for node in nodes]
     report = SystemReport(system.target, system.title, rows, serving=sum(each.serves for each in system.instances.values()))
+    report.hazards = assess_survey(cls, None)  # until the survey has succeeded
     deadline = Deadline(INSPECT_TIMEOUT_S)
     try:
         declared = get_declared_options(cls)
@@ -241,7 +249,8 @@ async def _inspect_system(environment: Environment, system: DetectedSystem, opti
                 way_out="return a Survey: docs/guides/write-a-target.md",
             )
         if not survey.faults and not survey.schedule and system.target not in list_registered("targets"):
-            survey = survey._replace(faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in survey.losing))
+            survey = survey._replace(faults=DEFAULT_FAULTS)
+        report.hazards = assess_survey(cls, survey)
         report.set_writes(target, note_missing_survey(cls, survey))
         _apply_survey(report, survey)
     except SplitbrainError as error:
@@ -274,21 +283,38 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
         row.role = survey.roles.get(row.node, row.role)
         row.version = survey.versions.get(row.node, row.version)
     report.workload = survey.workload or report.workload
-    report.faults, report.schedule, report.failover_s = list(survey.faults), survey.schedule, survey.failover_s
+    report.suggested, report.schedule, report.failover_s = list(survey.faults), survey.schedule, survey.failover_s
     if len(report.nodes) == 1:  # one node has no peers to be partitioned from
-        report.faults = ["clients" if kind == "partition" else kind for kind in report.faults]
-    report.holds, report.losing = survey.holds, {**(ALWAYS_DESTRUCTIVE_FAULTS if survey.holds else {}), **survey.losing}
+        report.suggested = ["clients" if kind == "partition" else kind for kind in report.suggested]
+    report.holds = survey.holds
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 
 
-def _note_restart_risks(report: SystemReport, containers: Sequence[Container]) -> None:
-    """Remove faults that stop containers from the default faults if some container would not come back."""
+def _judge_system(report: SystemReport, containers: Sequence[Container]) -> None:
+    """Ask the gate which faults a run may choose for this system, and record why it withholds the others."""
     report.on_restart = [text for each in containers for text in each.on_restart]
-    if why := "; ".join(each.no_restart for each in containers if each.no_restart):
-        report.avoided = dict.fromkeys(RESTARTING_FAULTS, why)
-        report.faults = [kind for kind in report.faults if kind not in report.avoided]
+    faults = load_faults()
+    if report.answered:
+        report.losing = dict(judge_faults(faults, report.hazards).withheld)
+    report.avoided = dict(judge_faults(faults, Hazards().add_containers(containers)).withheld)
+    report.hazards = report.hazards.add_containers(containers)
+    withheld = judge_faults(faults, report.hazards).withheld
+    report.faults = [kind for kind in report.suggested if kind not in withheld]
+    if report.schedule and any(kind in withheld for kind in list_schedule_faults(report.schedule)):
+        report.schedule = ""
+
+
+def list_schedule_faults(schedule: str) -> list[str]:
+    """Return the faults that `--schedule` with this schedule would ask for by name."""
+    request = ScheduleRequest(failover_s=1.0, time_limit_s=1.0, schedule=schedule)
+    return sorted(find("schedules", "driver")(request, ScheduleCluster()).clearance.named)
+
+
+def can_name_in_nemesis(kind: str) -> bool:
+    """Return whether `--nemesis` with this fault can work on an attached system. A command needs a schedule, which has its text."""
+    return find("faults", kind).effect not in EFFECTS_NEEDING_OWN_NODES | {"command"}
 
 
 def select_only_system(project: ProjectReport, commands: Sequence[str]) -> SystemReport:

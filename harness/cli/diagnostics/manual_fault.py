@@ -23,10 +23,13 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from splitbrain.harness.cli.diagnostics.container_hazards import select_hazards, survey_containers
 from splitbrain.harness.cli.diagnostics.view import FaultView
+from splitbrain.harness.clusters.admission import confirm_dangerous_faults
 from splitbrain.harness.clusters.backends.damaged_files import damaged_by
 from splitbrain.harness.core.aliases import Aliases, list_node_aliases, resolve_name, resolve_names
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.fault import View
@@ -98,6 +101,7 @@ class ManualFault:
         self.run_id = secrets.token_hex(3)
         self.stop = asyncio.Event()
         self.result = FaultResult(str(line["fault"]), {})
+        self.surveyed: Mapping[str, Hazards] = {}  # container -> what a fault could destroy there
 
     async def run(self) -> FaultResult:
         """Attach, inject, wait, heal and detach. Raise SplitbrainError if attaching fails; later problems are in the result."""
@@ -164,14 +168,17 @@ class ManualFault:
         for pair in self.line.get("pairs") or ():  # their format has been checked before
             _resolve_node_names(pair, aliases, cluster.left_out)
         request = ScheduleRequest(ASSUMED_FAILOVER_S, time_limit_s=1e6, seed=self.seed, lines=[{**self.line, "at": 0}])
-        driver = find("schedules", "driver")(request, ScheduleCluster(names, known=aliases))
+        candidates = self.line["target"] if self.requested_nodes else names
+        hazards = select_hazards(self.surveyed, [self.result.nodes[node] for node in candidates])
+        known = ScheduleCluster(names, await cluster.plane.mechanisms(), aliases, hazards=hazards)
+        driver = find("schedules", "driver")(request, known)
         kind = self.result.fault
-        possible = driver.possible(await cluster.plane.mechanisms())[kind]
-        if not possible["possible"]:
-            self.result.why = f"{kind} cannot be injected here: {possible['why']}"
+        if kind in driver.left_out:
+            self.result.why = f"{kind} cannot be injected here: {driver.left_out[kind]}"
             self.result.healed = True
             self.view.show_injection(self.result)
             return
+        confirm_dangerous_faults(driver.dangerous, self.plan.admission.confirmed)
 
         async def no_primaries() -> Sequence[str]:
             return ()
@@ -294,9 +301,12 @@ def run_manual_fault(plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], 
     cluster = load_cluster_class(plan.cluster)
     cluster.prepare((IdleTarget if plan.ssh else UnknownTarget)({}), plan.offline, view.say, attach=True)
     results: list[FaultResult] = []
+    fault = ManualFault(plan, line, nodes, lasts_s, view)
+    if plan.attach:
+        fault.surveyed = survey_containers(plan.attach)
 
     def main() -> int:
-        results.append(asyncio.run(ManualFault(plan, line, nodes, lasts_s, view).run()))
+        results.append(asyncio.run(fault.run()))
         return 0
 
     _enclosed: Callable[[], int] = main

@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.core.util.emulators import strip_emulator
 
+DEFAULT_FAULTS = ("partition", "pause", "kill")  # what a survey usually suggests
 RECENT_START_S = 300.0  # a server that has been silent for longer since its start is not waited for
 SHELL_SCRIPT_FLAG = re.compile(r"-[a-z]*c")  # the option before a shell's script: -c, -ec, -lc
 SHELL_VARIABLE = re.compile(r"\$\$?(?:\{(\w+)(?::?[-=?]([^}]*))?\}|(\w+))")
@@ -124,10 +125,10 @@ class Survey(NamedTuple):
     versions    node -> the version that it runs
     failover_s  the failover time T derived from the system's settings; None: use the target's default
     holds       a description of the existing data, such as "1204 keys"; "" if there is none
-    losing      kind of fault -> the data that it might destroy; such faults must be requested by name
+    losing      like `endangered_by`, but by the name of a fault; it also covers the faults that have all of that one's consequences
     trouble     why the system is already broken before any fault; "" if it works
     workload    the workload that suits its configuration; "" for the target's first
-    faults      suitable and harmless kinds of faults, used if no schedule is given
+    faults      suitable kinds of faults, used if no schedule is given; those that endanger data are left out
     schedule    the most effective schedule of such faults; "" if there is none
     warnings    one sentence for each limit that a run may reach (memory, quotas)
     unsafe      why a run's own writes would harm existing data or its replication; if set, no run begins
@@ -137,6 +138,8 @@ class Survey(NamedTuple):
     risk        a lasting harm that could not be ruled out; if set, a run needs the user's consent, on loopback too
     free_connections  how many more connections this user may open on the fullest server; None if there is no known limit
     connections_per_client  how many connections one client, or one status query, keeps to one server
+    endangered_by  `Consequence` of a fault -> the data that it might destroy; such faults must be requested by name. If there is data,
+                damaged files, replaced nodes and skewed clocks count without being listed; "" rules a consequence out
     """
 
     roles: Mapping[str, str] = {}
@@ -156,6 +159,7 @@ class Survey(NamedTuple):
     risk: str = ""
     free_connections: int | None = None
     connections_per_client: int = 1
+    endangered_by: Mapping[str, str] = {}
 
 
 def parse_start_time(text: object) -> float:

@@ -15,6 +15,7 @@ import msgspec
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.conditions import FaultCondition
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.optional import Defaults, with_defaults
 from splitbrain.harness.core.protocols.points import Hit
@@ -123,6 +124,7 @@ class View(NamedTuple):
 class FaultDefaults(Defaults, Protocol):
     """The optional members of a `Fault`, which describes them."""
 
+    consequences: ClassVar[Sequence[Consequence]] = (Consequence.UNKNOWN,)
     provokes: ClassVar[Sequence[FaultCondition]] = ()
     instant: ClassVar[bool] = False
     long: ClassVar[bool] = False
@@ -152,7 +154,9 @@ class Fault(FaultDefaults, Protocol):
 
     `token` is the fault id: it identifies one injection, so that overlapping faults are healed independently.
 
-    Optional members, which are empty or False by default:
+    `consequences` is a tuple of what it can do to a node (`Consequence`). Without it, the fault counts as a danger to any existing data.
+
+    Other optional members, which are empty or False by default:
 
     provokes          a tuple of the conditions (conditions.py) that the fault is meant to bring about
     instant           True if it is complete when `inject` returns, so that there is nothing to heal

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 EPISODE_EVENT = "episode"  # an episode begins: {"name", "T"}
@@ -22,6 +23,7 @@ class ScheduleRequest(NamedTuple):
     lines     the schedule as data instead of a file (`splitbrain fault`)
     own       files with user-defined faults that the schedule may name
     allowed   the only faults that mixes and episodes may use; empty if they may use all
+    chosen    the faults that Splitbrain chose for a run that was given none; `nemesis` and `schedule` do not make them the user's
     """
 
     failover_s: float
@@ -33,6 +35,7 @@ class ScheduleRequest(NamedTuple):
     lines: Sequence[Mapping[str, Any]] = ()
     own: Sequence[str] = ()
     allowed: Sequence[str] = ()
+    chosen: Sequence[str] = ()
 
 
 class ScheduleCluster(NamedTuple):
@@ -44,6 +47,8 @@ class ScheduleCluster(NamedTuple):
     members     how many of the nodes belong to the target; 0 means all
     elections   whether the system elects a primary; if so, random schedules begin with a failover
     services    services that do not run the target, but that random faults should hit too -> whether they may be stopped
+    hazards     what faults could destroy there
+    unpromised  effect -> why the system need not survive it; such faults are injected only if they are named
     """
 
     nodes: Sequence[str] = ()
@@ -52,6 +57,8 @@ class ScheduleCluster(NamedTuple):
     members: int = 0
     elections: bool = False
     services: Mapping[str, bool] = {}
+    hazards: Hazards = Hazards()
+    unpromised: Mapping[str, str] = {}
 
 
 class EpisodeStage(NamedTuple):

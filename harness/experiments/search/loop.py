@@ -162,7 +162,7 @@ class SearchLoop:
         """Put the schedule into the plan, and run that."""
         schedule, series = self.search.folder / f"schedule-{number}.toml", self.search.series
         if generated is not None:
-            schedule.write_text(generated.format_toml())
+            schedule.write_text(generated.format_toml(series.named if series else ()))
             plan.schedule, plan.nemesis = str(schedule), []
         try:
             if series is None:

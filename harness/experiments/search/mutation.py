@@ -7,7 +7,7 @@ it does not apply.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
@@ -30,10 +30,11 @@ class GeneratedSchedule(NamedTuple):
     how: str
     episodes: Sequence[str] = ()
 
-    def format_toml(self) -> str:
-        """Return the text of its file."""
+    def format_toml(self, named: Collection[str] = ()) -> str:
+        """Return the text of its file. `named` has the faults that the user has asked for by name."""
+        origin = {"named": sorted(named)} if named else {}
         episodes = {"episode": [{"schedule": name} for name in self.episodes]} if self.episodes else {}
-        return tomli_w.dumps({"drawn": True, **episodes, "line": [dict(line) for line in self.lines]})
+        return tomli_w.dumps({"drawn": True, **origin, **episodes, "line": [dict(line) for line in self.lines]})
 
 
 def mutate_schedule(

@@ -91,7 +91,7 @@ def shrink_all(corpus: Corpus, search: SearchSettings, deadline: float, say: Cal
             continue
         if case is not None:
             case, _ = shrinker.confirm(shrinker.minimize(case, make_target(case.plan).min_nodes))
-            write_case(case, *get_case_paths(search.folder, kind))
+            write_case(case, *get_case_paths(search.folder, kind), search.series)
         else:
             say(f"  {'out of time' if shrinker.is_out_of_time else 'it was not reproduced' if is_decided else 'no verdict'}")
         shrinker.finish()

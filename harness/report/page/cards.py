@@ -13,9 +13,9 @@ Parts = Sequence[tuple[str, str]]  # (label, text)
 
 # Where the parts of the summary go, by label. Any other part goes to "What went wrong" or "What was tested".
 SUBJECT = frozenset({"tested"})  # below the headline
-WARNINGS = frozenset({"warning", "cut short", "never fired", "left behind", "meaning", "detail", "replicas"})  # before everything else
+WARNINGS = frozenset({"warning", "cut short", "never fired", "left behind", "your data", "meaning", "detail", "replicas"})  # shown first
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
-GAPS = frozenset({"not tested", "not exercised"})
+GAPS = frozenset({"not tested", "not exercised", "left out"})
 EXAMPLE = frozenset({"example"})
 ADVICE = frozenset({"fix", "next step"})
 RUN_LIMIT = "a test can show that a bug exists, but not that none does: another seed, other faults or a longer run may find one"

@@ -43,6 +43,9 @@ def _describe_fault_kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
     for kind, facts in (coverage.get("faults") or {}).items():
         if kind == COMMAND and facts["asked"]:  # commands have their own panel
             continue
+        if facts.get("withheld"):
+            yield f"{kind}: {facts['why']}"
+            continue
         if not facts["possible"]:
             yield f"{kind}: cannot be injected here: {facts['why']}"
             continue

@@ -1,0 +1,85 @@
+"""Derives from a survey what faults could destroy in a running system. Where nothing can tell, the system is assumed to hold data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import Container, Survey
+from splitbrain.harness.core.protocols.target import Target
+
+# These endanger any data, unless a survey rules them out.
+GENERAL_HAZARDS: dict[str, str] = {
+    Consequence.DAMAGES_FILES: "it damages data on disk",
+    Consequence.REPLACES_NODE: "the new node may not have the old one's data",
+    Consequence.SKEWS_CLOCK: "data with an expiry time may expire early",
+}
+
+
+class Hazards(msgspec.Struct, frozen=True):
+    """What faults could destroy in one running system. It is false if there is nothing to protect, as on nodes that a run starts.
+
+    by_consequence  consequence -> the harm that it could do
+    by_fault        name of a fault -> the same, from a survey's `losing`
+    suggested       the faults that this survey suggests; they are not dangerous merely because they resemble one in `by_fault`
+    no_restart      why a container would not come back, or only without its data
+    """
+
+    by_consequence: dict[str, str] = {}
+    by_fault: dict[str, str] = {}
+    suggested: tuple[str, ...] = ()
+    no_restart: str = ""
+
+    def __bool__(self) -> bool:
+        return bool(self.by_consequence or self.by_fault or self.no_restart)
+
+    def add_containers(self, containers: Iterable[Container]) -> Hazards:
+        """Return a copy that knows which of these containers would not survive a restart."""
+        return msgspec.structs.replace(self, no_restart="; ".join(each.no_restart for each in containers if each.no_restart))
+
+    def add_entry_point(self) -> Hazards:
+        """Return a copy for a run with --via. Its clients are cut off at the proxies, which also serve others and may start a failover."""
+        harm = self.by_consequence.get(Consequence.ISOLATES_NODE)
+        if harm is None:
+            return self
+        return msgspec.structs.replace(self, by_consequence={Consequence.CUTS_CLIENTS: harm, **self.by_consequence})
+
+
+def assume_data(why: str) -> Hazards:
+    """Return the hazards of a system that nothing can inspect. Its data may be only in memory."""
+    return Hazards(GENERAL_HAZARDS | {Consequence.ENDS_PROCESS: f"{why}, so it may hold data that a restart loses"})
+
+
+def assume_worst(why: str) -> Hazards:
+    """Return the hazards of a system whose survey was incomplete. That survey might have warned of a failover too."""
+    return Hazards(GENERAL_HAZARDS | dict.fromkeys(FAILOVER_CAUSES, f"{why}, so its data is unknown"))
+
+
+def assess_survey(target: type[Target], survey: Survey | None) -> Hazards:
+    """Return the hazards that a target's survey shows. `survey` is None if it failed. Raise UsageError for an unknown consequence."""
+    if target.survey is Target.survey:
+        return assume_data(f"the target {target.name} has no `survey`")
+    if survey is None:
+        return assume_worst("the preflight check failed")
+    if unknown := [each for each in survey.endangered_by if each not in tuple(Consequence)]:
+        message = f"the `survey` method of {target.name} names the unknown consequence {unknown[0]!r}"
+        raise UsageError(message, way_out=f"use one of: {', '.join(Consequence)}")
+    harms: dict[str, str] = {}
+    if survey.holds or survey.losing or any(survey.endangered_by.values()):
+        harms |= GENERAL_HAZARDS
+    if survey.trouble:  # without a primary, for example, a survey cannot count the data
+        harms |= assume_worst("the system is unhealthy").by_consequence
+    harms |= survey.endangered_by
+    return Hazards({consequence: harm for consequence, harm in harms.items() if harm}, dict(survey.losing), tuple(survey.faults))
+
+
+def merge_hazards(parts: Iterable[Hazards]) -> Hazards:
+    """Return the hazards of a fault that may hit any of several systems."""
+    merged = Hazards()
+    for part in parts:
+        no_restart = merged.no_restart or part.no_restart
+        merged = Hazards(part.by_consequence | merged.by_consequence, part.by_fault | merged.by_fault, no_restart=no_restart)
+    return merged

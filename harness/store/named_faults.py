@@ -1,0 +1,38 @@
+"""Tells the faults that a user asked for by name from those that Splitbrain chose. It reads plain data, and leaves errors to the run.
+
+A line in the user's schedule names its fault. But Splitbrain writes schedules too: a run records one, and `search` and `shrink` generate
+them. Those have the key `named`, so that a fault which Splitbrain chose does not become the user's by being written down.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.plan import find_run_folder
+
+
+def list_named_faults(schedule: Mapping[str, Any], path: Path) -> set[str]:
+    """Return the faults that a schedule asks for by name. `schedule` has the tables of the file `path`."""
+    if isinstance(named := schedule.get("named"), list):
+        return set(map(str, named))
+    if schedule.get("drawn"):
+        return set()
+    written = {str(line.get("fault")) for line in schedule.get("line", ())}
+    return written - _select_faults_of_run(path, "drawn")  # earlier releases did not write `named`
+
+
+def list_withheld_faults(path: Path) -> list[str]:
+    """Return the faults that are missing from a recorded schedule because its run left them out to protect data."""
+    return sorted(_select_faults_of_run(path, "withheld"))
+
+
+def _select_faults_of_run(path: Path, mark: str) -> set[str]:
+    """Return the faults with this mark in the run that recorded the schedule; none if no run did."""
+    folder = find_run_folder(path)
+    if folder is None or path.name != "schedule.toml":
+        return set()
+    requested: dict[str, Any] = next((event["faults"] for event in read_events(folder / "events.jsonl") if event["event"] == "faults"), {})
+    return {name for name, facts in requested.items() if facts.get(mark)}

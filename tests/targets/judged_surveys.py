@@ -1,0 +1,14 @@
+"""What the gate makes of a target's survey."""
+
+from splitbrain.harness.core.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.hazards import assess_survey
+from splitbrain.targets.database import Database
+
+
+def withheld(survey):
+    """Return fault -> why Splitbrain would not choose it."""
+    return judge_faults(load_faults(), assess_survey(Database, survey)).withheld
+
+
+def default_faults(survey):
+    return tuple(kind for kind in survey.faults if kind not in withheld(survey))
