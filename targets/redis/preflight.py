@@ -31,6 +31,7 @@ from splitbrain.targets.redis.topology import (
     connect,
     format_version,
     parse_info,
+    read_info,
     read_monitored_primary,
     sentinel_nodes,
 )
@@ -65,6 +66,8 @@ async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
     has_other_writers = await _has_other_writers(primaries, site, options, infos)
     candidates = nodes if sentinel_views else primaries  # a replica that restarted empty may be promoted
     destructive = _find_destructive_faults(infos, candidates, has_other_writers and bool(sentinel_views)) if key_count else {}
+    if key_count:
+        destructive = await _find_temporary_persistence(primaries, site, options, infos) | destructive
     survey = _build_survey(infos, key_count, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views))
     return await _add_limits(survey, site, infos, options)
 
@@ -114,6 +117,8 @@ async def _inspect_cluster(site: Site, options: Mapping[str, Any], infos: InfoBy
         trouble = trouble or str(error).removeprefix("not sent: ")
     key_count = sum(_count_keys(infos[node.name]) for node in primaries)
     destructive = _find_destructive_faults(infos, primaries, await _has_other_writers(primaries, site, options, infos)) if key_count else {}
+    if key_count:
+        destructive = await _find_temporary_persistence(primaries, site, options, infos) | destructive
     try:
         down_ms = int((await ask(access, "CONFIG", "GET", "cluster-node-timeout"))[1])
     except Definite:  # this user may not run CONFIG
@@ -261,6 +266,21 @@ async def _has_other_writers(primaries: list[Node], site: Site, options: Mapping
     await asyncio.sleep(WRITE_SAMPLE_S)
     now = {node.name: await _inspect_server(node, site, options) for node in primaries}
     return any(_get_change_counter(now[name]) != _get_change_counter(before[name]) for name in now)
+
+
+async def _find_temporary_persistence(primaries: list[Node], site: Site, options: Mapping[str, Any], infos: InfoByNode) -> dict[str, str]:
+    """Return the harm of a restart if only CONFIG SET may have switched on a primary's append-only file. The restart would ignore it."""
+    for node in primaries:
+        if infos[node.name].get("aof_rewrites", "0") == "0":  # switching it on begins with a rewrite
+            continue
+        calls = await read_info(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), "commandstats")
+        is_saved = "failed_calls=0" in calls.get("cmdstat_config|rewrite", "")
+        if "cmdstat_config|set" in calls and not is_saved:
+            reason = (
+                f"{display_name(node)} was changed by CONFIG SET without CONFIG REWRITE, so it may restart without its append-only file"
+            )
+            return {Consequence.ENDS_PROCESS: reason}
+    return {}
 
 
 def _find_destructive_faults(infos: InfoByNode, primaries: list[Node], writing: bool) -> dict[str, str]:

@@ -92,6 +92,10 @@ async def _check_roles_and_preflight(lab):
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.trouble == "" and found.holds.startswith("1 table")
     assert "fsync" in withheld(found)["power"] and "kill" in default_faults(found)
     assert found.workload == ""
+    await ask(lab.access("n1"), "create database sessions")
+    await ask(lab.access("n1")._replace(options={**lab.target.opt, "database": "sessions"}), "create unlogged table carts (id int)")
+    assert "sessions" in withheld(await lab.target.survey(lab.site))["kill"]
+    await ask(lab.access("n1"), "drop database sessions")
     await ask(lab.access("n1"), "alter database postgres set synchronous_commit = off")
     found = await lab.target.survey(lab.site)
     assert found.workload == "set" and "kill" in withheld(found) and "kill" not in default_faults(found)

@@ -216,6 +216,8 @@ async def test_preflight_reports_roles_destructive_faults_and_refusals(lab):
     await ask(lab.access("n1"), "CONFIG", "SET", "appendonly", "no")
     found = await lab.target.survey(lab.site)
     assert "kill" not in default_faults(found) and "append-only" in withheld(found)["kill"]
+    await ask(lab.access("n1"), "CONFIG", "SET", "appendonly", "yes")
+    assert "CONFIG SET" in withheld(await lab.target.survey(lab.site))["kill"]
     await ask(lab.access("n1"), "ACL", "SETUSER", "reader", "on", ">pw", "~*", "+@read", "+info", "+multi", "+role")
     with pytest.raises(UsageError, match="accepts no writes"):
         await Redis({**lab.target.opt, "user": "reader", "password": "pw"}).preflight(_FirstNodeSite(lab.site))
