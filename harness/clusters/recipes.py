@@ -14,6 +14,7 @@ import os
 import platform
 import re
 import shutil
+import stat
 import subprocess
 import sys
 import tempfile
@@ -61,6 +62,8 @@ def recipe_hash(recipe: Recipe) -> str:
         **({"conda": list(recipe.conda)} if recipe.conda else {}),
         **({"image": recipe.image} if recipe.image else {}),
     }
+    if executable := sorted(name for name, path in recipe.files.items() if path.stat().st_mode & stat.S_IXUSR):
+        parts["executable"] = executable  # an image keeps that bit, so `chmod +x` needs a new one
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:12]
 
 

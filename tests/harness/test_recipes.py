@@ -213,3 +213,12 @@ def test_python_packages_are_fetched_once_and_importable(index, cache):
     assert python_packages(Recipe(), True, said.append) == {}
     with pytest.raises(SetupError, match=r"the Python packages a, sbtestwheel==9 could not be fetched for Python 3\.7: .*"):
         python_packages(Recipe(packages=("a", f"{NAME}==9")), False, said.append, "3.7")
+
+
+def test_making_a_file_executable_changes_the_hash(tmp_path):
+    script = tmp_path / "start"
+    script.write_text("#!/bin/sh")
+    recipe = Recipe(files={"start": script})
+    before = recipe_hash(recipe)
+    script.chmod(0o755)
+    assert recipe_hash(recipe) != before
