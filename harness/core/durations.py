@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+import sys
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
@@ -24,7 +25,7 @@ def parse_seconds(value: Any, failover_s: float, location: str, signed: bool = F
     """Parse a time into seconds. Raise a UsageError that names `location` if it is invalid, or negative without `signed`."""
     seconds = None
     if isinstance(value, int | float) and not isinstance(value, bool):
-        seconds = float(value)
+        seconds = float(value) if abs(value) <= sys.float_info.max else None
     elif isinstance(value, str) and (match := _TIME.fullmatch(value)):
         seconds = float(match[1]) * (failover_s if match[2] == "T" else _UNITS[match[2]])
     if seconds is None or not math.isfinite(seconds) or (seconds < 0 and not signed):

@@ -5,6 +5,7 @@ Notepad saves a byte-order mark or UTF-16, which the TOML parser would report as
 
 from __future__ import annotations
 
+import re
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,9 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.text_encoding import describe_encoding_error, normalize_text
 
 MAX_NESTING = 64  # of tables and arrays, because code that walks through data is recursive
+MAX_MEGABYTES = 16  # a recorded schedule of that size has tens of thousands of faults
+# The parser needs quadratic memory for the parts of a dotted key, so a line that begins with too many of them must not reach it.
+DEEP_KEY = re.compile(rb"""^[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){1000}""", re.MULTILINE)
 
 
 def is_too_deep(value: Any) -> bool:
@@ -27,10 +31,10 @@ def is_too_deep(value: Any) -> bool:
 
 
 def load_toml(path: Path) -> dict[str, Any]:
-    """Return the file's tables. Raise OSError, tomllib.TOMLDecodeError, or UsageError for a legacy encoding or deep nesting."""
-    data = normalize_text(path, path.read_bytes())
+    """Return the file's tables. Raise OSError, tomllib.TOMLDecodeError, or UsageError for its encoding, size or depth."""
+    data = normalize_text(path, _read_within_limit(path))
     try:
-        tables = tomllib.loads(data.decode())
+        tables = None if DEEP_KEY.search(data) else tomllib.loads(data.decode())
     except RecursionError:
         tables = None
     except UnicodeDecodeError as error:
@@ -43,3 +47,13 @@ def load_toml(path: Path) -> dict[str, Any]:
     if tables is None or is_too_deep(tables):  # dotted keys nest without recursion in the parser
         raise UsageError(f"{path} is nested too deeply", way_out=f"use at most {MAX_NESTING} levels of tables and arrays")
     return tables
+
+
+def _read_within_limit(path: Path) -> bytes:
+    limit = MAX_MEGABYTES * 1_000_000
+    with path.open("rb") as file:
+        data = file.read(limit + 1)
+    if len(data) > limit:
+        hint = 'check that it is the right file; in a schedule, one line with every = "10s" repeats a fault'
+        raise UsageError(f"{path} is larger than {MAX_MEGABYTES} MB, the limit for a TOML file", way_out=hint)
+    return data

@@ -1,0 +1,27 @@
+"""Oversized TOML files and numbers are refused before they cost time or memory."""
+
+import tomllib
+
+import pytest
+
+from splitbrain.harness.core.durations import parse_seconds
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.store.toml_file import load_toml
+
+
+@pytest.mark.parametrize(("start", "part", "count"), [("#", "x", 16_000_000), ("", "a.", 40_000), ("[[", '"a" . ', 40_000)])
+def test_an_oversized_file_or_key_never_reaches_the_parser(tmp_path, monkeypatch, start, part, count):
+    monkeypatch.delattr(tomllib, "loads")
+    (tmp_path / "big.toml").write_text(f"{start}{part * count}a = 1")
+    with pytest.raises(UsageError):
+        load_toml(tmp_path / "big.toml")
+
+
+def test_a_value_may_have_many_dots(tmp_path):
+    (tmp_path / "dots.toml").write_text(f'a.b = "{"x." * 5000}"')
+    assert load_toml(tmp_path / "dots.toml") == {"a": {"b": "x." * 5000}}
+
+
+def test_a_time_beyond_any_float_is_refused():
+    with pytest.raises(UsageError):
+        parse_seconds(10**400, 1.0, "max_outage")
