@@ -51,7 +51,7 @@ def check_dead_answers(history: History, context: CheckContext) -> dict[str, Ver
 def _check_downtimes(downtimes: Sequence[Downtime], history: History, context: CheckContext) -> dict[str, Verdict]:
     if not downtimes:
         return {}
-    entry_nodes = next((event["nodes"] for event in context.events if event["event"] == "via"), [])
+    entry_nodes: list[str] = next((event["nodes"] for event in context.events if event["event"] == "via"), [])
     answer = _find_role_answer(downtimes, context.events) or _find_success(downtimes, history, entry_nodes or context.nodes)
     if answer is None:
         return {}

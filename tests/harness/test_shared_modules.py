@@ -114,7 +114,10 @@ def test_processes_and_sockets_are_read_whatever_a_program_is_called(tmp_path):
 def test_packed_script_runs_without_splitbrain(script):
     ast.parse((CLUSTERS / script).read_text(), feature_version=(3, 9))
     done = subprocess.run([*BARE_PYTHON, "-"], input=pack_script(CLUSTERS / script), capture_output=True)
-    assert done.stderr.endswith(b"IndexError: list index out of range\n")  # it got as far as reading its arguments
+    if script == "docker/forward.py":  # it has no arguments, and serves until its input ends
+        assert (done.returncode, done.stderr) == (0, b"")
+    else:
+        assert done.stderr.endswith(b"IndexError: list index out of range\n")  # it got as far as reading its arguments
 
 
 def test_programs_of_an_agent_pod_hold_the_shared_modules(tmp_path):

@@ -66,7 +66,8 @@ def redirect_address(address: Any) -> Any:
     """Return the address that must be used instead of `address`, or `address` itself if it is not a node's."""
     if not isinstance(address, tuple) or not isinstance(address[0], str) or not str(address[1]).isdecimal():
         return address
-    original = destination = (address[0], int(address[1]), *address[2:])
+    original = (address[0], int(address[1]), *address[2:])
+    destination: Any = original
     if (site := _site.get()) is not None:
         destination = _redirect_to_relay(site, destination)
     if destination[1] and not _is_exempt.get():  # without a port, a name is only being resolved
