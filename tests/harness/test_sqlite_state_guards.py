@@ -62,6 +62,7 @@ class Agent:
 @pytest.fixture
 def agent(monkeypatch):
     monkeypatch.setattr(sqlite, "SqliteStore", lambda service, read: SimpleNamespace(service=service, read=read, begin_at=MagicMock()))
+    monkeypatch.setattr(SqliteState, "_explain_unreadable", lambda self, key: "")  # these images are not databases
     return Agent()
 
 

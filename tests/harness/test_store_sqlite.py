@@ -156,3 +156,37 @@ def test_a_change_of_letter_case_is_seen_whatever_the_collation(shop):
     store.take_changes()
     connection.execute("UPDATE item SET note = 'A'")
     assert [change.after["note"] for change in store.take_changes()] == ["A"]
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [
+        "CREATE TABLE notes (body text CHECK (JSON_VALID(body) OR body IS NULL))",
+        "CREATE TABLE notes (body text); CREATE INDEX by_kind ON notes (json_extract(body, '$.kind'))",
+        "CREATE TABLE notes (body text, kind AS (json_extract(body, '$.kind')), size AS (own(body)) STORED)",
+        "CREATE TABLE notes (body text COLLATE own CHECK (own(body))); CREATE INDEX by_own ON notes (own(body), body)",
+        "CREATE TABLE notes (body text COLLATE own UNIQUE)",
+        "CREATE TABLE notes (body text COLLATE own PRIMARY KEY) WITHOUT ROWID",
+        "CREATE VIRTUAL TABLE notes USING fts5(body)",
+    ],
+)
+def test_a_schema_with_functions_and_collations_is_read(tmp_path, schema):
+    with contextlib.closing(sqlite3.connect(tmp_path / "a.db", isolation_level=None)) as connection:
+        connection.create_function("own", 1, len, deterministic=True)
+        connection.create_collation("own", lambda first, second: (first < second) - (first > second))
+        connection.executescript(f"{schema}; INSERT INTO notes (body) VALUES ('1'), ('3')")
+        with open_state(tmp_path) as state:
+            [store] = state.stores.values()
+            state.save(0)
+            store.take_changes()
+            connection.execute("INSERT INTO notes (body) VALUES ('2')")
+            assert (len(store.take_changes()), store.unseen) == (1, {})
+            state.restore(0)
+        assert connection.execute("SELECT count(*) FROM notes").fetchone() == (2,)
+
+
+def test_a_database_that_cannot_be_read_is_named_beforehand(tmp_path):
+    with contextlib.closing(sqlite3.connect(tmp_path / "a.db")) as connection:
+        connection.executescript("CREATE TABLE t (a); PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = sql || ' FUTURE'")
+    with open_state(tmp_path) as state:
+        assert not state.stores and "malformed" in state.left_out["0/a.db"]

@@ -21,7 +21,7 @@ from splitbrain.harness.recording.state.files_tree import Tree
 from splitbrain.harness.recording.state.ownership import MOUNT_OPTION, Project
 from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.scenarios.stores.discovery import SQLITE_SETTING, Unseen
-from splitbrain.harness.scenarios.stores.sqlite import SqliteStore
+from splitbrain.harness.scenarios.stores.sqlite import SqliteStore, explain_unreadable
 
 MAX_BYTES = 64 << 20  # each look reads a whole database
 MAX_DATABASES = 8
@@ -31,7 +31,7 @@ Image = list[bytes]
 
 
 class SqliteState:
-    """The SQLite databases that are in a tree when the run begins. Creating this reads only the first bytes of files.
+    """The SQLite databases that are in a tree when the run begins. Creating this only reads.
 
     stores    a database's key -> its store, whose service is "SQLite" or "SQLite 2"
     left_out  a database's key -> why it is not observed
@@ -100,10 +100,20 @@ class SqliteState:
             self.left_out[key] = f"it has more than {MAX_BYTES >> 20} MiB"
         elif len(self.stores) == MAX_DATABASES:
             self.left_out[key] = f"only {MAX_DATABASES} SQLite files are"
+        elif problem := self._explain_unreadable(key):
+            self.left_out[key] = f"it cannot be read: {problem}"
         else:
             service = f"SQLite {len(self.stores) + 1}" if self.stores else "SQLite"
             self.stores[key] = SqliteStore(service, partial(self._read_for_store, key))
             self._tree.leave_to_sqlite(key)
+
+    def _explain_unreadable(self, key: str) -> str:
+        try:
+            return explain_unreadable(self._read_whole(key))
+        except RestoreError as error:
+            return error.seen
+        except ConnectionError:  # it is locked for now
+            return ""
 
     def _read(self, key: str) -> Image:
         answer, data = self._call(key, {"do": "read"})

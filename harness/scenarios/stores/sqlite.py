@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from splitbrain.harness.scenarios.queries import convert_value
 from splitbrain.harness.scenarios.stores.changes import MAX_CHANGED_ROWS, RowChange, Table
@@ -16,6 +16,7 @@ OBJECTS = "SELECT name, type, rootpage, sql FROM {}.sqlite_master WHERE type IN 
 INDEX_SUFFIXES = ("data", "idx", "docsize", "config", "segments", "segdir", "stat", "node", "parent", "rowid")
 # A spatial index has its content nowhere else, whereas a full-text index keeps that in an ordinary table.
 SPATIAL_MODULE = re.compile(r"\bUSING\s+(rtree|rtree_i32|geopoly)\b", re.IGNORECASE)
+BUILT_IN_COLLATIONS = ("BINARY", "NOCASE", "RTRIM")
 
 
 class SqliteStore:
@@ -52,12 +53,7 @@ class SqliteStore:
         """Do nothing: it keeps no connection."""
 
     def _compare(self, old: bytes, new: bytes) -> None:
-        with contextlib.closing(sqlite3.connect(":memory:")) as connection:
-            connection.text_factory = lambda text: text.decode(errors="replace")
-            connection.execute("PRAGMA trusted_schema = OFF")
-            for schema, image in (("before", old), ("after", new)):
-                connection.execute(f"ATTACH ':memory:' AS {quote(schema)}")
-                connection.deserialize(image, name=schema)
+        with _open_images(before=old, after=new) as connection:
             earlier, present = self._list_tables(connection, "before"), self._list_tables(connection, "after")
             for table in earlier - present:
                 self._ledger.miss(table, DROPPED)
@@ -105,6 +101,37 @@ class SqliteStore:
             self._ledger.miss(table, TOO_MANY)
         elif removed or added:
             self._ledger.add(table, removed, added, ("", table))
+
+
+def explain_unreadable(image: bytes) -> str:
+    """Return why this Python's SQLite cannot read the schema of a database, or ""."""
+    try:
+        with _open_images(after=image):
+            return ""
+    except sqlite3.Error as error:
+        return str(error)
+
+
+@contextlib.contextmanager
+def _open_images(**images: bytes) -> Iterator[sqlite3.Connection]:
+    """Yield a connection that reads each image as the schema of that name.
+
+    The schema must be trusted, or some versions of SQLite reject its JSON functions. It still cannot run anything: no function or
+    extension is added, nothing is written, and the store reads neither views nor generated columns.
+    """
+    with contextlib.closing(sqlite3.connect(":memory:")) as connection:
+        connection.text_factory = lambda text: text.decode(errors="replace")
+        connection.execute("PRAGMA trusted_schema = ON")
+        for schema, image in images.items():
+            connection.execute(f"ATTACH ':memory:' AS {quote(schema)}")
+            connection.deserialize(image, name=schema)
+            connection.execute(OBJECTS.format(quote(schema))).fetchall()  # this parses the schema
+        connection.execute("PRAGMA query_only = ON")
+        # A table without a rowid is not read unless its key's collation exists. Any order serves, since rows are compared as BINARY.
+        for _, name in connection.execute("PRAGMA collation_list").fetchall():
+            if name.upper() not in BUILT_IN_COLLATIONS:
+                connection.create_collation(name, lambda first, second: (first > second) - (first < second))
+        yield connection
 
 
 def quote(name: str) -> str:
