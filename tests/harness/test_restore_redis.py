@@ -321,6 +321,24 @@ def test_a_lost_search_index_without_a_copy_is_an_error(tmp_path, monkeypatch):
 
 
 @cluster
+@needs_micromamba
+def test_valkey_loads_an_rdb_file_despite_its_built_in_module(tmp_path, monkeypatch):
+    program = os.path.realpath(fetch_program("valkey-server"))
+    monkeypatch.setenv("PATH", os.path.dirname(program), prepend=":")
+    with start_redis(program=program) as server:
+        site = build_site(server.port)
+        server.set("stock", 7)
+        with contextlib.closing(restoring.Keyspace(site)) as keys, keys.connect():
+            redis_copy.dump_rdb(site, keys.tracker.link, tmp_path)
+            redis_copy.write_instructions(site, keys.tracker.link, tmp_path)
+            server.flushall()
+            assert (redis_copy.load_rdb(site, keys.tracker.link, tmp_path), server.get("stock")) == ("", "7")
+        server.flushall()
+        follow_instructions(tmp_path)
+        assert server.get("stock") == "7"
+
+
+@cluster
 @pytest.mark.skipif(not SEARCH_SERVER, reason="REDIS_WITH_SEARCH is not set, and neither Debian nor conda-forge has RediSearch 2")
 @pytest.mark.parametrize("change", ["FLUSHDB", "FT.ALIASDEL alias", "FT.DROPINDEX people DD", "FT.CREATE new SCHEMA n TAG"])
 def test_search_indexes_come_back(tmp_path, change):

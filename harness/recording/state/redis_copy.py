@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from splitbrain.harness.recording.state.journal import create_private
 from splitbrain.harness.recording.state.redis_server import Command, pair_up
@@ -113,9 +114,16 @@ def _build_loader(link: Link) -> str:
     [modules] = link.call_all([("MODULE", "LIST")])
     words = []
     for module in map(pair_up, modules or ()):
-        if module.get(b"path"):  # a built-in module has none
+        if not _is_built_in(module):
             words += ["--loadmodule", module[b"path"].decode(), *(argument.decode() for argument in module[b"args"])]
     return LOAD_SCRIPT.format(modules=shlex.join(words))
+
+
+def _is_built_in(module: Mapping[bytes, Any]) -> bool:
+    """Return True if a server loads a module by itself. Redis lists no path for such a module, and Valkey its name."""
+    if module.get(b"name") == b"lua":  # Valkey's engine for scripts, however it was linked
+        return True
+    return module.get(b"path") in (None, b"", module.get(b"name"))
 
 
 def _build_preamble(link: Link) -> str:
