@@ -131,13 +131,15 @@ OBJECTS = [("TABLE", "same"), ("TABLE", "a`b"), ("TABLE", "changed"), ("TABLE", 
 
 @pytest.fixture
 def load(db, tmp_path):
-    """Return a function that loads SECTIONS into a database in which the table `changed` differs."""
+    """Return a function that loads SECTIONS into a database in which the table `changed` and the view differ."""
     (script := tmp_path / "shop.sql").write_bytes(text := b"".join(SECTIONS.values()))
     db.answers |= {"BINARY table_schema = 'shop'": [*OBJECTS, ("TABLE", "two\nlines")], "processlist": [(8,)]}
     db.answers["KILL"] = pymysql.OperationalError(1094, "unknown thread")
 
+    present = text.replace(b"CREATE changed", b"CREATE other").replace(b"CREATE v", b"CREATE w")
+
     def load(tables=(), is_retry=False, ended=SUCCESS):
-        db.programs = lambda argv: (text.replace(b"CREATE changed", b"CREATE other"), Exit(0) if "--no-data" in argv else ended)
+        db.programs = lambda argv: (present, Exit(0) if "--no-data" in argv else ended)
         return db.dumper.load(Load("shop", script, text, tables, is_retry))
 
     return load

@@ -40,6 +40,7 @@ CATALOG = {
     "current_setting('port')": [("5433", "app", "shop")],
     "BINDIR": [("/pg/bin",)],
     "datallowconn AND datconnlimit": [(True, False)],
+    "SELECT datallowconn FROM": [(True,)],
     DATABASES: [(1, "shop", True)],
 }
 
@@ -96,7 +97,8 @@ def load(db, tmp_path, monkeypatch):
     def load(ended, is_retry=False):
         db.programs = lambda argv, env: (b"", ended)
         failure = db.dumper.load(Load("shop", script, b"CREATE t;\n" + definition, (), is_retry))
+        db.dumper.settle_loads(tmp_path, {})
         steps = db.list_sent("ALTER", "DROP", "run", "SELECT pg_")
-        return failure, [re.sub(r"splitbrain_replaced_0{8}", "aside", step).replace(postgres_dump.END_SESSIONS, "end") for step in steps]
+        return failure, [re.sub(r"splitbrain_kept_0{8}", "aside", step).replace(postgres_dump.END_SESSIONS, "end") for step in steps]
 
     return load

@@ -489,7 +489,7 @@ def test_a_script_is_changed_where_the_server_would_not_take_it_back():
     fitting, large = [b"INSERT INTO `t` VALUES\n", b"('#');\n"], [b"INSERT INTO `t` VALUES\n", b"('##');\n"]
     lines = [create, *fitting, *large, b"END -- why */;;\n", b"END # why*/;;\n", b"END */;;\n", fitting[0]]
     assert list(mysql_script.prepare_lines(lines, len(b"".join(large)))) == [
-        *(create, b"ALTER DATABASE `a` latin1;\n", b"SET innodb_strict_mode = 0;\n", b"".join(fitting)),
+        *(create, b"ALTER DATABASE `a` latin1;\n", mysql_script.LENIENCY, b"".join(fitting)),
         *(b"END -- why\n*/;;\n", b"END # why\n*/;;\n", b"END */;;\n", fitting[0]),
     ]
 

@@ -42,7 +42,7 @@ def test_the_schema_is_read_again_after_ddl_and_a_database_that_was_not_observed
         ({DATABASES: [(2, "busy", True)]}, "has the database busy, which cannot be restored: it is in use"),
         ({"to_regclass": [("x",)], "min(table_name": [(None,)]}, None),
         ({"to_regclass": [("x",)], "min(table_name": [("t",)]}, "has the TimescaleDB hypertable t, which cannot be restored row by row"),
-        ({"pg_extension": [("citus",)]}, "uses the extension citus, whose tables cannot be restored row by row"),
+        ({"'citus'": [("citus",)]}, "uses the extension citus, whose tables cannot be restored row by row"),
         ({"pg_largeobject_metadata": [("shop",)]}, "has large objects in the database shop, which cannot be restored"),
         ({"relam NOT IN": [("t",)]}, "does not store the table t as a heap, so it cannot be restored"),
         ({"pg_event_trigger": [("e",)]}, "has the event trigger e, which a restore could fire"),
@@ -277,7 +277,7 @@ def list_renaming(old, new):
 
 def test_a_database_is_dropped_only_after_its_script_has_loaded(db, load):
     db.answers["pg_available_extension_versions"] = [("a", "1")]
-    assert load(Exit(0)) == ("", [*list_renaming("shop", "aside"), "run psql", *list_closing("aside"), 'DROP DATABASE "aside"'])
+    assert load(Exit(0)) == ("", [*list_renaming("shop", "aside"), "run psql", *list_closing("aside") * 2, 'DROP DATABASE "aside"'])
     assert db.ran[0].stdin == EMPTY_SEARCH_PATH + b"CREATE EXTENSION IF NOT EXISTS a WITH SCHEMA public VERSION E'1';\n"
     assert (db.ran[0].argv[-1], db.ran[0].env["PGDATABASE"], db.notes) == ("--set=ON_ERROR_STOP=1", "postgres", [])
 
@@ -296,10 +296,10 @@ def test_a_database_that_cannot_be_renamed_accepts_connections_again(db, load):
 
 
 def test_what_a_load_cannot_bring_back_is_reported(db, load):
-    db.answers |= {"pg_replication_slots WHERE database = 'shop'": [("cdc", "pgoutput")], "pg_largeobject_metadata": [("1",)]}
+    db.answers |= {"pg_replication_slots WHERE database = 'splitbrain_kept_": [("cdc", "pgoutput")], "pg_largeobject_metadata": [("1",)]}
     assert load(Exit(0))[1][-1] == "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')"
-    assert db.opened == ["postgres", "shop", "shop"]
-    assert db.notes == [
+    assert db.opened[-1] == "shop"
+    assert sorted(db.notes, reverse=True) == [
         "the replication slot cdc of db was created anew, so its reader needs a new snapshot",
         "the large objects in db/shop are not as before, since a dump does not hold them",
     ]

@@ -235,12 +235,12 @@ def test_a_database_is_not_replaced_through_a_connection_to_itself(db, load):
     db.gone = {"postgres"}
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(ADDRESS.options, "database", "shop")
-        load(Exit(0))
-    assert db.opened == ["template1", "shop"]
+        load(Exit(3))
+    assert set(db.opened) == {"template1"}
 
 
 def test_a_missing_database_is_only_loaded_and_an_unavailable_version_is_not_asked_for(db, load):
-    db.answers["datallowconn AND datconnlimit"] = []
+    db.answers["datallowconn AND datconnlimit"] = db.answers["SELECT datallowconn FROM"] = []
     assert load(Exit(3, "ERROR")) == ("ERROR", ["run psql"])
     assert b"VERSION" not in db.ran[0].stdin
 

@@ -319,6 +319,29 @@ def test_what_the_server_would_not_take_back_from_its_dump(server):
 
 
 @only("mariadb", "mysql")
+def test_views_routines_and_events_that_the_tests_left_alone_are_not_replaced(server):
+    server.run("CREATE PROCEDURE kept() SELECT 1 -- why\n", "CREATE PROCEDURE dropped() SELECT 2 -- why\n")
+    server.run("CREATE EVENT dropped ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 1")
+    # The server drops an event that is created after its time.
+    server.run("SET timestamp = 1000000000", "CREATE EVENT late ON SCHEDULE AT '2002-01-01' DISABLE DO SELECT 1", "SET timestamp = DEFAULT")
+    if server.product == "mysql":  # its dump has a name that is too long for a column
+        server.run(f"CREATE VIEW wide AS SELECT * FROM (SELECT concat(id, '{'a' * 70}') FROM item) t")
+    before, state = server.dump_all(), server.begin()
+    server.run("DROP PROCEDURE dropped", "DROP EVENT dropped", "CREATE VIEW young AS SELECT 1")
+    assert state.finish() == []
+    assert_same(server, before)
+    server.connect()("DROP EVENT late")
+    with pytest.raises(RestoreError, match="event late"):
+        server.recover().restore()
+
+
+@only("mariadb")
+def test_a_row_that_breaks_its_check_survives_a_load(server):
+    setup = ["CREATE TABLE stock (n int CHECK (n > 0))", "SET check_constraint_checks = 0", "INSERT INTO stock VALUES (0)"]
+    check_awkward(server, setup, ["ALTER TABLE stock ADD x int"], "SELECT * FROM stock")
+
+
+@only("mariadb", "mysql")
 def test_emoji_in_a_definition_are_kept_or_their_loss_is_named(server):
     column = "mood enum('👍', '👎') COLLATE utf8mb4_bin"
     server.run(f"CREATE TABLE votes ({column}, answer enum('?'))", "INSERT INTO votes VALUES (2, 1)")

@@ -1,6 +1,6 @@
 """Copies a MySQL or MariaDB server with its dump program, and loads that copy with its client.
 
-These servers cannot undo DDL, and do not always take back their own dump. So a table whose definition has not changed is left in place.
+These servers cannot undo DDL, and do not always take back their own dump. So an object whose definition is unchanged is left in place.
 A dump also rounds FLOAT values and loses the types within JSON. The restore of the rows, which follows every load, corrects both.
 """
 
@@ -18,7 +18,7 @@ from splitbrain.harness.recording.state import mysql_accounts, mysql_catalog, my
 from splitbrain.harness.recording.state.mysql_script import EVENTS, ROUTINES, Section
 from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES, Exit
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, NO_ACCOUNTS, Dumper, DumpError, Load, Write
+from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, NO_ACCOUNTS, Dumper, DumpError, Inventory, Load, Write
 from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Refusal
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.mysql import SETTINGS
@@ -55,6 +55,9 @@ WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'event_scheduler', '
 OBJECTS = """SELECT IF(table_type = 'VIEW', 'VIEW', 'TABLE'), table_name FROM information_schema.tables WHERE BINARY table_schema = {0}
 UNION ALL SELECT routine_type, routine_name FROM information_schema.routines WHERE BINARY routine_schema = {0}
 UNION ALL SELECT 'EVENT', event_name FROM information_schema.events WHERE BINARY event_schema = {0}"""
+TRIGGERS = "SELECT 'TRIGGER', trigger_name FROM information_schema.triggers WHERE BINARY trigger_schema = {0}"
+EXPIRING_EVENTS = """SELECT 'EVENT', event_name FROM information_schema.events WHERE BINARY event_schema = {0}
+AND status = 'ENABLED' AND on_completion = 'NOT PRESERVE' AND COALESCE(execute_at, ends) IS NOT NULL"""
 # The server shows definitions in utf8mb3, with a question mark for each character that has four bytes.
 DOUBTFUL_COLUMNS = f"""SELECT c.table_schema, c.table_name, column_name, column_type LIKE '%?%'
 FROM information_schema.columns c JOIN information_schema.tables t USING (table_schema, table_name)
@@ -129,7 +132,7 @@ class MysqlDumper(Dumper):
         kept = self._find_kept(load)
         self._drop_others(load.database, kept)
         with load.script.open("rb") as file:
-            parts = (lines for section, lines in mysql_script.split_sections(file) if section not in kept)
+            parts = mysql_script.select_sections(file, kept)
             if not load.is_retry:
                 return self._run_script(itertools.chain.from_iterable(parts))
             # With a client for each section, an error that derails the client costs only that section.
@@ -168,6 +171,16 @@ class MysqlDumper(Dumper):
                     inexact.append(f"{database}.{table}.{column}")
         return inexact
 
+    def read_inventory(self, database: str) -> Inventory:
+        """Return only names, which show an object that a load has skipped without an error."""
+        with self._connect() as connection:
+
+            def list_objects(query: str) -> set[str]:
+                return {f"the {kind.lower()} {name}" for kind, name in fetch(connection, query.format(connection.escape(database)))}
+
+            expiring = list_objects(EXPIRING_EVENTS)  # the server removes these by itself
+            return dict.fromkeys(sorted((list_objects(OBJECTS) | list_objects(TRIGGERS)) - expiring), "")
+
     def _find_kept(self, load: Load) -> set[Section]:
         """Return the sections of a script that need not be loaded."""
         if "" in load.tables:
@@ -180,8 +193,9 @@ class MysqlDumper(Dumper):
     def _drop_others(self, database: str, kept: set[Section]) -> None:
         with self._connect() as connection:
             for kind, name in fetch(connection, OBJECTS.format(connection.escape(database))):
-                section = {"TABLE": Section("table", name), "VIEW": Section("view", name), "EVENT": EVENTS}.get(kind, ROUTINES)
-                if section not in kept and "\n" not in name:  # such a name has no heading of its own
+                group = {"TABLE": None, "VIEW": None, "EVENT": EVENTS}.get(kind, ROUTINES)
+                is_kept = Section(kind.lower(), name) in kept or group in kept
+                if not is_kept and "\n" not in name:  # such a name has no heading of its own
                     connection.query(f"DROP {kind} IF EXISTS {quote(database)}.{quote(name)}")
 
     def _run_script(self, lines: Iterable[bytes]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 HEADING = re.compile(
@@ -15,11 +15,23 @@ HEADING = re.compile(
     rb"|Dumping routines for database(?P<routines>) .*)\n"
 )
 CREATE_DATABASE = b"CREATE DATABASE /*!32312 IF NOT EXISTS*/"
+# A table may have been created, and in MariaDB a row written, with these settings.
+LENIENCY = b"SET innodb_strict_mode = 0 /*M!100201 , check_constraint_checks = 0 */;\n"
 TRIGGER_END = re.compile(rb" ?\*/;;\n\Z")
+ROUTINE_END = re.compile(rb" ;;\n\Z")
+FOOTER = b"/*!40103 SET TIME_ZONE=@OLD_TIME_ZONE */;\n"  # its first line, which follows whichever section is the last
+# A routine or an event. MariaDB sets the SQL mode before the DROP, and MySQL after it.
+PROGRAM = re.compile(
+    rb"^(?P<mode>/\*!50003 SET sql_mode += '.*\n|)"
+    rb"/\*!\d+ DROP (?P<kind>PROCEDURE|FUNCTION|EVENT) IF EXISTS `(?P<name>.*)` \*/;;?\n"
+    rb"(?P<settings>(?:(?:/\*!50003 SET |DELIMITER |ALTER DATABASE ).*\n)*)"
+    rb"(?P<creation>(?s:.*?);;\n)(?=DELIMITER ;\n|/\*!50003 SET time_zone )",
+    re.MULTILINE,
+)
 
 
 class Section(NamedTuple):
-    """A part of a script. `kind` is a group of HEADING. A table's section has its rows and its triggers too."""
+    """A part of a script. `kind` is a group of HEADING, or the kind of a PROGRAM. A table's section has its rows and its triggers too."""
 
     kind: str
     name: str = ""
@@ -37,18 +49,58 @@ def split_sections(lines: Iterable[bytes]) -> Iterator[tuple[Section, Iterator[b
     def find_section(line: bytes) -> Section:
         nonlocal current
         if (found := HEADING.fullmatch(line)) and found.lastgroup:
-            current = Section(found.lastgroup, found[found.lastgroup].replace(b"``", b"`").decode(errors="replace"))
+            current = Section(found.lastgroup, _unquote(found[found.lastgroup]))
         return current
 
     return itertools.groupby(lines, find_section)
 
 
 def find_unchanged(earlier: bytes, present: bytes) -> set[Section]:
-    """Return the tables, and the sections of routines and events, that are the same in two scripts without rows."""
-    first, second = (
-        {section: b"".join(lines) for section, lines in split_sections(script.splitlines(keepends=True))} for script in (earlier, present)
-    )
-    return {section for section, text in first.items() if second.get(section) == text and section.kind in ("table", "events", "routines")}
+    """Return the sections, and the single routines and events, that are the same in two scripts without rows."""
+    first = _read_definitions(earlier)
+    second = _read_definitions(present)
+    unchanged = {section for section, text in first.items() if second.get(section) == text}
+    return unchanged | {Section("placeholder", name) for kind, name in unchanged if kind == "view"}
+
+
+def select_sections(lines: Iterable[bytes], kept: Collection[Section]) -> Iterator[Iterable[bytes]]:
+    """Yield the lines of each section, without all that is kept."""
+
+    def omit_kept(program: re.Match[bytes]) -> bytes:
+        if _name_program(program) in kept:
+            return program["mode"] + program["settings"]  # the lines that follow undo these
+        return program[0]
+
+    for section, section_lines in split_sections(lines):
+        if section in kept:
+            continue
+        if section in (EVENTS, ROUTINES):
+            yield PROGRAM.sub(omit_kept, b"".join(section_lines)).splitlines(keepends=True)
+        else:
+            yield section_lines
+
+
+def _read_definitions(script: bytes) -> dict[Section, bytes]:
+    definitions = {}
+    for section, lines in split_sections(script.splitlines(keepends=True)):
+        text = b"".join(lines)
+        if section.kind == "view":
+            definitions[section] = text.partition(FOOTER)[0].removesuffix(b"\n--\n")
+        elif section.kind == "table":
+            definitions[section] = text
+        elif section in (EVENTS, ROUTINES):
+            definitions[section] = text
+            for program in PROGRAM.finditer(text):
+                definitions[_name_program(program)] = program["mode"] + program["settings"] + program["creation"]
+    return definitions
+
+
+def _name_program(program: re.Match[bytes]) -> Section:
+    return Section(program["kind"].decode().lower(), _unquote(program["name"]))
+
+
+def _unquote(name: bytes) -> str:
+    return name.replace(b"``", b"`").decode(errors="replace")
 
 
 def prepare_lines(lines: Iterable[bytes], max_packet_bytes: int) -> Iterator[bytes]:
@@ -65,9 +117,9 @@ def prepare_lines(lines: Iterable[bytes], max_packet_bytes: int) -> Iterator[byt
         elif line.startswith(CREATE_DATABASE):
             yield line
             yield line.replace(CREATE_DATABASE, b"ALTER DATABASE", 1)  # it may exist with another character set
-            yield b"SET innodb_strict_mode = 0;\n"  # a table may have been created that way
-        elif b"-- " in line or b"#" in line:  # a comment at the end of a trigger would hide the delimiter
-            yield TRIGGER_END.sub(b"\n*/;;\n", line)
+            yield LENIENCY
+        elif b"-- " in line or b"#" in line:  # a comment at the end of a trigger or a routine would hide the delimiter
+            yield ROUTINE_END.sub(b"\n;;\n", TRIGGER_END.sub(b"\n*/;;\n", line))
         else:
             yield line
     yield from statement

@@ -16,9 +16,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.recording.state import postgres_catalog
+from splitbrain.harness.recording.state import postgres_catalog, postgres_checks
 from splitbrain.harness.recording.state.journal import create_private
-from splitbrain.harness.recording.state.postgres_catalog import Contents, Layout
+from splitbrain.harness.recording.state.postgres_catalog import SUMS, Contents, Layout
 from splitbrain.harness.recording.state.postgres_dump import PostgresDumper
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
 from splitbrain.harness.recording.state.sql_recovery import RestorableSql, SqlRecovery
@@ -29,7 +29,6 @@ from splitbrain.harness.scenarios.stores.ledger import Images, Name
 from splitbrain.harness.scenarios.stores.postgres import DATABASES, PostgresStore
 from splitbrain.harness.scenarios.stores.postgres_database import IMAGE, SETTINGS, Catalog, Database, connect
 
-SUMS = f"SELECT count(*), coalesce(sum(('x' || left(md5({IMAGE}), 15))::bit(60)::int8), 0)"
 # Autovacuum gives way to a lock after deadlock_timeout. The lock_timeout of 250 ms ends a deadlock before the application notices it.
 BEGIN = f"""BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL session_replication_role = replica; SET LOCAL xmloption = content;
 SET LOCAL array_nulls = on; SET LOCAL synchronous_commit = local; SET LOCAL deadlock_timeout = '20ms';
@@ -72,6 +71,7 @@ class PostgresServer:
         self._writers: dict[str, Any] = {}  # by database; from the first restore on
         self._begun: set[str] = set()
         self._locked: list[str] = []
+        self._with_failed_check: set[str] = set()  # databases
 
     def follow(self) -> None:
         self.store.server = self._site.locate()
@@ -199,13 +199,27 @@ class PostgresServer:
             identities = postgres_catalog.list_undeletable(connection, [table.name for table in tables])
             for name in identities:
                 connection.execute(f"ALTER TABLE ONLY {name} REPLICA IDENTITY FULL")
-            self._replace_rows(connection, {table: surplus[table] for table in tables})
+            self._replace_despite_checks(database, {table: surplus[table] for table in tables})
             for name, identity in identities.items():
                 connection.execute(f"ALTER TABLE ONLY {name} REPLICA IDENTITY {identity}")
             # setval is not transactional. In one message with the commit, it cannot take effect alone if this process dies.
             ending = [*self._switch_triggers(tables, is_on=True), *self._set_sequences(database, counters), "COMMIT"]
             connection.execute(";\n".join(ending))
             _wait_for_replicas(connection)
+
+    def _replace_despite_checks(self, database: str, surplus: Difference) -> None:
+        """Replace rows. The checks of a database are suspended only once one of them has rejected a row."""
+        connection = self._begin(database)
+        if database in self._with_failed_check:
+            connection.execute(postgres_checks.SUSPEND)
+            self._replace_rows(connection, surplus)
+            connection.execute(postgres_checks.RESUME)
+            return
+        try:
+            self._replace_rows(connection, surplus)
+        except (self._psycopg.errors.CheckViolation, self._psycopg.errors.RaiseException) as error:
+            self._with_failed_check.add(database)
+            raise Blocked from error  # to be called again
 
     def _replace_rows(self, connection: Any, surplus: Difference) -> None:
         """Delete the surplus rows of all tables, and then insert the missing ones. Raise Conflict if a row to delete has changed."""

@@ -6,7 +6,10 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from splitbrain.harness.recording.state.sql_server import Refusal
+from splitbrain.harness.scenarios.stores.postgres_database import IMAGE
 
+FIRST_USER_OID = 16384
+SUMS = f"SELECT count(*), coalesce(sum(('x' || left(md5({IMAGE}), 15))::bit(60)::int8), 0)"
 USER_SCHEMA = "nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema' AND nspname NOT LIKE '\\_timescaledb\\_%'"
 # A key's operator is that of its index, since the search path has only pg_catalog. Only these triggers and rules fire on a replica.
 TABLES = f"""SELECT c.oid, c.oid::regclass::text,
@@ -49,6 +52,9 @@ HYPERTABLE = Refusal("has the TimescaleDB hypertable {}, which cannot be restore
 OBSTACLES = {  # a query for a name -> the problem and the hint
     "SELECT extname FROM pg_extension WHERE extname IN ('citus', 'pglogical', 'bdr')": Refusal(
         "uses the extension {}, whose tables cannot be restored row by row", "test it with a scenario file instead"
+    ),
+    "SELECT extname FROM pg_extension WHERE extname = 'age'": Refusal(
+        "uses the extension {}, whose graphs would not work after a restore", "test it with a scenario file instead"
     ),
     "SELECT current_database() FROM pg_largeobject_metadata": Refusal(
         "has large objects in the database {}, which cannot be restored", "test with a database that has none"

@@ -1,6 +1,13 @@
 """Copies a PostgreSQL server with pg_dump and pg_dumpall, and loads that copy with psql.
 
-A database is replaced by renaming it, loading its script, and only then dropping it. So a script that does not load costs nothing.
+A load never costs the old database anything:
+
+1. A marker in the copy's folder records the name under which the old database is kept. It is then renamed.
+2. The script is loaded, and the inventory of the result is compared with that from before the run (postgres_inventory.py).
+3. The caller puts back the rows, and verifies them.
+4. The marker is removed, and only then is the old database dropped.
+
+While there is a marker, the old database is the one that counts. It gets its place back if a step fails, or after this process has died.
 """
 
 from __future__ import annotations
@@ -12,19 +19,24 @@ import posixpath
 import re
 import secrets
 import shlex
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.recording.state import postgres_catalog
+from splitbrain.harness.recording.state import postgres_catalog, postgres_checks, postgres_inventory
+from splitbrain.harness.recording.state.journal import create_private, sync_folder
+from splitbrain.harness.recording.state.postgres_inventory import Entry, build_inventory
 from splitbrain.harness.recording.state.postgres_script import NAME, prepare_lines, quote_text
 from splitbrain.harness.recording.state.programs import NOT_FOUND_CODES
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, Dumper, Load, Write
+from splitbrain.harness.recording.state.sql_dump import ACCOUNTS, SERVER_VERSION, Dumper, IncompleteCopy, Inventory, Load, Write, name_some
 from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Refusal
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.stores.postgres_database import connect, quote
 
 LOCK_WAIT_MS = 30_000
+KEPT_PREFIX = "splitbrain_kept_"  # of an old database, and of its marker, which holds its usual name
+EARLIER_PREFIX = "splitbrain_replaced_"  # of an old database that an earlier release has set aside, without a marker
 CLOSED = b"-- This database accepts no connections, so it cannot be dumped.\n"
 FLAGS = "SELECT datallowconn AND datconnlimit <> -2, datistemplate FROM pg_database WHERE datname = %s"  # -2: half dropped
 END_SESSIONS = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()"
@@ -35,6 +47,7 @@ UNDUMPED = {  # what a dump of the schema does not show
     "owners of extensions": "SELECT extname::text, extowner::regrole::text FROM pg_extension",
     "disabled foreign keys": "SELECT DISTINCT tgrelid::regclass::text FROM pg_trigger WHERE tgisinternal AND tgenabled <> 'O'",
 }
+SLOTS = "SELECT slot_name::text, plugin::text FROM pg_replication_slots WHERE database = %s"
 SUBSCRIPTIONS = "SELECT quote_ident(subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = %s"
 ROLE_OPTIONS = re.compile(rb"ALTER ROLE (%s) WITH .*" % NAME)
 RESET_ROLE = b"UPDATE pg_authid SET rolpassword = NULL, rolvaliduntil = NULL, rolconnlimit = -1 WHERE quote_ident(rolname) = %s;"
@@ -101,10 +114,8 @@ class PostgresDumper(Dumper):
             flags = _read_flags(connection, database)
         if not (flags and flags.is_open):
             return CLOSED
-        # No rows of a template are copied otherwise, since a connection to it would block CREATE DATABASE.
-        has_own_rows = not flags.is_template or database == self._name_usual_database()
         text = bytearray()
-        self._dump(database, ["--schema-only"] if has_own_rows else [], text.extend)
+        self._dump(database, ["--schema-only"] if self._has_row_copy(database, flags) else [], text.extend)
         return RANDOM_LINES.sub(b"", text) + json.dumps(self._read_undumped(database)).encode()
 
     def dump(self, database: str, write: Write, skips_broken_views: bool = False) -> None:
@@ -118,33 +129,80 @@ class PostgresDumper(Dumper):
     def load(self, load: Load) -> str:
         if load.definition == CLOSED:
             return CLOSED.decode()
-        database = load.database
+        self.undo_load(load.script.parent, load.database)  # if this is its second load
         undumped = json.loads(load.definition.splitlines()[-1])
-        aside = f"splitbrain_replaced_{secrets.token_hex(4)}"
-        with self._connect(avoided=database) as connection:
-            slots = connection.execute("SELECT slot_name::text, plugin::text FROM pg_replication_slots WHERE database = %s", [database])
-            slots = slots.fetchall()
-            if flags := _read_flags(connection, database):
-                _rename(connection, database, aside, flags)
-            available = connection.execute("SELECT name::text, version FROM pg_available_extension_versions").fetchall()
-            versions = {name: version for name, version in undumped["versions of extensions"] if (name, version) in available}
-            with load.script.open("rb") as file:
-                lines = prepare_lines(file, versions, is_lenient=load.is_retry)
-                ended = self._run([*self._psql, "--set=ON_ERROR_STOP=1"], self._build_env(connection.info.dbname), stdin=lines)
-            if ended.code:
-                self._drop(connection, database)
-                if flags:
-                    _rename(connection, aside, database, flags)
-                return ended.errors or f"psql exited with code {ended.code}"
-            self._drop(connection, aside)
-        for slot, plugin in slots:  # they went with the old database
-            with self._connect(only=database) as connection:
-                connection.execute("SELECT pg_create_logical_replication_slot(%s, %s)", [slot, plugin])
-            self.site.report(f"the replication slot {slot} of {self.site.service} was created anew, so its reader needs a new snapshot")
-        for subject, facts in self._read_undumped(database).items():
+        if "age" in dict(undumped["versions of extensions"]):  # only an earlier release has copied such a database
+            raise IncompleteCopy("the graphs of the extension age would not work after a load")
+        kept = self._set_aside(load)
+        if errors := self._run_script(load, undumped):
+            if kept:
+                self.undo_load(load.script.parent, load.database)
+            else:
+                self.drop(load.database)
+            return errors
+        if kept:
+            self._check_complete(load, kept)
+        for subject, facts in self._read_undumped(load.database).items():
             if facts != undumped[subject]:
-                self.site.report(f"the {subject} in {self.site.service}/{database} are not as before, since a dump does not hold them")
+                place = f"{self.site.service}/{load.database}"
+                self.site.report(f"the {subject} in {place} are not as before, since a dump does not hold them")
         return ""
+
+    def explain_gaps(self, database: str) -> list[str]:
+        with self._connect() as connection:
+            flags = _read_flags(connection, database)
+        if not (flags and flags.is_open):
+            return []
+        with self._connect(only=database) as connection:
+            at_risk = postgres_inventory.list_at_risk(connection)
+            failing = postgres_checks.list_failing_tables(connection)
+        place = f"{self.site.service}/{database}"
+        clauses = []
+        if at_risk:
+            clauses.append(f"pg_dump omits {name_some(at_risk)} in {place}, so you may have to undo a change of that schema by hand")
+        if failing:
+            clauses.append(f"rows of {name_some(failing)} in {place} no longer pass their CHECK, so only Splitbrain can load them again")
+        return clauses
+
+    def read_inventory(self, database: str) -> Inventory:
+        return build_inventory(self._read_entries(database))
+
+    def list_kept(self, folder: Path) -> dict[str, str]:
+        return {marker.read_bytes().decode(): marker.name for marker in folder.glob(KEPT_PREFIX + "[0-9a-f]" * 8)}
+
+    def undo_load(self, folder: Path, database: str) -> None:
+        if not (kept := self.list_kept(folder).get(database)):
+            return
+        with self._connect(avoided=database) as connection:
+            if _let_in(connection, kept):
+                self._drop(connection, database)
+                _rename(connection, kept, database)
+            else:  # it has its usual name, but may have been closed for the renaming
+                _let_in(connection, database)
+        _remove_marker(folder / kept)
+
+    def settle_loads(self, folder: Path, damaged: Mapping[str, Collection[str]]) -> list[str]:
+        undone = []
+        for database, kept in self.list_kept(folder).items():
+            with self._connect() as connection:
+                _let_in(connection, kept)
+            if any(self._has_table(kept, table) for table in damaged.get(database, ())):
+                self.undo_load(folder, database)
+                undone.append(database)
+            else:
+                _remove_marker(folder / kept)
+                self._drop_kept(database, kept)
+        return undone
+
+    def list_stranded(self, database: str, originals: Collection[str]) -> list[str]:
+        if not database.startswith(EARLIER_PREFIX):
+            return []
+        with self._connect() as connection:
+            _let_in(connection, database)
+        entries = self._read_entries(database)
+        extensions = {entry.extension for entry in entries.values() if entry.extension}
+        # Nothing says which of them it was, so the most similar one counts.
+        return min((postgres_inventory.list_omitted(entries, self.read_inventory(each), extensions) for each in originals), key=len)
 
     def drop(self, database: str) -> None:
         with self._connect(avoided=database) as connection:
@@ -187,6 +245,75 @@ class PostgresDumper(Dumper):
             lines.append(f"{psql} -d {other} -c {removal} && {psql} -d {other} < {shlex.quote(name)}")
         return lines
 
+    def _set_aside(self, load: Load) -> str:
+        """Rename the database that a load replaces. Return its new name, or "" if there is nothing to keep."""
+        kept = KEPT_PREFIX + secrets.token_hex(4)
+        with self._connect(avoided=load.database) as connection:
+            if not _let_in(connection, load.database):
+                self._drop(connection, load.database)  # it may be half dropped
+                return ""
+            with create_private(load.script.parent / kept) as marker:
+                marker.write(load.database.encode())
+            sync_folder(load.script.parent)
+            _rename(connection, load.database, kept)
+        return kept
+
+    def _run_script(self, load: Load, undumped: Mapping[str, list[list[str]]]) -> str:
+        """Return the errors of psql, or ""."""
+        with self._connect(avoided=load.database) as connection:
+            available = connection.execute("SELECT name::text, version FROM pg_available_extension_versions").fetchall()
+            env = self._build_env(connection.info.dbname)
+        versions = {name: version for name, version in undumped["versions of extensions"] if (name, version) in available}
+        owners = {name: owner for name, owner in undumped["owners of extensions"] if owner != env.get("PGUSER")}
+        with load.script.open("rb") as file:
+            ended = self._run([*self._psql, "--set=ON_ERROR_STOP=1"], env, stdin=prepare_lines(file, versions, load.is_retry, owners))
+        if ended.code:
+            return ended.errors or f"psql exited with code {ended.code}"
+        return ""
+
+    def _check_complete(self, load: Load, kept: str) -> None:
+        """Raise IncompleteCopy if the loaded database lacks something from before the run that the kept one has."""
+        old = self._read_entries(kept)
+        loaded = self.read_inventory(load.database)
+        if load.inventory and load.inventory[SERVER_VERSION] == loaded.get(SERVER_VERSION):
+            lacking = postgres_inventory.list_destroyed(load.inventory, build_inventory(old), loaded)
+        else:
+            old_versions, versions = (self._read_undumped(each)["versions of extensions"] for each in (kept, load.database))
+            unchanged = {name for name, version in versions if [name, version] in old_versions}
+            lacking = postgres_inventory.list_omitted(old, loaded, unchanged)
+        if lacking:
+            raise IncompleteCopy(f"its dump does not bring back {name_some(lacking)}")
+        with self._connect() as connection:  # the restore of the rows would spend connections on it
+            _shut_out(connection, kept)
+
+    def _drop_kept(self, database: str, kept: str) -> None:
+        with self._connect() as connection:
+            slots = connection.execute(SLOTS, [kept]).fetchall()
+            self._drop(connection, kept)
+        for slot, plugin in slots:  # they went with the old database
+            with self._connect(only=database) as connection:
+                connection.execute("SELECT pg_create_logical_replication_slot(%s, %s)", [slot, plugin])
+            self.site.report(f"the replication slot {slot} of {self.site.service} was created anew, so its reader needs a new snapshot")
+
+    def _has_table(self, database: str, table: str) -> bool:
+        """Return True if a database has a table or a sequence. "" stands for any."""
+        if not table:
+            return True
+        with self._connect(only=database) as connection:
+            return connection.execute("SELECT to_regclass(%s)", [table]).fetchone()[0] is not None
+
+    def _has_row_copy(self, database: str, flags: Flags) -> bool:
+        """Return True if sql.py copies a database's rows. It leaves a template out, since a connection would block CREATE DATABASE."""
+        return not flags.is_template or database == self._name_usual_database()
+
+    def _read_entries(self, database: str) -> dict[str, Entry]:
+        with self._connect() as connection:
+            flags = _read_flags(connection, database)
+        if not (flags and flags.is_open):
+            return {}
+        with self._connect(only=database) as connection:
+            return postgres_inventory.read_entries(connection, with_rows=not self._has_row_copy(database, flags))
+
     @property
     def _psql(self) -> list[str]:
         return [posixpath.join(self._program_folder, "psql"), "--no-psqlrc", "--no-password", "--quiet"]
@@ -213,7 +340,7 @@ class PostgresDumper(Dumper):
         for (name,) in connection.execute(SUBSCRIPTIONS, [database]).fetchall():  # without its slot, the publisher is not contacted
             with self._connect(only=database) as inside:
                 inside.execute(f"ALTER SUBSCRIPTION {name} SET (slot_name = NONE); DROP SUBSCRIPTION {name}")
-        _shut_out(connection, database, flags)
+        _shut_out(connection, database)
         if flags.is_template:
             connection.execute(f"ALTER DATABASE {quote(database)} IS_TEMPLATE false")
         connection.execute(f"DROP DATABASE {quote(database)}")
@@ -254,19 +381,32 @@ def _read_flags(connection: Any, database: str) -> Flags | None:
     return Flags(*row) if row else None
 
 
-def _shut_out(connection: Any, database: str, flags: Flags) -> None:
+def _remove_marker(marker: Path) -> None:
+    marker.unlink()
+    sync_folder(marker.parent)
+
+
+def _let_in(connection: Any, database: str) -> bool:
+    """Let a database accept connections. Return False if it is gone or half dropped."""
+    found = connection.execute("SELECT datallowconn FROM pg_database WHERE datconnlimit <> -2 AND datname = %s", [database]).fetchone()
+    if found and not found[0]:
+        connection.execute(f"ALTER DATABASE {quote(database)} ALLOW_CONNECTIONS true")
+    return found is not None
+
+
+def _shut_out(connection: Any, database: str) -> None:
     """End a database's sessions, after making sure that a pool cannot open new ones."""
-    if flags.is_open:
+    flags = _read_flags(connection, database)
+    if flags and flags.is_open:
         connection.execute(f"ALTER DATABASE {quote(database)} ALLOW_CONNECTIONS false")
     connection.execute(f"{END_SESSIONS} AND datname = %s", [database])
 
 
-def _rename(connection: Any, old: str, new: str, flags: Flags) -> None:
+def _rename(connection: Any, old: str, new: str) -> None:
     name = old
     try:
-        _shut_out(connection, old, flags)
+        _shut_out(connection, old)
         connection.execute(f"ALTER DATABASE {quote(old)} RENAME TO {quote(new)}")
         name = new
     finally:
-        if flags.is_open:
-            connection.execute(f"ALTER DATABASE {quote(name)} ALLOW_CONNECTIONS true")
+        connection.execute(f"ALTER DATABASE {quote(name)} ALLOW_CONNECTIONS true")

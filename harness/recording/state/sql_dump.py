@@ -1,7 +1,8 @@
 """The complete copy of a SQL server: a script for each database, by the server's own dump program, and one for its accounts.
 
 The server's own client loads these files without Splitbrain. An index beside them has a checksum of each, so that no database is dropped
-for a damaged file, and each database's definition, which shows whether its schema has changed since.
+for a damaged file, and each database's definition, which shows whether its schema has changed since. Since a dump can omit objects, it
+also has each database's inventory, which is read from the catalog.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import secrets
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
@@ -31,18 +32,26 @@ MAX_PARALLEL_PROGRAMS = 4
 MAX_NAME_CHARS = 100
 MAX_ERROR_CHARS = 300
 NO_ACCOUNTS = b"-- The accounts were not copied, since the login may not read them.\n"
+MAX_NAMED_OBJECTS = 3
+SERVER_VERSION = "the version of the server"  # in an inventory; those of two versions cannot be compared
 Write = Callable[[bytes], object]
+Inventory = dict[str, str]  # a phrase such as "the index public.a" -> a digest of that object
 
 
 class DumpError(RestoreError):
     """A program of the server is missing or has failed."""
 
 
+class IncompleteCopy(RestoreError):
+    """A database was left in place, since its copy lacks something that it has. `seen` says what, and quotes no rows."""
+
+
 class Load(NamedTuple):
     """A database to load, its script, and its definition at that time.
 
-    tables    those that are to be replaced although their definition is unchanged, with "" for all
-    is_retry  a first attempt has failed, so it is worth more care
+    tables     those that are to be replaced although their definition is unchanged, with "" for all
+    is_retry   a first attempt has failed, so it is worth more care
+    inventory  its inventory at that time; the copies of earlier releases have none
     """
 
     database: str
@@ -50,6 +59,7 @@ class Load(NamedTuple):
     definition: bytes
     tables: Collection[str]
     is_retry: bool
+    inventory: Inventory | None = None
 
 
 class Dumper(ABC):
@@ -88,7 +98,11 @@ class Dumper(ABC):
 
     @abstractmethod
     def load(self, load: Load) -> str:
-        """Replace a database, or at least what has changed in it, by its script. Return the client's errors, or "" if it had none."""
+        """Replace a database, or at least what has changed in it, by its script. Return the client's errors, or "" if it had none.
+
+        Raise IncompleteCopy if that would destroy something. If the server can, it keeps the old database until `settle_loads`, or
+        until `undo_load`, which must follow any exception.
+        """
 
     @abstractmethod
     def drop(self, database: str) -> None:
@@ -108,6 +122,30 @@ class Dumper(ABC):
 
     def list_inexact(self) -> list[str]:
         """Return the columns whose definition the dump program does not write correctly."""
+        return []
+
+    def explain_gaps(self, database: str) -> list[str]:
+        """Return a clause for each known reason for which the script of a database may not bring it back. This changes nothing."""
+        return []
+
+    def read_inventory(self, database: str) -> Inventory:
+        """Return the objects of a database, or nothing if its definition shows them all."""
+        return {}
+
+    def list_kept(self, folder: Path) -> dict[str, str]:
+        """Return database -> the present name of the old one, for the loads from a copy's folder that are not settled."""
+        return {}
+
+    def undo_load(self, folder: Path, database: str) -> None:
+        """Give the old database its place back, if it is still kept. This can be repeated after it was interrupted."""
+        return
+
+    def settle_loads(self, folder: Path, damaged: Mapping[str, Collection[str]]) -> list[str]:
+        """Drop the old databases. One with a table that is `damaged` in the loaded one gets its place back instead; return those."""
+        return []
+
+    def list_stranded(self, database: str, originals: Collection[str]) -> list[str]:
+        """If a new database is one of the `originals` that an earlier release has set aside, return the objects that only it has."""
         return []
 
     def _run(self, argv: Sequence[str], env: dict[str, str], write: Write = len, stdin: Iterable[bytes] = ()) -> Exit:
@@ -136,12 +174,13 @@ class DumpedFile(msgspec.Struct, frozen=True):
 
 
 class Index(msgspec.Struct, frozen=True):
-    """What a complete copy holds. `files` and `definitions` are by database."""
+    """What a complete copy holds. `files`, `definitions` and `inventories` are by database."""
 
     accounts: DumpedFile
     files: dict[str, DumpedFile]
     definitions: dict[str, bytes]
     inexact: list[str]
+    inventories: dict[str, Inventory] = msgspec.field(default_factory=dict)
 
 
 class CompleteCopy:
@@ -169,17 +208,18 @@ class CompleteCopy:
         return path
 
 
-def write_complete_copy(dumper: Dumper, part_folder: Path) -> None:
-    """Write the scripts, and then the index that makes them a `CompleteCopy`."""
+def write_complete_copy(dumper: Dumper, part_folder: Path, gaps: str = "") -> None:
+    """Write the scripts, and then the index that makes them a `CompleteCopy`. The instructions warn of the `gaps`."""
     folder = part_folder / FOLDER
-    names = write_scripts(dumper, folder)
+    names = write_scripts(dumper, folder, gaps=gaps)
     files = {database: _describe_file(folder / name) for database, name in names.items()}
-    index = Index(_describe_file(folder / ACCOUNTS), files, read_definitions(dumper, list(names)), dumper.list_inexact())
+    inventories = {database: dumper.read_inventory(database) for database in names}
+    index = Index(_describe_file(folder / ACCOUNTS), files, read_definitions(dumper, list(names)), dumper.list_inexact(), inventories)
     with create_private(folder / INDEX) as file:
         file.write(msgspec.json.encode(index))
 
 
-def write_scripts(dumper: Dumper, folder: Path, skips_broken_views: bool = False) -> dict[str, str]:
+def write_scripts(dumper: Dumper, folder: Path, skips_broken_views: bool = False, gaps: str = "") -> dict[str, str]:
     """Dump the whole server into a new folder, with instructions. Return database -> the name of its file."""
     # The number keeps names apart that were cut, or that differ only in letter case.
     numbered = enumerate(dumper.list_databases(), 1)
@@ -198,6 +238,7 @@ def write_scripts(dumper: Dumper, folder: Path, skips_broken_views: bool = False
     lines = [
         f"# A complete copy of {dumper.site.service}. It is not masked.",
         "# To load it, stop the application, and run these commands in this folder. They replace the databases.",
+        *(f"# Warning: {line}" for line in gaps.splitlines()),
         *dumper.describe_loading(names),
     ]
     with create_private(folder / INSTRUCTIONS) as file:
@@ -218,6 +259,22 @@ def read_definitions(dumper: Dumper, databases: Sequence[str], may_fail: bool = 
 
     with ThreadPoolExecutor(MAX_PARALLEL_PROGRAMS) as pool:
         return dict(zip(databases, pool.map(read, databases), strict=True))
+
+
+def describe_differences(earlier: Inventory, present: Inventory) -> list[str]:
+    """Return a phrase for each object that is gone, changed or new."""
+    if earlier.get(SERVER_VERSION) != present.get(SERVER_VERSION):
+        return []
+    gone = [f"{phrase} (gone)" for phrase in earlier if phrase not in present]
+    changed = [f"{phrase} (changed)" for phrase, digest in earlier.items() if present.get(phrase, digest) != digest]
+    return gone + changed + [f"{phrase} (new)" for phrase in present if phrase not in earlier]
+
+
+def name_some(phrases: Sequence[str]) -> str:
+    """Return the first few phrases, and the number of the others."""
+    named = ", ".join(phrases[:MAX_NAMED_OBJECTS])
+    others = len(phrases) - MAX_NAMED_OBJECTS
+    return f"{named} and {others} more" if others > 0 else named
 
 
 def _join_lines(lines: Iterable[bytes]) -> Iterator[bytes]:

@@ -2,11 +2,12 @@
 
 There are two copies. That of the rows (sql.py) is exact, and writes only what differs. The complete one (sql_dump.py) also has the schema.
 
-1. A database whose definition has changed is loaded from the complete copy.
+1. A database whose definition or inventory has changed is loaded from the complete copy, unless that would destroy something.
 2. New databases are dropped, unless a load has failed: a new one may be an old one under another name.
 3. Every table is compared with the copy of its rows, corrected, and compared again.
 4. A database in which that has failed is loaded too, and step 3 is repeated.
-5. The accounts are put back.
+5. The databases that the loads have replaced are dropped. If rows are still missing, the old one returns instead, and gets step 3.
+6. The accounts are put back.
 
 Each step starts from what it finds, so an interrupted recovery can be run again. A folder without a complete copy gets only step 3.
 """
@@ -21,7 +22,7 @@ from typing import NamedTuple
 from splitbrain.harness.recording.state import sql_dump
 from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError, Site
 from splitbrain.harness.recording.state.sql import SqlState, refuse_outsiders
-from splitbrain.harness.recording.state.sql_dump import CompleteCopy, Dumper, DumpError, Load, read_definitions
+from splitbrain.harness.recording.state.sql_dump import CompleteCopy, Dumper, DumpError, IncompleteCopy, Load, name_some, read_definitions
 from splitbrain.harness.recording.state.sql_rows_recovery import Loss, RowsRecovery
 from splitbrain.harness.recording.state.sql_server import SqlServer
 from splitbrain.harness.scenarios.templates import StepError
@@ -35,6 +36,13 @@ class Outcome(NamedTuple):
 
     losses: list[Loss]
     remarks: list[str]
+
+    def find_damaged(self) -> dict[str, set[str]]:
+        """Return database -> its tables that have a loss."""
+        damaged: dict[str, set[str]] = {}
+        for loss in self.losses:
+            damaged.setdefault(loss.database, set()).add(loss.table)
+        return damaged
 
 
 class RestorableSql(SqlState):
@@ -54,16 +62,16 @@ class RestorableSql(SqlState):
             try:
                 self._dumper.find_programs()
                 self._has_accounts = self._dumper.dump_accounts() != sql_dump.NO_ACCOUNTS
-                read_definitions(self._dumper, self._dumper.list_databases())
-                self._no_copy = ""
+                databases = self._dumper.list_databases()
+                read_definitions(self._dumper, databases)
+                gaps = [clause for database in databases for clause in self._dumper.explain_gaps(database)]
             except RestoreError as error:
                 self._no_copy = f"{error.seen}, so only its rows are copied; a change of its schema is not undone, and may go unnoticed"
             else:
                 self._has_dump = True
                 if inexact := self._dumper.list_inexact():
-                    self._no_copy = (
-                        f"the dump of {self.service} spoils the emoji that define {inexact[0]}, so its table must not be migrated"
-                    )
+                    gaps.append(f"the dump of {self.service} spoils the emoji that define {inexact[0]}, so its table must not be migrated")
+                self._no_copy = "; ".join(gaps)
         return self._no_copy
 
     def describe(self) -> list[str]:
@@ -77,7 +85,7 @@ class RestorableSql(SqlState):
         self._folder = folder
         super().begin(folder)  # first, since it refuses a server that is too large
         if self._can_dump():
-            sql_dump.write_complete_copy(self._dumper, folder)
+            sql_dump.write_complete_copy(self._dumper, folder, self.explain_no_copy())
 
     def finish(self) -> list[str]:
         """Close the observer, and recover."""
@@ -115,6 +123,7 @@ class SqlRecovery:
         self._dumper = dumper
         self._folder = folder
         self._copy = CompleteCopy(folder) if (folder / sql_dump.FOLDER).exists() else None
+        self._incomplete: dict[str, str] = {}  # a database that its script does not bring back -> why
 
     def describe_changes(self) -> list[str]:
         self._check_server()
@@ -124,6 +133,7 @@ class SqlRecovery:
             return [*lines, f"the schemas of {self._site.service} cannot be compared"] if self._copy else lines
         lines = [f"{self._name(database)} is gone, or has another schema" for database in self._list_redefined(self._copy)]
         lines += [f"{self._name(database)} is new, and will be dropped" for database in self._list_new(self._copy)]
+        lines += [f"the load of {self._name(database)} was interrupted" for database in self._dumper.list_kept(self._copy.folder)]
         if self._have_accounts_changed(self._copy):
             lines.append(f"the accounts of {self._site.service} have changed")
         try:
@@ -149,12 +159,17 @@ class SqlRecovery:
             outcome = self._restore_without_dump()
             hint = "correct that by hand"
         else:
+            self._incomplete = {}
+            for database in self._dumper.list_kept(self._copy.folder):
+                self._dumper.undo_load(self._copy.folder, database)
             if problem := self._explain_no_programs():
                 outcome = self._restore_without_dump()
                 outcome.losses.append(Loss("", f"its schema cannot be verified, since {problem}"))
             else:
                 outcome = self._restore_with_dump(self._copy)
             hint = f"remove the cause, or load the complete copy as {self._copy.folder / INSTRUCTIONS} says"
+            if self._incomplete:
+                hint = "undo those differences by hand, since the dump cannot"
         if outcome.losses:
             clauses = list(dict.fromkeys(loss.clause for loss in outcome.losses))
             if len(clauses) > MAX_NAMED_LOSSES:
@@ -192,16 +207,19 @@ class SqlRecovery:
         redefined = self._list_redefined(copy)
         failed_loads = self._load(copy, dict.fromkeys(redefined, ()), "its schema had changed")
         if not failed_loads:
-            for database in self._list_new(copy):
-                self._dumper.drop(database)
-                self._site.report(f"{self._name(database)} was created during the run, and has been dropped")
+            failed_loads += self._drop_new(copy)
 
         outcome = self._restore_rows(copy)
-        damaged: dict[str, set[str]] = {}
-        for loss in outcome.losses:
-            damaged.setdefault(loss.database, set()).add(loss.table)
+        damaged = outcome.find_damaged()
         if damaged and not failed_loads:
             failed_loads += self._load(copy, damaged, "its rows could not be put back one by one")
+            outcome = self._restore_rows(copy)
+
+        if undone := self._dumper.settle_loads(copy.folder, outcome.find_damaged()):
+            for database in undone:
+                tables = sorted(table or "its tables" for table in outcome.find_damaged()[database])
+                self._incomplete[database] = f"its dump does not bring back the rows of {name_some(tables)}"
+                failed_loads.append(self._describe_kept(copy, database))
             outcome = self._restore_rows(copy)
 
         losses = failed_loads + outcome.losses
@@ -210,6 +228,19 @@ class SqlRecovery:
         if not self._restore_accounts(copy):
             losses.append(Loss("", f"the accounts of {self._site.service} differ from {copy.folder / sql_dump.ACCOUNTS}"))
         return Outcome(losses, outcome.remarks)
+
+    def _drop_new(self, copy: CompleteCopy) -> list[Loss]:
+        """Drop the new databases, and return those that must stay."""
+        losses = []
+        for database in self._list_new(copy):
+            if stranded := self._dumper.list_stranded(database, copy.index.files):
+                self._incomplete[database] = f"only it has {name_some(stranded)}"
+                problem = f"{self._name(database)} was set aside by an interrupted load, and {self._incomplete[database]}"
+                losses.append(Loss(database, f"{problem}, so it must take the place of the loaded one"))
+            else:
+                self._dumper.drop(database)
+                self._site.report(f"{self._name(database)} was created during the run, and has been dropped")
+        return losses
 
     def _restore_rows(self, copy: CompleteCopy) -> Outcome:
         try:
@@ -233,38 +264,60 @@ class SqlRecovery:
         self._restore_accounts(copy)  # the scripts name owners
         errors = {database: self._try_load(copy, database, databases[database], is_retry=False) for database in databases}
         for database in databases:
-            if errors[database]:  # it may have needed a database that was loaded after it
+            if errors[database] and database not in self._incomplete:  # it may have needed a database that was loaded after it
                 errors[database] = self._try_load(copy, database, databases[database], is_retry=True)
 
         losses = []
         redefined = self._list_redefined(copy)
         for database in databases:
-            if errors[database] and database in redefined:
+            if database in self._incomplete:
+                losses.append(self._describe_kept(copy, database))
+            elif errors[database] and database in redefined:
                 path = copy.record_errors(errors[database])
                 losses.append(Loss(database, f"{self._name(database)} could not be loaded from its complete copy (see {path})"))
             elif not errors[database]:
                 self._site.report(f"{self._name(database)} was loaded from its complete copy, since {reason}")
-                # Every statement of the dump has succeeded, but a server does not always print an expression as it was given.
-                if database in redefined:
+                if database not in redefined:
+                    continue
+                if differences := self._compare_inventory(copy, database):
+                    self._incomplete[database] = f"its dump does not bring back {name_some(differences)}"
+                    losses.append(Loss(database, f"{self._name(database)} is not as it was, since {self._incomplete[database]}"))
+                else:  # a server does not always print an expression as it was given
                     self._site.report(f"{self._site.service} now words some definitions in {database} differently, as after any dump")
         return losses
 
     def _try_load(self, copy: CompleteCopy, database: str, tables: Collection[str], is_retry: bool) -> str:
         try:
             script = copy.verify(copy.index.files[database])
-            return self._dumper.load(Load(database, script, copy.index.definitions[database], tables, is_retry))
+            inventory = copy.index.inventories.get(database)
+            return self._dumper.load(Load(database, script, copy.index.definitions[database], tables, is_retry, inventory))
         except RestoreError as error:
+            if isinstance(error, IncompleteCopy):
+                self._incomplete[database] = error.seen
+            self._dumper.undo_load(copy.folder, database)  # an error here ends the recovery, which must not settle this load
             return error.seen
 
+    def _describe_kept(self, copy: CompleteCopy, database: str) -> Loss:
+        clause = f"{self._name(database)} keeps the schema that the run left, since {self._incomplete[database]}"
+        if differences := self._compare_inventory(copy, database):
+            clause += f"; it differs in {name_some(differences)}"
+        return Loss(database, clause)
+
+    def _compare_inventory(self, copy: CompleteCopy, database: str) -> list[str]:
+        if not (earlier := copy.index.inventories.get(database)):
+            return []
+        return sql_dump.describe_differences(earlier, self._dumper.read_inventory(database))
+
     def _list_redefined(self, copy: CompleteCopy) -> list[str]:
-        """Return the databases of the copy that are gone, or have another definition."""
+        """Return the databases of the copy that are gone, or have another definition or inventory."""
         earlier = copy.index.definitions
         remaining = [database for database in self._dumper.list_databases() if database in earlier]
         present = read_definitions(self._dumper, remaining, may_fail=True)
-        return [database for database, definition in earlier.items() if present.get(database) != definition]
+        return [database for database in earlier if present.get(database) != earlier[database] or self._compare_inventory(copy, database)]
 
     def _list_new(self, copy: CompleteCopy) -> list[str]:
-        return [database for database in self._dumper.list_databases() if database not in copy.index.files]
+        known = {*copy.index.files, *self._dumper.list_kept(copy.folder).values()}
+        return [database for database in self._dumper.list_databases() if database not in known]
 
     def _have_accounts_changed(self, copy: CompleteCopy) -> bool:
         earlier = copy.verify(copy.index.accounts).read_bytes()
