@@ -14,6 +14,7 @@ from splitbrain.harness.clusters.backends.agent_link import AgentLink
 from splitbrain.harness.core.errors import LostError, SetupError, Unsupported
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from testkit.nemeses.lab import Lab, needs_lab
+from testkit.programs import require_program
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 
@@ -126,7 +127,7 @@ async def test_node_restarted_during_a_pause_is_not_reported_as_held(lab, plane)
 @pytest.fixture
 def firewall(lab):
     """Make n2 drop everything except its service's own packets."""
-    inside = ["nsenter", "--net=" + lab.netns("n2"), "nft"]
+    inside = ["nsenter", "--net=" + lab.netns("n2"), require_program("nft")]
     rule = "table inet theirs { chain i { type filter hook input priority 0; udp dport != 9000 drop; }; }"
     subprocess.run([*inside, "-f", "-"], input=rule, text=True, check=True)
     yield

@@ -32,6 +32,7 @@ from testkit.harness.doc_steps import (
 )
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.ssh_hosts import Hosts
+from testkit.programs import needs_programs
 from tests.harness.wheel import TOP, build_wheel, make_offline_env
 
 TUTORIAL = DOCS / "getting-started.md"
@@ -65,6 +66,7 @@ REASONS_NOT_TO_RUN = {
 # The name of a command, as in "`splitbrain serve` shows all runs", which asks the reader to type nothing.
 COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|stop( -t \d+)?)|\./dev docs serve")
 STARTS_NODES = re.compile(r"splitbrain (run|maelstrom|matrix|pacelc|search|track|prepare|spec) |docker|--ssh-hosts|pytest|python")
+PROGRAM_PATTERNS = {"redis-server": "redis-server ", "node": r"\.js\b", "java": "splitbrain spec "}  # the commands that need each program
 MAX_RUNS_IN_CI = 2  # a page with more runs is `long`
 PAGE_TIMEOUT_S = 900  # the first page that needs an image builds it
 
@@ -81,6 +83,7 @@ def choose_marks(page):
     """Return the markers that a page's commands call for."""
     text = "\n".join(list_commands(page))
     marks = [pytest.mark.slow, pytest.mark.timeout(PAGE_TIMEOUT_S + 120)]
+    marks += [needs_programs(program) for program, pattern in PROGRAM_PATTERNS.items() if re.search(pattern, text)]
     if STARTS_NODES.search(text):
         marks += [pytest.mark.cluster, pytest.mark.timing]
     if re.search("docker|--ssh-hosts", text):

@@ -19,6 +19,7 @@ import pytest
 from splitbrain.harness.recording.state import journal
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import describe_state, list_containers, run_docker
+from testkit.programs import needs_programs
 from testkit.url_servers import wait_until
 from tests.harness.recorded_shop import PASSWORD, POSTGRES, PSQL, REDIS, WEB, Terminal, find_passwords, run_command, start
 from tests.tools.action_runner import Runner
@@ -29,6 +30,7 @@ pytestmark = [
     pytest.mark.timing,
     pytest.mark.slow,
     pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+    needs_programs("curl"),
 ]
 LOST_UPDATE = "race: wallets (balance changed less) in POST /deposit"
 DIE = """import os

@@ -19,6 +19,7 @@ from splitbrain.harness.scenarios.tracker import ChangeTracker
 from splitbrain.harness.store.trials import TrialLog
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import FOLDER, describe_state, list_containers, run_docker, start_project
+from testkit.programs import needs_programs
 
 pytestmark = [
     pytest.mark.cluster,
@@ -26,6 +27,7 @@ pytestmark = [
     pytest.mark.timing,
     pytest.mark.slow,
     pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+    needs_programs("curl"),
 ]
 LISTEN = "listen 80; listen 81 http2; listen 443 ssl http2; ssl_certificate /tls.pem; ssl_certificate_key /tls.pem;"
 USE = """set -e

@@ -9,6 +9,7 @@ import pytest
 from splitbrain.harness.recording.state import journal
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import list_containers, run_docker
+from testkit.programs import needs_programs
 from testkit.url_servers import wait_until
 from tests.harness.closed_terminal import open_terminal
 from tests.harness.recorded_shop import REDIS, WEB, build_command, run_command, start
@@ -19,6 +20,7 @@ pytestmark = [
     pytest.mark.timing,
     pytest.mark.slow,
     pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+    needs_programs("curl"),
 ]
 SERVICES = {"redis": REDIS, "web": {**WEB, "command": ["python3", "-m", "http.server"], "environment": {}}}
 

@@ -11,12 +11,14 @@ import pytest
 from testkit.harness import small_wallet
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import list_containers, run_docker, start_project
+from testkit.programs import needs_programs
 
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.docker,
     pytest.mark.slow,
     pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+    needs_programs("curl"),
 ]
 DOCKERFILE = """FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*

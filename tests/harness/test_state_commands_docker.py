@@ -7,11 +7,13 @@ import pytest
 
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.wallet import start_wallet
+from testkit.programs import needs_programs
 
 pytestmark = [
     pytest.mark.docker,
     pytest.mark.slow,
     pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+    needs_programs("curl"),
 ]
 SPLITBRAIN = [sys.executable, "-P", "-m", "splitbrain"]
 MIGRATE = """sql 'TRUNCATE customers; ALTER TABLE wallets ADD note text; CREATE TABLE plans (id int); INSERT INTO plans VALUES (1);

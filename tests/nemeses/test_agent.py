@@ -18,6 +18,7 @@ from splitbrain.harness.clusters.ssh.files import agent_archive
 from splitbrain.nemeses.agent import effects
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
+from testkit.programs import needs_programs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -62,6 +63,7 @@ def test_closing_stdin_heals_at_once(lab):
 
 
 @needs_lab
+@needs_programs("nft")
 def test_nft_accepts_the_fractional_lease_of_a_slightly_busy_machine(lab):
     program = (
         "from splitbrain.nemeses.agent.quality.nft_intercept import Ledger, NftInterceptor\n"

@@ -6,7 +6,13 @@ import sys
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a network namespace")]
+from testkit.programs import needs_programs
+
+pytestmark = [
+    pytest.mark.slow,
+    needs_programs("ip", "nft"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a network namespace"),
+]
 
 POD = """
 import asyncio, os, socket, subprocess, sys

@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from testkit.nemeses.lab import NET, Lab, bare_agent, needs_lab, until
+from testkit.programs import require_program
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 
@@ -65,7 +66,7 @@ async def test_another_cut_of_the_same_pair_stays_while_one_flaps(lab, plane):
 
 def set_firewall(lab, rule):
     """Install an unrelated firewall rule in n2, or remove it if `rule` is ""."""
-    inside = ["nsenter", "--net=" + lab.netns("n2"), "nft", "-f", "-"]
+    inside = ["nsenter", "--net=" + lab.netns("n2"), require_program("nft"), "-f", "-"]
     table = f"table inet theirs {{ chain i {{ type filter hook input priority 0; {rule} }}; }}" if rule else "delete table inet theirs"
     subprocess.run(inside, input=table, text=True, check=True)
 
