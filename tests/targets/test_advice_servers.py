@@ -70,7 +70,7 @@ async def test_an_archiver_no_longer_confirms_commits(tmp_path):
 
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="no redis-server here")
 async def test_redis_waits_for_its_replicas_and_syncs_during_a_save(tmp_path):
-    async with start_servers(redis.Redis, tmp_path, 3, topology="replica", persistence="aof-always") as lab:
+    async with start_servers(redis.Redis, tmp_path, 3, topology="replicas", persistence="aof-always") as lab:
         primary = lab.access("n1")
         (risk,) = await lab.target.read_client_risks(primary)
         await wait_for_rows(lambda: redis.topology.ask(primary, *re.search(r"WAIT[ \d]+", risk.action)[0].split()), 2)

@@ -10,7 +10,7 @@ from splitbrain.targets.database import filter_servers
 from splitbrain.targets.redis import topology
 
 SITE = SimpleNamespace(nodes=[sb.Node("n1", 0), sb.Node("n2", 1)])
-ACCESS = sb.Access(SITE.nodes[1], SITE, {"topology": "replica"}, 2.0)
+ACCESS = sb.Access(SITE.nodes[1], SITE, {"topology": "replicas"}, 2.0)
 USUAL_S = 0.01
 
 
