@@ -13,11 +13,12 @@ from testkit.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 RECEIVE_WAL = max(Path("/usr/lib/postgresql").glob("*/bin/pg_receivewal"), default=None)
+REDIS_PROGRAMS = {name: shutil.which(name) for name in ("redis-server", "redis-sentinel", "redis-cli")}
 
 
 @contextlib.asynccontextmanager
 async def start_servers(target, folder, count, **options):
-    lab = Lab(target, LoopbackSite(folder, count), **options)
+    lab = Lab(target, LoopbackSite(folder, count, REDIS_PROGRAMS), **options)
     lab.start()
     try:
         await lab.ready(limit_s=60)
