@@ -1,0 +1,132 @@
+"""Checks what leads to the gate and what follows from it: the hazards that each command finds, the warnings, and the verdict."""
+
+import asyncio
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import tomli_w
+
+from splitbrain import Consequence, Survey
+from splitbrain.harness.cli.commands import search_command
+from splitbrain.harness.cli.diagnostics.container_hazards import select_hazards, survey_containers
+from splitbrain.harness.clusters.admission import admit_ready_system
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.hazards import Hazards, assess_survey
+from splitbrain.harness.report.summary import collect_parts
+from splitbrain.harness.run.fault_notices import announce_decisions
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.store.plan import Admission, Plan
+from splitbrain.harness.store.results import SCHEMA_VERSION, Results
+from splitbrain.targets.etcd import Etcd
+from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
+from tests.harness import test_fault_gate
+from tests.harness.test_fault_gate import MECHANISMS, NODES, by_line, by_mix, line, replay_plan
+
+project = test_fault_gate.project
+LOST_IN_RESTART = {Consequence.ENDS_PROCESS: "its keys are only in memory"}
+LOST_IN_ISOLATION = {Consequence.ISOLATES_NODE: "sessions expire"}
+
+
+def list_withheld(hazards):
+    return set(judge_faults(load_faults(), hazards).withheld)
+
+
+def set_up_attached(hazards):
+    return set_up(Plan("etcd", "docker", compose="shop", admission=Admission(hazards=hazards)))
+
+
+def check_last_run(project, **context):
+    """Return the coverage of the project's last run, as if each injected fault had affected the system."""
+    log = log_with_enough_ops()
+    for fault in project.injected:
+        log.fault(fault, 16 * S, 18 * S)
+    return check_coverage(log, faults=project.driver.possible(MECHANISMS), **context)
+
+
+def summarize(coverage):
+    return dict(collect_parts(Results(SCHEMA_VERSION, "run", coverage.valid, coverage=coverage.facts), ()))
+
+
+@pytest.mark.parametrize("survey", [Survey(holds="7 keys"), Survey(endangered_by={Consequence.DROPS_UNSYNCED: "fsync is off"})])
+def test_data_on_disk_survives_a_kill_but_not_damage_or_replacement(survey):
+    withheld = list_withheld(assess_survey(Etcd, survey))
+    assert {"bit_flip", "chunks", "truncate", "disk_full", "delete", "membership", "upgrade", "clock", "command"} <= withheld
+    assert withheld.isdisjoint({"kill", "stop", "partition"})
+
+
+def test_a_survey_may_suggest_a_fault_that_resembles_one_that_it_forbids():
+    withheld = list_withheld(assess_survey(Etcd, Survey(losing={"kill": "it saves only when it shuts down"}, faults=("stop",))))
+    assert {"kill", "rolling"} <= withheld and "stop" not in withheld
+
+
+@pytest.mark.parametrize("hazards", [Hazards(LOST_IN_RESTART), Hazards(by_fault={"kill": "no log"}), Hazards(no_restart="it has --rm")])
+@pytest.mark.parametrize("names", [["cache", "empty"], ["empty", "cache"]])
+def test_a_fault_by_hand_is_dangerous_if_it_is_for_any_of_its_containers(hazards, names):
+    assert "kill" in list_withheld(select_hazards({"cache": hazards, "empty": Hazards()}, names))
+
+
+def test_a_fault_by_hand_uses_the_survey_of_its_container_or_assumes_data(project):
+    project.survey = Survey(endangered_by=LOST_IN_ISOLATION)
+    surveyed = survey_containers(Plan("by-hand", compose="shop").attach)
+    assert list_withheld(select_hazards(surveyed, ["shop_n1"])) & {"kill", "partition"} == {"partition"}
+    assert list_withheld(select_hazards(surveyed, ["shop_web"])) & {"kill", "partition"} == {"kill"}
+
+
+def test_a_run_through_a_proxy_does_not_cut_it_off_where_an_isolation_loses_data():
+    setup = set_up_attached(Hazards(LOST_IN_ISOLATION))
+    assert "clients" in setup.schedule(NODES).clearance.permitted
+    setup.plan.via = "proxy:2379"
+    assert "clients" in setup.schedule(NODES).clearance.withheld
+
+
+def test_a_second_survey_that_fails_protects_the_data_even_with_yes(project):
+    project.survey = "not a survey"
+    hazards = asyncio.run(admit_ready_system(Etcd({}), None, clients=1, confirmed=True))
+    assert {"kill", "partition"} <= list_withheld(hazards)
+
+
+def test_the_faults_of_a_suggested_schedule_are_not_the_users(project):
+    project.survey = Survey(schedule="kill-all")
+    project.run("")
+    assert project.injected == {"kill"}
+    project.survey, project.injected = Survey(endangered_by=LOST_IN_RESTART), set()
+    replay_plan(project, project.store_run())
+    assert not project.injected
+
+
+def test_a_search_warns_of_a_dangerous_fault_before_its_first_run(project, capsys):
+    Path("mine.toml").write_text(tomli_w.dumps({"target": "etcd", "compose": "shop", "nemesis": ["kill"]}))
+    options = search_command.SearchOptions("1m", 1, "", random=False, shrink=False)
+    search_command._prepare_search({"target": "mine.toml", "seed": 1, "store": "store"}, options)
+    assert "warning: kill " in capsys.readouterr().err
+
+
+def test_an_earlier_releases_search_resumes_although_it_stored_the_harmless_faults_for_default(tmp_path):
+    harmless = ["partition", "pause"]
+    search_command._store_search_plan(Plan("etcd", nemesis=harmless, allowed_faults=harmless), tmp_path / "replaced")
+    search_command._store_search_plan(Plan("etcd", nemesis=harmless), tmp_path / "named")
+    search_command._store_search_plan(Plan("etcd", nemesis=["default"]), tmp_path / "replaced")
+    with pytest.raises(UsageError, match="nemesis"):
+        search_command._store_search_plan(Plan("etcd", nemesis=["default"]), tmp_path / "named")
+
+
+def test_a_run_whose_faults_were_all_withheld_is_unknown_and_says_how_to_name_one(project):
+    by_mix(project, "kill")
+    coverage = check_last_run(project)
+    assert coverage.valid == "unknown" and "--nemesis kill" in str(coverage)
+
+
+def test_a_withheld_fault_is_in_the_verdict_but_is_not_required(project):
+    project.run_schedule(drawn=True, line=[line("kill"), line("pause")])
+    coverage = check_last_run(project, require_faults=True)
+    assert coverage.valid is True and "kill" in summarize(coverage)["left out"]
+
+
+def test_a_dangerous_fault_that_was_injected_is_in_the_events_and_the_verdict(project):
+    by_line(project, "kill")
+    events = {}
+    announce_decisions(project.driver, SimpleNamespace(emit=events.__setitem__))
+    assert "kill" in events["warning"]["says"]
+    assert "kill" in summarize(check_last_run(project))["your data"]
