@@ -94,7 +94,7 @@ def _share_unit(low: str, high: str) -> tuple[str, str]:
     low_unit, high_unit = low.lstrip(NUMBER_CHARS), high.lstrip(NUMBER_CHARS)
     if not low_unit:
         return low + high_unit, high
-    if not high_unit:
+    if not high_unit and low_unit.strip() == "ms":  # a larger unit would stretch "1m..90" from 90 s to 90 minutes
         return low, high + low_unit
     return low, high
 

@@ -16,6 +16,7 @@ from splitbrain.nemeses.schedule.random_values import ValueRange, parse_time_or_
         ("0.5..2T", 5, 20),
         ("3..6", 3, 6),
         ("500ms..2s", 0.5, 2),
+        ("1m..90", 60, 90),
         ("30..2m", 30, 120),
         ("500ms..2", 0.5, 2),
     ],
