@@ -12,7 +12,7 @@ consequence. A mix therefore never draws it, and `--nemesis rolling` prints a wa
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
@@ -29,6 +29,8 @@ class Clearance(NamedTuple):
     withheld     name -> what it could destroy
     dangerous    the same, for those that are permitted only because the user has named them
     named        the faults that the user has asked for by name
+    lacking      an effect that only some parameters need -> why the cluster does not have it
+    harmful      the same -> what it could destroy
     """
 
     permitted: Mapping[str, Fault]
@@ -36,20 +38,35 @@ class Clearance(NamedTuple):
     withheld: Mapping[str, str]
     dangerous: Mapping[str, str]
     named: frozenset[str]
+    lacking: Mapping[str, str]
+    harmful: Mapping[str, str]
 
-    def explain_refusal(self, name: str) -> str:
-        """Return why a fault must not be injected, or "" if it may."""
+    def explain_refusal(self, name: str, params: Mapping[str, Any] | None = None) -> str:
+        """Return why a fault must not be injected, at all or with these parameters; "" if it may."""
         if name in self.permitted:
-            return ""
+            return self._explain_refused_needs(name, params) if params else ""
         if name in self.withheld:
             return f"left out to protect existing data: {self.withheld[name]}"
         return self.unsupported.get(name, "it is not one of this run's faults")
 
+    def _explain_refused_needs(self, name: str, params: Mapping[str, Any]) -> str:
+        """Return why a fault must not do what its parameters add, as `rolling` deletes pods with by = "delete"."""
+        for effect in self.permitted[name].needs(params):
+            if effect in self.lacking:
+                return f"it needs {effect}, but {self.lacking[effect]}"
+            if effect in self.harmful and name not in self.named:
+                return f"it needs {effect}, which is left out to protect existing data: {self.harmful[effect]}"
+        return ""
+
 
 def judge_faults(
-    faults: Mapping[str, Fault], hazards: Hazards, named: Collection[str] = (), unsupported: Mapping[str, str] = {}
+    faults: Mapping[str, Fault],
+    hazards: Hazards,
+    named: Collection[str] = (),
+    unsupported: Mapping[str, str] = {},
+    lacking: Mapping[str, str] = {},
 ) -> Clearance:
-    """Decide which of these faults may be injected. `unsupported` maps those that the cluster lacks to the reason."""
+    """Decide which of these faults may be injected. The last three arguments are as in `Clearance`."""
     permitted, withheld, dangerous = {}, {}, {}
     for name, fault in faults.items():
         if name in unsupported:
@@ -61,7 +78,8 @@ def judge_faults(
         permitted[name] = fault
         if harm:
             dangerous[name] = harm
-    return Clearance(permitted, unsupported, withheld, dangerous, frozenset(named))
+    harmful = {faults[name].effect: harm for name, harm in withheld.items()}
+    return Clearance(permitted, unsupported, withheld, dangerous, frozenset(named), lacking, harmful)
 
 
 def load_faults(own: Iterable[str] = ()) -> dict[str, Fault]:
@@ -80,7 +98,7 @@ def _explain_harm(fault: Fault, hazards: Hazards, faults: Mapping[str, Fault]) -
     if not hazards:
         return ""
     if fault.name in hazards.by_fault:
-        return hazards.by_fault[fault.name] or "the target's survey says so"
+        return hazards.by_fault[fault.name]
     consequences = _read_consequences(fault)
     if Consequence.UNKNOWN in consequences:
         return "its consequences are unknown"

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container, Survey
 from splitbrain.harness.core.protocols.target import Target
 
+CRASH_CONSEQUENCES = (Consequence.ENDS_PROCESS, Consequence.DROPS_UNSYNCED)
 # These endanger any data, unless a survey rules them out.
 GENERAL_HAZARDS: dict[str, str] = {
     Consequence.DAMAGES_FILES: "it damages data on disk",
@@ -50,12 +51,12 @@ class Hazards(msgspec.Struct, frozen=True):
 
 def assume_data(why: str) -> Hazards:
     """Return the hazards of a system that nothing can inspect. Its data may be only in memory."""
-    return Hazards(GENERAL_HAZARDS | {Consequence.ENDS_PROCESS: f"{why}, so it may hold data that a restart loses"})
+    return Hazards(GENERAL_HAZARDS | dict.fromkeys(CRASH_CONSEQUENCES, f"{why}, so it may hold data that a restart loses"))
 
 
 def assume_worst(why: str) -> Hazards:
     """Return the hazards of a system whose survey was incomplete. That survey might have warned of a failover too."""
-    return Hazards(GENERAL_HAZARDS | dict.fromkeys(FAILOVER_CAUSES, f"{why}, so its data is unknown"))
+    return Hazards(GENERAL_HAZARDS | dict.fromkeys((*CRASH_CONSEQUENCES, Consequence.ISOLATES_NODE), f"{why}, so its data is unknown"))
 
 
 def assess_survey(target: type[Target], survey: Survey | None) -> Hazards:
@@ -64,16 +65,25 @@ def assess_survey(target: type[Target], survey: Survey | None) -> Hazards:
         return assume_data(f"the target {target.name} has no `survey`")
     if survey is None:
         return assume_worst("the preflight check failed")
-    if unknown := [each for each in survey.endangered_by if each not in tuple(Consequence)]:
-        message = f"the `survey` method of {target.name} names the unknown consequence {unknown[0]!r}"
-        raise UsageError(message, way_out=f"use one of: {', '.join(Consequence)}")
+    _check_survey(target.name, survey)
     harms: dict[str, str] = {}
     if survey.holds or survey.losing or any(survey.endangered_by.values()):
         harms |= GENERAL_HAZARDS
+    harms = {consequence: harm for consequence, harm in {**harms, **survey.endangered_by}.items() if harm}
     if survey.trouble:  # without a primary, for example, a survey cannot count the data
-        harms |= assume_worst("the system is unhealthy").by_consequence
-    harms |= survey.endangered_by
-    return Hazards({consequence: harm for consequence, harm in harms.items() if harm}, dict(survey.losing), tuple(survey.faults))
+        harms = assume_worst("the system is unhealthy").by_consequence | harms
+    by_fault = {name: harm or "the target's survey says so" for name, harm in survey.losing.items()}
+    return Hazards(harms, by_fault, tuple(survey.faults))
+
+
+def _check_survey(target: str, survey: Survey) -> None:
+    """Raise UsageError for a mistake in what a survey says is endangered."""
+    if not isinstance(survey.endangered_by, Mapping) or not isinstance(survey.losing, Mapping):
+        message = f"the `survey` method of {target} must give `endangered_by` and `losing` as dictionaries"
+        raise UsageError(message, way_out='endangered_by={sb.Consequence.ENDS_PROCESS: "what would be lost"}')
+    if unknown := [each for each in survey.endangered_by if each not in tuple(Consequence)]:
+        message = f"the `survey` method of {target} names the unknown consequence {unknown[0]!r}"
+        raise UsageError(message, way_out=f"use one of: {', '.join(Consequence)}")
 
 
 def merge_hazards(parts: Iterable[Hazards]) -> Hazards:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.store.plan import find_run_folder
+from splitbrain.harness.store.plan import find_run_folder, read_plan
 
 
 def list_named_faults(schedule: Mapping[str, Any], path: Path) -> set[str]:
@@ -21,12 +21,19 @@ def list_named_faults(schedule: Mapping[str, Any], path: Path) -> set[str]:
     if schedule.get("drawn"):
         return set()
     written = {str(line.get("fault")) for line in schedule.get("line", ())}
+    if _is_case_of_search(path):
+        return written & set(read_plan(path.with_name("plan.toml"), locate=False).nemesis)
     return written - _select_faults_of_run(path, "drawn")  # earlier releases did not write `named`
 
 
 def list_withheld_faults(path: Path) -> list[str]:
     """Return the faults that are missing from a recorded schedule because its run left them out to protect data."""
     return sorted(_select_faults_of_run(path, "withheld"))
+
+
+def _is_case_of_search(path: Path) -> bool:
+    """Return whether a schedule is the smallest case that a search has stored for an anomaly."""
+    return all(path.with_name(name).is_file() for name in ("plan.toml", "runs.jsonl", f"{path.stem}-plan.toml"))
 
 
 def _select_faults_of_run(path: Path, mark: str) -> set[str]:

@@ -254,6 +254,7 @@ def map_file_names(plan: Plan, transform: Callable[[str], str]) -> None:
     """Apply a function to every name in the plan that may be a file."""
     plan.target, plan.workload, plan.cluster, plan.schedule = map(transform, (plan.target, plan.workload, plan.cluster, plan.schedule))
     plan.nemesis, plan.own_faults = list(map(transform, plan.nemesis)), list(map(transform, plan.own_faults))
+    plan.chosen_faults = list(map(transform, plan.chosen_faults))
 
 
 def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: bool) -> None:
@@ -322,6 +323,7 @@ def locate_files(plan: Plan, plan_folder: Path | None = None) -> None:
     folders = _list_search_folders(plan_folder)
     plan.target, plan.workload, plan.schedule = (_locate(name, folders) for name in (plan.target, plan.workload, plan.schedule))
     plan.nemesis = [_locate(name, folders) for name in plan.nemesis]
+    plan.chosen_faults = [_locate(name, folders) for name in plan.chosen_faults]
     fault_files = [*(_locate(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
     plan.own_faults = list(dict.fromkeys(fault_files))
     plan.target_options = {name: _locate_option(value, folders) for name, value in plan.target_options.items()}

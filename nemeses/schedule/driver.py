@@ -50,7 +50,7 @@ from splitbrain.nemeses.schedule.schedule_file import (
     schedule_path,
 )
 from splitbrain.nemeses.schedule.service_faults import generate_service_lines
-from splitbrain.nemeses.schedule.support import explain_unsupported_line, find_unsupported_faults
+from splitbrain.nemeses.schedule.support import find_lacking_effects, find_unsupported_faults
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 
 DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the default mix
@@ -76,11 +76,12 @@ class ScheduleDriver:
         self.faults = load_faults([*own, *nemesis])
         fault_names = [load_fault_class(name)().name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         path = schedule_path(request.schedule) if request.schedule else None
-        self.clearance = self._judge(request, cluster, self._find_named_faults(request, fault_names, path))
-        self._context = self._build_context(request, cluster)
+        self.clearance = self._judge(request, cluster, self._find_named_faults(request, nemesis, path))
+        self._context = self._build_context(request, cluster, path)
         self.left_out: dict[str, str] = {}
         self.passed_over: dict[str, str] = {}
-        self._note_left_out([*fault_names, *request.chosen, *(list_withheld_faults(path) if path else ())])
+        wanted = [name for name in (*fault_names, *request.chosen, *(list_withheld_faults(path) if path else ())) if name in self.faults]
+        self._note_left_out(wanted)
         self.left_out_episodes: dict[str, list[str]] = {}
         file_lines, episodes = self._read_request(request, cluster)
         episode_lines = [episode.parse_lines(self._context) for episode in episodes]
@@ -100,13 +101,14 @@ class ScheduleDriver:
         active = [line for line in self.lines if not line.is_left_out]
         explicit = [*fault_names, *(line.fault for line in active if not line.loose)]
         self.asked: list[str] = list(dict.fromkeys([*explicit, *(line.fault for line in active), *self.left_out]))
-        self.asked = self.asked or list(self.passed_over)  # the run must not pass as one for which no fault was requested
+        self.asked = self.asked or list(self.passed_over) or wanted  # the run must not pass as one for which no fault was requested
         self.loose = set(self.asked) - set(explicit) - (self.left_out.keys() & self.clearance.named)
 
-    def _find_named_faults(self, request: ScheduleRequest, fault_names: Sequence[str], path: Path | None) -> set[str]:
+    def _find_named_faults(self, request: ScheduleRequest, nemesis: Sequence[str], path: Path | None) -> set[str]:
         """Return the faults that the user has asked for by name."""
         if path is None:
-            written = {*fault_names, *(str(line.get("fault")) for line in request.lines)}
+            written = {load_fault_class(name)().name for name in nemesis if name not in request.chosen}
+            written |= {str(line.get("fault")) for line in request.lines}
         else:
             written = list_named_faults(load_schedule(path), path)
         return {normalize_fault_name(name, self.faults) for name in written} - set(request.chosen)
@@ -119,12 +121,13 @@ class ScheduleDriver:
                 unfit[name] = "it is not among the plan's allowed_faults"
             elif why := cluster.unpromised.get(self.faults[name].effect):
                 unfit[name] = why
-        return judge_faults(self.faults, cluster.hazards, named, unfit | find_unsupported_faults(self.faults, cluster.mechanisms))
+        unfit |= find_unsupported_faults(self.faults, cluster.mechanisms)
+        return judge_faults(self.faults, cluster.hazards, named, unfit, find_lacking_effects(cluster.mechanisms))
 
     def _note_left_out(self, wanted: Iterable[str]) -> None:
         """Record which of these faults the gate has refused."""
         for name in wanted:
-            if name in self.faults and (why := self.clearance.explain_refusal(name)):
+            if why := self.clearance.explain_refusal(name):
                 self.left_out[name] = why
 
     def _note_refused_options(self, tables: Iterable[Mapping[str, Any]]) -> None:
@@ -139,18 +142,21 @@ class ScheduleDriver:
                 else:
                     break
 
-    def _leave_out_refused(self, line: Line, cluster: ScheduleCluster) -> Line:
+    def _leave_out_refused(self, line: Line) -> Line:
         """Mark a line that cannot or must not be injected. It is skipped when its turn comes, since other lines may wait for that."""
         if line.is_left_out:
             return line
-        why = self.clearance.explain_refusal(line.fault) or explain_unsupported_line(line, self.faults[line.fault], cluster.mechanisms)
+        why = self.clearance.explain_refusal(line.fault, line.params)
         if not why:
             return line
         self.left_out[line.fault] = why
         return msgspec.structs.replace(line, is_left_out=True)
 
-    def _build_context(self, request: ScheduleRequest, cluster: ScheduleCluster) -> ScheduleContext:
-        impossible = self.faults.keys() - self.clearance.permitted.keys()
+    def _build_context(self, request: ScheduleRequest, cluster: ScheduleCluster, path: Path | None) -> ScheduleContext:
+        # A line that kills a web server is no consent to a mix that kills all nodes.
+        is_named_by_lines = path is not None and "named" not in load_schedule(path)
+        reserved = frozenset(self.clearance.dangerous if is_named_by_lines else ())
+        impossible = (self.faults.keys() - self.clearance.permitted.keys()) | reserved
         return ScheduleContext(
             self.faults,
             request.failover_s,
@@ -160,6 +166,7 @@ class ScheduleDriver:
             frozenset(impossible),
             cluster.known,
             cluster.elections,
+            reserved,
         )
 
     def _read_request(self, request: ScheduleRequest, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
@@ -206,7 +213,7 @@ class ScheduleDriver:
         faults, impossible, members = self.faults, self._context.impossible, cluster.members or len(self.nodes)
         timing = (request.interval_s, self.seed, request.failover_s, self.time_limit_s)
         uses_default_mix = any(name in DEFAULT_MIX_NAMES for name in request.nemesis)
-        lines = [self._leave_out_refused(line, cluster) for line in requested]
+        lines = [self._leave_out_refused(line) for line in requested]
         # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
         permitted = [name for name in fault_names if name not in impossible]
         if permitted and not request.schedule:

@@ -118,6 +118,8 @@ class ScheduleContext(NamedTuple):
 
     `nodes` is empty if they are not known yet, and `known` holds the user's own names for them. `impossible` lists the faults that the
     gate has not permitted; no mix chooses them. `elections` says whether a fault can provoke a failover.
+
+    `reserved` has the dangerous faults that only the lines which name them may use. They are `impossible` for everything else.
     """
 
     faults: Mapping[str, Fault]
@@ -128,6 +130,7 @@ class ScheduleContext(NamedTuple):
     impossible: frozenset[str] = frozenset()
     known: Sequence[Aliases] = ()
     elections: bool = False
+    reserved: frozenset[str] = frozenset()
 
 
 def read_line(
@@ -146,6 +149,8 @@ def read_line(
         # The parameters belong to the first fault, so the fallback gets its defaults.
         common = {key: value for key, value in raw.items() if key in COMMON_KEYS} | {"fault": raw["fallback"]}
         substitute = _parse_line(common, f"{location}: fallback", line_index, line_indexes, line_count, context)
+    if substitute.fault in context.reserved:
+        substitute = line.leave_out()
     return substitute if line.fault in context.impossible else line
 
 

@@ -1,4 +1,4 @@
-"""Finds the faults, and the lines, that a cluster has no mechanism for."""
+"""Finds the faults, and the effects of their parameters, that a cluster has no mechanism for."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Mapping
 
 from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.nemeses.schedule.line import Line
 
 NO_MECHANISM = "this cluster does not support it"
 OPTIONAL_EFFECTS = ("delete", "clock:real")  # a fault's other needs say how to create the cluster, and have no mechanism of their own
@@ -23,14 +22,11 @@ def find_unsupported_faults(faults: Mapping[str, Fault], mechanisms: Mapping[str
     return {name: why for name, why in reasons.items() if why}
 
 
-def explain_unsupported_line(line: Line, fault: Fault, mechanisms: Mapping[str, Mechanism] | None) -> str:
-    """Return why the cluster cannot inject a fault with this line's parameters, or ""."""
+def find_lacking_effects(mechanisms: Mapping[str, Mechanism] | None) -> dict[str, str]:
+    """Return each optional effect that the cluster does not have -> why."""
     if mechanisms is None:
-        return ""
-    for effect in fault.needs(line.params):
-        if effect in OPTIONAL_EFFECTS and (why := _explain_lack(mechanisms.get(effect))):
-            return f"it needs {effect}, but {why}"
-    return ""
+        return {}
+    return {effect: why for effect in OPTIONAL_EFFECTS if (why := _explain_lack(mechanisms.get(effect)))}
 
 
 def _explain_lack(mechanism: Mechanism | None) -> str:

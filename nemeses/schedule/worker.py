@@ -74,7 +74,7 @@ class NemesisWorker:
             return _completion(op, Outcome("unknown", str(error).partition("\n")[0] or type(error).__name__), op.value)
 
     async def _inject(self, op: Op) -> Op:
-        if why := self.clearance.explain_refusal(op.f):
+        if why := self.clearance.explain_refusal(op.f, op.value["params"]):
             return _completion(op, Outcome("skipped", why), {**op.value, "nodes": []})
         fault, request = self.clearance.permitted[op.f], op.value
         self._repetition += 1

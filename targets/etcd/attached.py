@@ -14,9 +14,10 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey, find_option_value
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names
@@ -25,6 +26,7 @@ from splitbrain.targets.etcd.quota import MIB, is_nearly_full
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
 
 QUERY_TIMEOUT_S = 3.0
+MAX_LEASES_INSPECTED = 50
 WARN_BELOW_BYTES = 256 * MIB
 KUBERNETES_PREFIXES = ("/registry/namespaces/", "compact_rev_key")  # its API server writes the second whatever --etcd-prefix is
 WATCHERS_METRIC, COMPACTED_METRIC = "etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_compact_revision"
@@ -97,13 +99,16 @@ async def inspect_etcd(site: Site, options: Mapping[str, Any]) -> Survey:
         raise UsageError(f"{names} belong to different clusters", "nothing was touched", "select one with --service")
     leaderless = [display_name(node) for node in site.nodes if not int(statuses[node.name].get("leader", 0))]
     key_count = max(member.keys for member in members)
+    harms: dict[str, str] = {Consequence.SKEWS_CLOCK: ""}  # leases expire by the monotonic clock
+    if key_count and not leaderless and not is_by_url(options) and await _may_have_leased_keys(site, options):
+        harms |= dict.fromkeys(FAILOVER_CAUSES, "keys with a lease are deleted if their owner's member cannot renew it in time")
     report = Survey(
         roles={name: "primary" if each["header"]["member_id"] == each.get("leader") else "replica" for name, each in statuses.items()},
         versions={name: str(status["version"]) for name, status in statuses.items()},
         holds=format_count(key_count, "key") if key_count else "",
         trouble=f"{', '.join(leaderless)} has no leader" if leaderless else "",
         faults=DEFAULT_FAULTS,
-        endangered_by={Consequence.SKEWS_CLOCK: ""},  # leases expire by the monotonic clock
+        endangered_by=harms,
     )
     if any(member.serves_kubernetes for member in members):
         message = "it holds the state of a Kubernetes cluster, whose control plane would suffer a run's load and faults"
@@ -126,6 +131,22 @@ async def delete_run_keys(site: Site, options: Mapping[str, Any], prefix: str) -
         finally:
             client.close()
     raise Indefinite("; ".join(errors))
+
+
+async def _may_have_leased_keys(site: Site, options: Mapping[str, Any]) -> bool:
+    """Return True unless all leases are shown to have no keys, like those that an earlier run has left."""
+    client = EtcdClient(Access(site.nodes[0], site, options, scale_limit(QUERY_TIMEOUT_S)))
+    try:
+        await client.open()
+        leases = (await client.call("lease/leases", {})).get("leases", [])
+        for lease in leases[:MAX_LEASES_INSPECTED]:
+            if (await client.call("lease/timetolive", {"ID": lease["ID"], "keys": True})).get("keys"):
+                return True
+        return len(leases) > MAX_LEASES_INSPECTED
+    except (Definite, Indefinite, OSError):
+        return True
+    finally:
+        await client.close()
 
 
 async def _inspect_member(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:

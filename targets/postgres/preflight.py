@@ -213,10 +213,22 @@ async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, 
         if not str(error).startswith("42501"):
             raise
         return "data that this user may not count"
+    if not tables and not others and await _has_tables_in_default_database(access):
+        others = ["postgres"]
     parts = [f"{tables} table{'s' * (tables > 1)} with about {rows} rows"] if tables else []
     if others:
         parts.append(f"the database{'s' * (len(others) > 1)} {', '.join(others)}")
     return " and ".join(parts)
+
+
+async def _has_tables_in_default_database(access: Access) -> bool:
+    """Return whether the database `postgres`, which is usually empty, has tables or may have them."""
+    if is_by_url(access.options) or ("postgres",) not in map(tuple, await ask(access, DATABASES_SQL)):
+        return False
+    try:
+        return bool((await ask(access._replace(options={**access.options, "database": "postgres"}), USER_TABLES_SQL))[0][0])
+    except Definite:
+        return True
 
 
 async def _explain_unlogged_loss(node: Node, site: Site, options: Mapping[str, Any]) -> str:

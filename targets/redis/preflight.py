@@ -116,7 +116,8 @@ async def _inspect_cluster(site: Site, options: Mapping[str, Any], infos: InfoBy
     except Definite as error:
         trouble = trouble or str(error).removeprefix("not sent: ")
     key_count = sum(_count_keys(infos[node.name]) for node in primaries)
-    destructive = _find_destructive_faults(infos, primaries, await _has_other_writers(primaries, site, options, infos)) if key_count else {}
+    servers = [node for node in site.nodes if node.name in infos]  # any replica may be promoted
+    destructive = _find_destructive_faults(infos, servers, await _has_other_writers(primaries, site, options, infos)) if key_count else {}
     if key_count:
         destructive = await _find_temporary_persistence(primaries, site, options, infos) | destructive
     try:

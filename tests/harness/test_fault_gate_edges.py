@@ -8,12 +8,15 @@ import pytest
 import tomli_w
 
 from splitbrain import Consequence, Survey
-from splitbrain.harness.cli.commands import search_command
+from splitbrain.harness.cli.commands import repeat_command, search_command
+from splitbrain.harness.cli.commands.run_command import _build_plan
 from splitbrain.harness.cli.diagnostics.container_hazards import select_hazards, survey_containers
 from splitbrain.harness.clusters.admission import admit_ready_system
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import Hazards, assess_survey
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.experiments import single_run
 from splitbrain.harness.report.summary import collect_parts
 from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.setup import set_up
@@ -22,7 +25,7 @@ from splitbrain.harness.store.results import SCHEMA_VERSION, Results
 from splitbrain.targets.etcd import Etcd
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
 from tests.harness import test_fault_gate
-from tests.harness.test_fault_gate import MECHANISMS, NODES, by_line, by_mix, line, replay_plan
+from tests.harness.test_fault_gate import MECHANISMS, NODES, by_bare_run, by_line, by_mix, line, replay, replay_plan
 
 project = test_fault_gate.project
 LOST_IN_RESTART = {Consequence.ENDS_PROCESS: "its keys are only in memory"}
@@ -130,3 +133,67 @@ def test_a_dangerous_fault_that_was_injected_is_in_the_events_and_the_verdict(pr
     announce_decisions(project.driver, SimpleNamespace(emit=events.__setitem__))
     assert "kill" in events["warning"]["says"]
     assert "kill" in summarize(check_last_run(project))["your data"]
+
+
+MIX = {"quiet": 0, "lasts": "2s", "gap": "2s", "overlap": 0}
+
+
+def test_each_later_repeat_inspects_the_system_again(project, monkeypatch):
+    folder = project.store_run_from_before_the_data(by_mix, "kill")
+    options = {"target": str(folder), "yes": False, "allow_commands": True, "allow_code": True}
+    *_, repeat = repeat_command._prepare(folder, None, options, set(options), _build_plan)
+    monkeypatch.setattr(single_run, "complete_run", lambda run: run.setup.plan.admission.inspected)
+    assert [repeat(1), repeat(2)] == [True, False]
+
+
+@pytest.mark.parametrize(("skipped_lines", "clean"), [(1, 0), (0, 1)])
+def test_a_repeat_without_a_fault_of_the_original_shows_no_fix(skipped_lines, clean):
+    results = Results(SCHEMA_VERSION, "", True, coverage={"faults": {"kill": {"withheld": True, "asked": skipped_lines}}})
+    series = repeat_command.Series()
+    repeat_command._count(single_run.RunEnd(Path(), results, 0), SimpleNamespace(appears_in=lambda _: False), series, [])
+    assert (series.clean, series.unknown) == (clean, 1 - clean)
+
+
+@pytest.mark.parametrize(("ask", "again"), [(by_mix, replay), (by_bare_run, replay_plan)])
+def test_a_run_without_permitted_faults_is_not_valid_on_an_empty_copy_either(project, ask, again):
+    ask(project, "kill")
+    project.survey = Survey()
+    again(project, project.store_run())
+    assert check_last_run(project).valid == "unknown"
+
+
+@pytest.mark.parametrize(("by", "has_pods", "injected"), [("delete", True, set()), ("delete", False, set()), ("stop", True, {"rolling"})])
+def test_a_parameter_cannot_bring_in_a_refused_effect(project, monkeypatch, by, has_pods, injected):
+    monkeypatch.setitem(MECHANISMS, "delete", Mechanism("delete", works=has_pods))
+    project.survey = Survey(holds="7 keys")
+    project.run_schedule(mix=MIX, kind=[{"fault": "rolling", "by": by, "weight": 1}])
+    assert project.injected == injected
+
+
+def test_a_line_names_its_fault_only_for_itself(project):
+    Path("episode.toml").write_text(tomli_w.dumps({"line": [line("kill")]}))
+    lines = [{**line("kill"), "target": "n3", "fallback": "none"}, {**line("power"), "fallback": "kill"}]
+    project.run_schedule(line=lines, mix=MIX, kind=[{"fault": "kill", "weight": 1}], episode=[{"schedule": "episode.toml"}])
+    assert [each.target for each in project.driver.lines if each.at] == ["n3"]
+
+
+def test_the_stored_case_of_a_search_names_only_what_the_search_did(project):
+    Path("plan.toml").write_text('target = "etcd"\nnemesis = ["default", "stop"]')
+    Path("runs.jsonl").touch()
+    Path("given-plan.toml").touch()
+    project.run_schedule(line=[line("kill"), line("stop")])
+    assert project.injected == {"stop"}
+
+
+@pytest.mark.parametrize(
+    "survey",
+    [
+        Survey(trouble="no leader", endangered_by={Consequence.ENDS_PROCESS: ""}),
+        Survey(endangered_by=(Consequence.ENDS_PROCESS,)),
+        Survey(losing={"kill": ""}),
+    ],
+)
+def test_an_unclear_survey_permits_no_restart(project, survey):
+    project.survey = survey
+    by_mix(project, "rolling")
+    assert not project.injected

@@ -2,12 +2,12 @@
 
 from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import assess_survey
-from splitbrain.targets.database import Database
+from splitbrain.targets.etcd import Etcd
 
 
 def withheld(survey):
     """Return fault -> why Splitbrain would not choose it."""
-    return judge_faults(load_faults(), assess_survey(Database, survey)).withheld
+    return judge_faults(load_faults(), assess_survey(Etcd, survey)).withheld
 
 
 def default_faults(survey):

@@ -17,6 +17,7 @@ from splitbrain.harness.core.protocols.target import Node, get_declared_options
 from splitbrain.targets.etcd import RECIPES, Etcd
 from splitbrain.targets.etcd.client import DEFINITE_ERRORS, PAGE_SIZE, EtcdClient
 from testkit.lab import Lab, LoopbackSite
+from tests.targets.judged_surveys import default_faults
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -233,6 +234,11 @@ async def test_attached_cluster_is_inspected_authenticated_and_cleaned_up(tmp_pa
         _, survey = await asked()
         assert sorted(survey.roles.values()) == ["primary", "replica", "replica"] and set(survey.versions.values()) == {"3.4.23"}
         assert survey.holds == "3 keys" and not survey.trouble
+        lease = {"ID": (await client.call("lease/grant", {"TTL": 60}))["ID"]}
+        assert default_faults((await asked())[1]) == ("partition", "pause", "kill")
+        await client.call("kv/put", {"key": "bG9jaw==", "lease": lease["ID"]})
+        assert default_faults((await asked())[1]) == ()
+        await client.call("lease/revoke", lease)
         for path, body in (
             ("user/add", {"name": "root", "password": "s3cret"}),
             ("role/add", {"name": "root"}),

@@ -82,7 +82,14 @@ def _prepare(
         return plan, Series(), lambda _: complete_run(make_run())
     plan, allow_commands = build_plan({**options, "target": str(folder)}, explicit)
     series = _describe_changes(plan, folder, explicit)
-    return plan, series, lambda number: run_plan(copy.deepcopy(plan), True, allow_commands, bool(options["yes"]) or number > 1)
+
+    def repeat(number: int) -> RunEnd:
+        fresh = copy.deepcopy(plan)
+        if number > 1:  # an attached system may have got data meanwhile
+            fresh.admission = msgspec.structs.replace(plan.admission, inspected=False)
+        return run_plan(fresh, True, allow_commands, bool(options["yes"]) or number > 1)
+
+    return plan, series, repeat
 
 
 def _read_original(options: Mapping[str, Any], explicit: set[str]) -> tuple[Path, Results]:
@@ -136,13 +143,21 @@ def _count(end: RunEnd, symptom: Symptom, series: Series, undecided: list[Undeci
     if results is not None and results.valid is False:
         series.other += 1
         return f"another anomaly: {', '.join(results.broken)}"
-    if results is not None and results.valid is True:
+    missing = _list_refused_faults(results) if results is not None else []
+    if results is not None and results.valid is True and not missing:
         series.clean += 1
         return "clean"
     series.unknown += 1
     reason = results.reason if results is not None else end.error.splitlines()[0] if end.error else "it has no verdict"
+    if missing:
+        reason = f"{', '.join(missing)} of the original run had to be left out, to protect existing data"
     undecided.append(Undecided(reason, str(end.folder)))
     return f"unknown: {reason}"
+
+
+def _list_refused_faults(results: Results) -> list[str]:
+    """Return the faults whose lines were skipped to protect data. Without them, a clean repeat shows no fix."""
+    return [kind for kind, facts in (results.coverage.get("faults") or {}).items() if facts.get("withheld") and facts["asked"]]
 
 
 def _format(verdict: FixVerdict, folder: Path, plan: Plan) -> str:

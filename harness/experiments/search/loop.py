@@ -56,6 +56,11 @@ class SearchSettings(NamedTuple):
     other_workloads: Sequence[str] = ()
     series: AttachedSeries | None = None
 
+    @property
+    def named(self) -> frozenset[str]:
+        """The faults that the user has named for an attached cluster."""
+        return self.series.named if self.series else frozenset()
+
 
 class SearchLoop:
     """Runs a search, resuming from its folder.
@@ -162,7 +167,7 @@ class SearchLoop:
         """Put the schedule into the plan, and run that."""
         schedule, series = self.search.folder / f"schedule-{number}.toml", self.search.series
         if generated is not None:
-            schedule.write_text(generated.format_toml(series.named if series else ()))
+            schedule.write_text(generated.format_toml(self.search.named))
             plan.schedule, plan.nemesis = str(schedule), []
         try:
             if series is None:
@@ -248,4 +253,4 @@ class SearchLoop:
         if not keep_folder:
             shutil.rmtree(folder)  # the stored schedule and seed can reproduce it
         elif next_schedule.made is not None and next_schedule.strategy in (EPISODES, CHAINS):
-            replace_file(folder / SOURCE_FILE, next_schedule.made.format_toml())
+            replace_file(folder / SOURCE_FILE, next_schedule.made.format_toml(self.search.named))
