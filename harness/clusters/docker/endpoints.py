@@ -52,6 +52,7 @@ class Endpoints:
         self._proven: dict[str, str] = {}  # node -> its address, while that is known to lead to it
         self._holders: dict[str, list[str]] = {}  # an address or name on the Engine's networks -> the nodes that have had it, last first
         self._subnets: set[str] = set()
+        self._forwarded: dict[tuple[str, int], tuple[str, int]] = {}  # an address of the forwarder -> its node and port
         self._diversion: contextlib.ExitStack | None = None
 
     def follow(self, node: str, snapshot: ContainerSnapshot) -> None:
@@ -78,7 +79,7 @@ class Endpoints:
         else:
             self._proven.pop(node, None)
         self._subnets = self._subnets | set(snapshot.subnets)
-        for host in (*(address for _, address in snapshot.addresses), *snapshot.names):
+        for host in _list_hosts(snapshot):
             self._holders[host] = [node, *(other for other in self._holders.get(host, ()) if other != node)]
 
     async def choose(
@@ -111,8 +112,11 @@ class Endpoints:
 
     def endpoint(self, node: str, port: int) -> tuple[str, int]:
         """Return an address that leads to this port of a followed node, and to nothing else while the node is down."""
-        address = self._get_direct_address(node, port)
-        return (address, port) if address else self._forwarder.endpoint(node, port)
+        if address := self._get_direct_address(node, port):
+            return address, port
+        forwarded = self._forwarder.endpoint(node, port)
+        self._forwarded[forwarded] = (node, port)
+        return forwarded
 
     def _get_direct_address(self, node: str, port: int) -> str:
         return "" if self.routes.get((node, port)) == Route(FORWARDER) else self._proven.get(node, "")
@@ -139,8 +143,10 @@ class Endpoints:
 
     def _divert(self, host: str, port: int) -> tuple[str, int]:
         """Return where a connection to this host must go instead. Raise OSError if it is meant for a container that is no node."""
+        if destination := self._forwarded.get((host, port)):  # a client may have kept it from a time when the node was down
+            return self.endpoint(*destination)
         if holders := self._holders.get(host.lower()):
-            running = (node for node in holders if self._snapshots[node].netns)
+            running = (node for node in holders if host.lower() in _list_hosts(self._snapshots[node]))
             node = next(running, holders[0])
             has_address = any(address == host for _, address in self._snapshots[node].addresses)
             return (host, port) if has_address and node in self._proven else self.endpoint(node, port)
@@ -155,6 +161,13 @@ class Endpoints:
             self._diversion.close()
         self._engine.read_socket_tables = None
         self._forwarder.close()
+
+
+def _list_hosts(snapshot: ContainerSnapshot) -> list[str]:
+    """Return the addresses and names at which a container answers: none if it is down."""
+    if not snapshot.netns:
+        return []
+    return [*(address for _, address in snapshot.addresses), *snapshot.names]
 
 
 def _is_within(host: str, subnets: set[str]) -> bool:

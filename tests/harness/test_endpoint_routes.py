@@ -1,0 +1,65 @@
+"""Where a connection to a container leads as containers go down and come back. No Engine is used."""
+
+import contextlib
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from splitbrain.harness.clusters.clients.redirect import redirect_address
+from splitbrain.harness.clusters.docker import endpoints as docker_endpoints
+from splitbrain.harness.clusters.docker.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
+
+FIRST, SECOND, PORT = "127.0.66.2", "127.0.66.3", 4100
+DOWN = ContainerSnapshot("id", False, False, 0, 137, "exited", False, (), {}, {}, False, "")
+
+
+def run_at(address):
+    return DOWN._replace(running=True, pid=1, addresses=(("net", address),), names=("db",), subnets=(f"{address}/24",))
+
+
+@pytest.fixture
+def endpoints(monkeypatch):
+    monkeypatch.setattr(docker_endpoints, "is_started_here", lambda snapshot: True)
+    monkeypatch.setattr(docker_endpoints, "is_routed_to_bridge", lambda snapshot: True)
+    engine = SimpleNamespace(hides_addresses=False, translate_errors=contextlib.nullcontext)
+    with contextlib.closing(Endpoints(engine, "run", 0)) as endpoints:
+        yield endpoints
+
+
+@pytest.mark.parametrize("proof", ["is_started_here", "is_routed_to_bridge"])
+def test_an_address_needs_both_proofs(endpoints, monkeypatch, proof):
+    monkeypatch.setattr(docker_endpoints, proof, lambda snapshot: False)
+    endpoints.follow("n1", run_at(FIRST))
+    assert redirect_address((FIRST, PORT)) == endpoints.endpoint("n1", PORT) != (FIRST, PORT)
+
+
+def test_an_endpoint_from_the_downtime_leads_straight_to_the_restarted_container(endpoints):
+    """Through the forwarder, its start would count as an outage, and the refusals of a starting server would become resets."""
+    endpoints.follow("n1", run_at(FIRST))
+    endpoints.follow("n1", DOWN)
+    kept = endpoints.endpoint("n1", PORT)
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(kept)
+    endpoints.follow("n1", run_at(SECOND))
+    assert redirect_address(kept) == (SECOND, PORT)
+
+
+def test_a_dead_nodes_address_does_not_lead_to_the_node_that_had_it_before(endpoints):
+    for node, snapshot in [("n1", run_at(FIRST)), ("n1", DOWN), ("n2", run_at(FIRST)), ("n1", run_at(SECOND)), ("n2", DOWN)]:
+        endpoints.follow(node, snapshot)
+    assert redirect_address((FIRST, PORT)) == endpoints.endpoint("n2", PORT)
+
+
+def test_a_shared_name_leads_to_a_node_that_runs(endpoints):
+    for node, snapshot in [("n1", run_at(FIRST)), ("n2", run_at(SECOND)), ("n2", DOWN)]:
+        endpoints.follow(node, snapshot)
+    assert redirect_address(("DB", PORT)) == (FIRST, PORT)
+
+
+def test_nothing_is_diverted_after_the_end(endpoints):
+    endpoints.follow("n1", run_at(FIRST))
+    endpoints.close()
+    endpoints.follow("n1", DOWN)
+    assert redirect_address((FIRST, PORT)) == (FIRST, PORT)
