@@ -205,11 +205,13 @@ class Relay:
         if listener.open and not any(self._blocked_directions(listener)):
             listener.open = False
             self.poll.unregister(listener.socket)
+            listener.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)  # or another user could listen there
             listener.socket.shutdown(socket.SHUT_RD)  # it stops listening, and keeps its address
             self._call_later(RECONNECT_INTERVAL_S, partial(self._retry_upstream, listener))
 
     def _open(self, listener: Listener) -> None:
         listener.open = True
+        listener.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # its earlier connections may linger
         listener.socket.listen(BACKLOG)
         self.poll.register(listener.socket, IN)
 
