@@ -22,6 +22,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
 from splitbrain.harness.clusters.clients.own_callers import OwnCallers
+from splitbrain.harness.clusters.clients.redirect import relay_addresses
 from splitbrain.harness.clusters.clients.relay_control import HOLDING_MECHANISM_NAME, RelayedSite
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.core.protocols.cluster import Caps
@@ -50,6 +51,8 @@ class HoldingRelay:
         """Close all listeners and connections."""
         await asyncio.gather(*map(asyncio.wrap_future, self._starting), return_exceptions=True)
         await self._relay.close()
+        with self._lock:
+            relay_addresses.difference_update(self._listeners.values())
 
     def site(self, site: Any, home: str) -> Any:
         """Return the site for a client that belongs to the node `home`."""
@@ -63,6 +66,7 @@ class HoldingRelay:
             if route not in self._listeners:
                 listener = socket.create_server(("127.0.0.1", 0))  # a client can connect at once, and waits in its backlog
                 self._listeners[route] = listener.getsockname()
+                relay_addresses.add(self._listeners[route])
                 # In the calling client's context, the relay's connections to the node would be redirected to itself (`redirect.py`).
                 starting = Context().run(asyncio.run_coroutine_threadsafe, self._serve(listener, route), self._loop)
                 self._starting.append(starting)

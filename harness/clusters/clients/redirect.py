@@ -28,6 +28,7 @@ Address = tuple[str, int]
 _site: ContextVar[Site | None] = ContextVar("the site of the client that runs now", default=None)
 _is_exempt = ContextVar("whether diversions leave the current thread alone", default=False)
 _diversions: list[Callable[[str, int], Address]] = []
+relay_addresses: set[Address] = set()  # these are no node's, although a container on the host's network has 127.0.0.1 too
 _patch_users: list[object] = []
 _patches, _patches_lock = contextlib.ExitStack(), threading.Lock()
 
@@ -68,7 +69,7 @@ def redirect_address(address: Any) -> Any:
         return address
     original = (address[0], int(address[1]), *address[2:])
     destination: Any = original
-    if (site := _site.get()) is not None:
+    if (site := _site.get()) is not None and original[:2] not in relay_addresses:
         destination = _redirect_to_relay(site, destination)
     if destination[1] and not _is_exempt.get():  # without a port, a name is only being resolved
         for divert in list(_diversions):
