@@ -49,6 +49,7 @@ UNDUMPED = {  # what a dump of the schema does not show
 }
 SLOTS = "SELECT slot_name::text, plugin::text FROM pg_replication_slots WHERE database = %s"
 SUBSCRIPTIONS = "SELECT quote_ident(subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = %s"
+TABLE_PHRASE = re.compile("the table (?!constraint )")  # in an inventory
 ROLE_OPTIONS = re.compile(rb"ALTER ROLE (%s) WITH .*" % NAME)
 RESET_ROLE = b"UPDATE pg_authid SET rolpassword = NULL, rolvaliduntil = NULL, rolconnlimit = -1 WHERE quote_ident(rolname) = %s;"
 UNDOING = (  # a line of pg_dumpall -> the statement that undoes it
@@ -186,7 +187,7 @@ class PostgresDumper(Dumper):
         for database, kept in self.list_kept(folder).items():
             with self._connect() as connection:
                 _let_in(connection, kept)
-            if any(self._has_table(kept, table) for table in damaged.get(database, ())):
+            if database in damaged and self._may_hold(kept, database, damaged[database]):
                 self.undo_load(folder, database)
                 undone.append(database)
             else:
@@ -277,6 +278,7 @@ class PostgresDumper(Dumper):
         loaded = self.read_inventory(load.database)
         if load.inventory and load.inventory[SERVER_VERSION] == loaded.get(SERVER_VERSION):
             lacking = postgres_inventory.list_destroyed(load.inventory, build_inventory(old), loaded)
+            lacking += postgres_inventory.list_renamed(load.inventory, old, loaded)
         else:
             old_versions, versions = (self._read_undumped(each)["versions of extensions"] for each in (kept, load.database))
             unchanged = {name for name, version in versions if [name, version] in old_versions}
@@ -294,6 +296,13 @@ class PostgresDumper(Dumper):
             with self._connect(only=database) as connection:
                 connection.execute("SELECT pg_create_logical_replication_slot(%s, %s)", [slot, plugin])
             self.site.report(f"the replication slot {slot} of {self.site.service} was created anew, so its reader needs a new snapshot")
+
+    def _may_hold(self, kept: str, database: str, tables: Collection[str]) -> bool:
+        """Return True if the kept database has one of these tables, or one that the loaded database lacks, which may be it renamed."""
+        if any(self._has_table(kept, table) for table in tables):
+            return True
+        only_in_kept = self._read_entries(kept).keys() - self._read_entries(database).keys()
+        return any(TABLE_PHRASE.match(phrase) for phrase in only_in_kept)
 
     def _has_table(self, database: str, table: str) -> bool:
         """Return True if a database has a table or a sequence. "" stands for any."""

@@ -194,6 +194,13 @@ def list_destroyed(wanted: Inventory, old: Inventory, loaded: Inventory) -> list
     return destroyed
 
 
+def list_renamed(wanted: Inventory, old: Mapping[str, Entry], loaded: Inventory) -> list[str]:
+    """Return the `wanted` objects that both databases lack, if the `old` one may have them under another name or in another schema."""
+    if not any(entry.is_at_risk and phrase not in wanted for phrase, entry in old.items()):
+        return []
+    return [phrase for phrase in wanted if phrase not in old and phrase not in loaded]
+
+
 def list_omitted(old: Mapping[str, Entry], loaded: Inventory, unchanged_extensions: set[str]) -> list[str]:
     """Return the omitted objects of the `old` database that the `loaded` one lacks.
 

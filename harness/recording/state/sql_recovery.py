@@ -133,7 +133,8 @@ class SqlRecovery:
             return [*lines, f"the schemas of {self._site.service} cannot be compared"] if self._copy else lines
         lines = [f"{self._name(database)} is gone, or has another schema" for database in self._list_redefined(self._copy)]
         lines += [f"{self._name(database)} is new, and will be dropped" for database in self._list_new(self._copy)]
-        lines += [f"the load of {self._name(database)} was interrupted" for database in self._dumper.list_kept(self._copy.folder)]
+        for database, kept in self._dumper.list_kept(self._copy.folder).items():
+            lines.append(f"the load of {self._name(database)} was interrupted, and the old one may still be named {kept}")
         if self._have_accounts_changed(self._copy):
             lines.append(f"the accounts of {self._site.service} have changed")
         try:
