@@ -146,7 +146,7 @@ async def _may_have_leased_keys(site: Site, options: Mapping[str, Any]) -> bool:
     except (Definite, Indefinite, OSError):
         return True
     finally:
-        await client.close()
+        client.close()
 
 
 async def _inspect_member(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:
