@@ -7,9 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report import summary
+from splitbrain.harness.report.brief import MAX_LINES, count_rows, format_brief
 from splitbrain.harness.report.cause import describe_brief_cause
+from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.harness.report.example import describe_brief_example, get_missing_item, tell_anomaly
 from splitbrain.harness.report.expectation import describe_expected, describe_failure
 from splitbrain.harness.report.summary import OTHERS_LABEL, Part
@@ -31,12 +34,32 @@ MAX_COST_ROWS = 3
 
 
 def build_brief_parts(results: Results) -> list[tuple[str, str]]:
-    """Return the short verdict as (label, text) pairs. One that is not invalid consists of its limits, so it has no shorter form."""
+    """Return the short verdict as (label, text) pairs. One that is not invalid consists of its limits, so it keeps those."""
     if results.valid is False:
         parts = summary.collect_parts(results, (_describe_invalid, summary.describe_alerts))
     else:
-        parts = summary.build_summary_parts(results)
-    return summary.add_cost_table(parts, results, MAX_COST_ROWS)
+        parts = [(label, _count_episodes(results) if label == "episodes" else text) for label, text in summary.build_summary_parts(results)]
+    whole = summary.add_cost_table(parts, results, MAX_COST_ROWS)
+    if results.valid is not True or _fits(whole):
+        return whole
+    return next(filter(_fits, _shorten_valid(parts, results)), whole)
+
+
+def _shorten_valid(parts: list[tuple[str, str]], results: Results) -> Iterator[list[tuple[str, str]]]:
+    """Yield ever shorter forms of a valid verdict. Each has all its caveats, and the longest outage."""
+    for rows in reversed(range(1, MAX_COST_ROWS)):
+        yield summary.add_cost_table(parts, results, rows)
+    yield summary.add_cost_table([(label, text) for label, text in parts if label != "inside"], results, 1)
+    yield parts
+
+
+def _fits(parts: list[tuple[str, str]]) -> bool:
+    """Return whether the verdict leaves a line for the pointer to its details."""
+    return count_rows(format_brief(parts, reserved=1)) < MAX_LINES
+
+
+def _count_episodes(results: Results) -> str:
+    return escape_line(describe_episodes(results.coverage["episodes"], is_brief=True))
 
 
 def _describe_invalid(results: Results) -> Iterator[Part]:

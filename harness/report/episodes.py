@@ -7,8 +7,10 @@ from typing import Any
 
 from splitbrain.harness.core.aliases import format_exclusions
 
+MAX_BRIEF_NAMES = 2
 
-def describe_episodes(facts: Mapping[str, Any]) -> str:
+
+def describe_episodes(facts: Mapping[str, Any], is_brief: bool = False) -> str:
     """Describe the coverage checker's facts about episodes; "" if the run had none."""
     if not facts:
         return ""
@@ -18,10 +20,11 @@ def describe_episodes(facts: Mapping[str, Any]) -> str:
     if "measured_failover_s" in facts:
         sentence += f", at a measured failover time of {facts['measured_failover_s']:g} s"
     sentences = [sentence]
+    names = f"{len(unplayed)} others" if is_brief and len(unplayed) > MAX_BRIEF_NAMES else ", ".join(unplayed)
     if "needed_s" in facts:
-        sentences.append(f"no time for {', '.join(unplayed)}: --time-limit {facts['needed_s']} would cover all")
+        sentences.append(f"no time for {names}: --time-limit {facts['needed_s']} would cover all")
     elif unplayed:
-        sentences.append(f"the run was stopped before {', '.join(unplayed)}")
+        sentences.append(f"the run was stopped before {names}")
     if left_out := facts["left_out"]:
         sentences.append(f"left out: {format_exclusions(left_out.items())}")
     return "; ".join(sentences)
