@@ -171,6 +171,7 @@ def _list_names(inspection: Mapping[str, Any], networks: Mapping[str, Any]) -> t
     names = {str(inspection.get("Name") or "").lstrip("/"), str(inspection["Config"].get("Hostname") or "")}
     for attachment in networks.values():
         names.update(attachment.get("Aliases") or ())
+    names |= {f"{name}.{network}" for name in names if name for network in networks}  # Docker's reverse look-ups give this form
     return tuple(sorted({name.lower() for name in names} - {"", "localhost", "127.0.0.1"}))
 
 
