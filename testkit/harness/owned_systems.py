@@ -42,6 +42,7 @@ def _format_etcd_command(number):
 
 
 _PEERS = " ".join(f"--cluster.peer=db{each}:9094" for each in MEMBERS)
+_PEERS += " --cluster.pushpull-interval=3s"  # by default, a node needs a minute to learn what it has missed
 _AMTOOL = "amtool --alertmanager.url=http://127.0.0.1:9093"
 SYSTEMS = {
     "redis": OwnedSystem(
