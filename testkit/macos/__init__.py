@@ -24,8 +24,8 @@ from testkit.macos.ports import Ports
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 LOOPBACK_INDEX = 1
-# macOS has a working `ps`, and Linux's reads /proc.
-PS_SCRIPT = '#!/bin/sh\nexec unshare --mount sh -c \'mount -t proc proc /proc && exec /bin/ps "$@"\' ps "$@"\n'
+# macOS has a working `ps` and `lsof`, and Linux's read /proc.
+WITH_PROC_SCRIPT = '#!/bin/sh\nexec unshare --mount sh -c \'mount -t proc proc /proc && exec /usr/bin/{0} "$@"\' {0} "$@"\n'
 
 
 def imitation_unavailable_reason():
@@ -87,8 +87,9 @@ def _create_python(folder):
     (packages / "imitated_macos.py").write_text(Path(__file__).with_name("startup.py").read_text())
     (packages / "linux_names.json").write_text(json.dumps(find_linux_names()))
     (packages / "macos.pth").write_text(f"import imitated_macos, site; site.addsitedir({site.getsitepackages([sys.prefix])[0]!r})\n")
-    (folder / "bin" / "ps").write_text(PS_SCRIPT)
-    (folder / "bin" / "ps").chmod(0o755)
+    for name in ("ps", "lsof"):
+        (folder / "bin" / name).write_text(WITH_PROC_SCRIPT.format(name))
+        (folder / "bin" / name).chmod(0o755)
 
 
 def _enter_namespaces():

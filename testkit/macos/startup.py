@@ -4,6 +4,7 @@ Only Splitbrain sees `sys.platform == "darwin"`: libraries would look for their 
 """
 
 import errno
+import functools
 import importlib
 import json
 import mmap
@@ -14,6 +15,7 @@ import types
 
 LINUX_FUNCTIONS = {"prctl", "setns", "unshare", "umount2", "epoll_create1", "memfd_create", "sched_getaffinity", "malloc_trim"}
 MAX_SOCKET_PATH = 103
+MAX_LISTED_FDS = 512
 MAP_NORESERVE = 0x4000
 _is_fork = False
 
@@ -57,7 +59,15 @@ class _Map(mmap.mmap):
         return super().__new__(cls, *arguments, **named)
 
 
+def _list_folder(path=".", list_really=os.listdir):
+    """List a folder. macOS has /dev/fd, which on Linux is a link into /proc."""
+    if path != "/dev/fd":
+        return list_really(path)
+    return [str(fd) for fd in range(MAX_LISTED_FDS) if os.path.exists(fd)]
+
+
 def _imitate():
+    os.listdir = functools.partial(_list_folder)  # like a built-in function, it does not bind as a method
     _remove_names()
     mmap.mmap = _Map
     sys.__class__ = _System

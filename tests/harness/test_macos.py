@@ -15,6 +15,7 @@ from splitbrain.harness.core.protocols.target import Recipe, Wheel
 from splitbrain.harness.store.events import read_events
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.macos import imitate_macos, imitation_unavailable_reason
+from testkit.programs import needs_programs
 from testkit.servers import PASSWORD, run_redis
 from tests.harness.runs import SHORT_RUN_ARGS, find_only_run, splitbrain, wait_for_phase
 
@@ -251,6 +252,23 @@ def test_the_spawned_run_can_be_interrupted_and_can_crash(mac, tmp_path):
         crashed = mac.splitbrain("run", tmp_path / "crashing.py", url, "--store", tmp_path / "second")
     assert process.returncode == 130 and (find_only_run(tmp_path / "first") / "results.json").is_file()
     assert "killed by SIGSEGV" in crashed.stderr and "in preflight" in crashed.stderr
+
+
+CALL_OWN_PORT = """
+import subprocess, sys
+from splitbrain.harness.clusters.clients.loopback_ports import LoopbackPorts
+async def greet(client, node, port):
+    with client:
+        client.send(node.encode())
+call = f"import socket; print(socket.create_connection({LoopbackPorts(greet).endpoint('n1', 1)}).recv(2).decode(), flush=True)"
+exec(call)
+subprocess.run([sys.executable, "-c", call])
+"""
+
+
+@needs_programs("lsof")
+def test_the_forwarders_ports_serve_the_run_and_its_client_programs(mac):
+    assert mac.run(mac.python, "-P", "-c", CALL_OWN_PORT).stdout == "n1\nn1\n"
 
 
 DESKTOP_SCHEDULE = """
