@@ -387,6 +387,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             hint = f"splitbrain prepare {self.spec.target.name} --cluster docker"
             raise SetupError(f"missing image: {', '.join(missing)}", "nothing was started", hint)
         created = CreatedContainers(self._connected_engine, self.run_id, self.spec.owner_pid, self._image())
+        with self._connected_engine.translate_errors("reading the containers' limits"):
+            created.choose_limits()
         with self._connected_engine.translate_errors("making a network"):
             created.make_network()
             created.make_sdk_volume()

@@ -14,13 +14,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from docker.errors import APIError
-from docker.types import IPAMConfig, IPAMPool
+from docker.types import IPAMConfig, IPAMPool, Ulimit
 
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.docker.helper import remove_container, run_once
 from splitbrain.harness.clusters.docker.images import CONF, DATA, HOME
+from splitbrain.harness.clusters.docker.open_files import choose_ulimits
 from splitbrain.harness.clusters.sdk_variable import direct_assertions
 from splitbrain.harness.clusters.volumes import DATA_FOLDER
 from splitbrain.harness.core.errors import LostError, SetupError
@@ -44,6 +45,7 @@ class CreatedContainers:
         self.network, self.subnet = f"sb-{run_id}", ""
         self._sdk_volume = f"sb-{run_id}-sdk"
         self._sdk_bind = f"{self._sdk_volume}:{SDK_FOLDER}"
+        self._ulimits: list[Ulimit] = []
         self.devices: dict[str, str] = {}  # node -> the loop device of its volume, if the run needs one
         self.launcher = b""  # the program through which services start, if their system calls are traced
         self.bridge = f"sb-{hashlib.sha256(run_id.encode()).hexdigest()[:10]}"  # names of interfaces have at most 15 characters
@@ -89,6 +91,10 @@ class CreatedContainers:
         """Create the volume for the nodes' assertions."""
         self._engine.api.create_volume(self._sdk_volume, labels=run_labels(self._run_id, self._owner_pid, "volume"))
 
+    def choose_limits(self) -> None:
+        """Choose the nodes' limit on open files. Call this before `make_node`."""
+        self._ulimits = choose_ulimits(self._engine, run_labels(self._run_id, self._owner_pid, "once"))
+
     def make_agent_config(self) -> dict[str, Any]:
         """Return the host settings with which the fault agent reaches the nodes' disks and assertions."""
         config: dict[str, Any] = dict(docker_volumes.LOOP_DEVICE_ACCESS) if self.devices else {}
@@ -126,7 +132,7 @@ class CreatedContainers:
             labels={**run_labels(self._run_id, self._owner_pid, "node"), f"{LABEL}.node": node.name},
             networking_config=api.create_networking_config({self.network: endpoint}),
             host_config=api.create_host_config(
-                network_mode=self.network, binds=[f"{volume}:{DATA}", self._sdk_bind], log_config=LOG_OPTIONS
+                network_mode=self.network, binds=[f"{volume}:{DATA}", self._sdk_bind], log_config=LOG_OPTIONS, ulimits=self._ulimits
             ),
         )
         if self.launcher:
