@@ -81,16 +81,30 @@ def shop(machine, request):
         machine.run_in_guest(*compose, "down", "--timeout", "0", input=file)
 
 
+def run_on_shop(shop, folder, *options):
+    load = ["--workload", "set", "--rate", "4", "--concurrency", "2", "--healthy", "3"]
+    command = [*shop, sys.executable, "-P", "-m", "splitbrain", "run", "--compose", "shop", *load, *options]
+    done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    assert "Traceback" not in done.stdout + done.stderr, done.stdout + done.stderr
+    return done
+
+
 def test_faults_on_a_replica_take_effect_and_lose_nothing(shop, tmp_path):
     lines = [
         f'[[line]]\nfault = "{fault}"\ntarget = "replica1"\nat = "{8 * number}s"\nfor = "6s"\n{options}\n'
         for number, (fault, options) in enumerate(FAULTS.items())
     ]
     (tmp_path / "faults.toml").write_text("\n".join(lines))
-    load = ["--workload", "set", "--rate", "4", "--concurrency", "2", "--healthy", "3", "--time-limit", "70"]
-    command = [sys.executable, "-P", "-m", "splitbrain", "run", "--compose", "shop", "--schedule", "faults.toml", *load, "--json"]
-    done = subprocess.run([*shop, *command], cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-    assert done.returncode == 0 and "Traceback" not in done.stderr, done.stdout + done.stderr
+    done = run_on_shop(shop, tmp_path, "--schedule", "faults.toml", "--time-limit", "70", "--json")
+    assert done.returncode == 0, done.stdout + done.stderr
     coverage = json.loads(done.stdout)["coverage"]["faults"]
     assert {fault for fault in FAULTS if coverage[fault]["exercised"]} == set(FAULTS)
     assert run(*shop, "docker", "ps", "--all", "--format", "{{.State}}").split() == ["running"] * 3
+
+
+@pytest.mark.parametrize("shop", ["rootless"], indirect=True)
+def test_a_fault_that_needs_root_is_named_before_the_load_and_ends_in_unknown(shop, tmp_path):
+    done = run_on_shop(shop, tmp_path, "--nemesis", "scheduling", "--time-limit", "5")
+    assert done.returncode == 2, done.stdout + done.stderr
+    output = done.stderr + done.stdout
+    assert output.index("CAP_SYS_NICE") < output.index("load without faults")
