@@ -23,7 +23,7 @@ _WHAT_WAS_TRIED = ("tested", "coverage", "states", "load", "optional", "skipped"
 OPTIONAL = {
     "VALID": ("final state", "load", "run again"),
     "UNKNOWN": ("disk", *_WHAT_WAS_TRIED, "scope", "faults", "not exercised", "not tested", "note", "meaning"),
-    "INVALID": ("same cause", "pattern", "note", "in all", "requests", "disk", "to accept"),
+    "INVALID": ("same cause", "pattern", "note", "in all", "requests", "disk", "to accept", "decided by"),
 }
 
 
