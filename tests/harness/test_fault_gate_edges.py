@@ -24,12 +24,15 @@ from splitbrain.harness.store.plan import Admission, Plan
 from splitbrain.harness.store.results import SCHEMA_VERSION, Results
 from splitbrain.targets.etcd import Etcd
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
-from tests.harness import test_fault_gate
-from tests.harness.test_fault_gate import MECHANISMS, NODES, by_bare_run, by_line, by_mix, line, replay, replay_plan
+from tests.harness.gated_project import MECHANISMS, NODES, by_bare_run, by_line, by_mix, imitate_project, line, replay, replay_plan
 
-project = test_fault_gate.project
 LOST_IN_RESTART = {Consequence.ENDS_PROCESS: "its keys are only in memory"}
 LOST_IN_ISOLATION = {Consequence.ISOLATES_NODE: "sessions expire"}
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    return imitate_project(tmp_path, monkeypatch)
 
 
 def list_withheld(hazards):

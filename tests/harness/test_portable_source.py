@@ -44,6 +44,7 @@ ALLOWED = {
     "harness/clusters/docker/helper.py": {"/sys": ON_NODE},
     "harness/clusters/docker/inspector.py": {"/proc": ON_NODE},
     "harness/clusters/docker/locality.py": {"/proc": GUARDED, "socket.AF_NETLINK": GUARDED, "socket.NETLINK_ROUTE": GUARDED},
+    "harness/clusters/docker/sdk_output.py": {"/proc": ON_NODE},
     "harness/clusters/kubernetes/facts.py": {"/proc": ON_NODE},
     "harness/clusters/kubernetes/faults/leftovers.py": {"/proc": ON_NODE},
     "harness/clusters/ssh/inspector.py": {"/proc": ON_NODE},
@@ -53,6 +54,7 @@ ALLOWED = {
     "harness/core/util/memory.py": {"/proc": OPTIONAL, "/sys": OPTIONAL},
     "harness/core/util/procfs.py": {"/proc": OPTIONAL},
     "harness/recording/state/files_helper.py": {"/proc": ON_NODE},
+    "harness/recording/state/mysql_limited.py": {"/proc": ON_NODE},
     "harness/run/clock_offsets.py": {"/proc": OPTIONAL},
     "harness/testing/calls.py": {"prctl": GUARDED},
 }

@@ -218,11 +218,11 @@ async def test_selectors_resolve_to_the_expected_nodes():
 
 
 def test_unsupported_fault_is_reported_with_a_reason(tmp_path):
-    schedule = driver(tmp_path, nemesis=["partition", "clock"])
     mechanisms = {
         "links": Mechanism("links", "nft"),
         "clock": Mechanism("clock", works=False, why="ptrace is forbidden", mend="add SYS_PTRACE"),
     }
+    schedule = driver(tmp_path, nemesis=["partition", "clock"], mechanisms=mechanisms)
     assert schedule.possible(mechanisms) == {
         "partition": {"possible": True, "why": "", "mechanism": "nft"},
         "clock": {"possible": False, "why": "ptrace is forbidden; add SYS_PTRACE"},

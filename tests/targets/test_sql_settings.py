@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.containers import Container, Survey
 from splitbrain.targets.mariadb import Mariadb
 from splitbrain.targets.mariadb.preflight import _has_privilege
 from splitbrain.targets.postgres import Postgres
@@ -38,7 +38,7 @@ def pod(*processes, sidecar=(), **facts):
 )
 def test_faults_that_make_an_operator_promote_a_standby_are_withheld(container, manager):
     assert Postgres.recognise(container).role == manager
-    assert {"kill", "delete", "pause", "partition"} <= _find_destructive_faults([], manager).keys()
+    assert {"kill", "delete", "pause", "partition"} <= withheld(Survey(endangered_by=_find_destructive_faults([], manager))).keys()
 
 
 @pytest.mark.parametrize(

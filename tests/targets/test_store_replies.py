@@ -56,7 +56,7 @@ def test_only_events_that_a_run_causes_need_consent(flags, is_risk):
 
 @pytest.mark.parametrize(
     ("aof", "withheld", "down_ms", "workload"),
-    [("0", {}, 0, "set"), ("1", {}, 5000, "set"), ("1", {}, 0, "register"), ("0", {"kill": "no append-only file"}, 0, "register")],
+    [("0", {}, 0, "set"), ("1", {}, 5000, "set"), ("1", {}, 0, "register"), ("0", {"ends-process": "no append-only file"}, 0, "register")],
 )
 def test_the_default_workload_reads_under_load_unless_writes_can_be_lost(aof, withheld, down_ms, workload):
     infos = {"n1": {"role": "master", "redis_version": "7.2.4", "aof_enabled": aof}}
