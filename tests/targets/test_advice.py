@@ -12,7 +12,7 @@ from splitbrain.targets.nats import fixes as nats
 from splitbrain.targets.postgres import fixes as postgres
 from splitbrain.targets.postgres.standby_names import Receivers
 from splitbrain.targets.redis import fixes as redis
-from tests.targets.test_risks import make_accesses
+from tests.targets.accesses import make_accesses
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ import asyncio
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from types import SimpleNamespace
 
 import pytest
 
@@ -15,12 +14,7 @@ from splitbrain.targets.nats import fixes as nats
 from splitbrain.targets.nats.detect import detect_nats
 from splitbrain.targets.postgres import fixes as postgres
 from splitbrain.targets.redis import fixes as redis
-
-
-def make_accesses(instance=None, **options):
-    nodes = [sb.Node(f"n{at + 1}", at, instance=instance) for at in range(3)]
-    site = SimpleNamespace(nodes=nodes, endpoint=lambda node, port: ("127.0.0.1", port))
-    return [sb.Access(node, site, options, 2.0) for node in nodes]
+from tests.targets.accesses import make_accesses
 
 
 def read_claims(hook, instance=None, **options):
