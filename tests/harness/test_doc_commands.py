@@ -50,6 +50,7 @@ REASONS_NOT_TO_RUN = {
     r"@db\.example/": "it needs the reader's server; connection-urls.md runs one on loopback",
     r"--context kind-dev|^kind |^minikube ": "kind and minikube need a registry; test_kubernetes_attach.py uses the lab instead",
     r"\./dev lab |--context lab ": "the lab needs root and cgroup v1; test_kubernetes_attach.py attaches to it",
+    r"^\./dev vm test$": "it builds and emulates a machine, which takes longer than a page may",
     r"^docker (build|run) |^export SPLITBRAIN_AGENT_IMAGE=": "the image's base comes from a registry",
     r"^sudo (sysctl|apt-get) ": "it changes the whole machine, and is meant for Ubuntu",
     r"podman\.sock": "it needs Podman and a systemd user session",

@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_systems
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.registry import find
@@ -169,15 +170,14 @@ def make_state(**other):
 
 def test_destructive_faults_are_reported():
     assert _find_destructive_faults([make_state()], False, []) == {}
-    assert set(_find_destructive_faults([make_state(flush=2)], False, [])) == {"power"}
-    assert "kill" in _find_destructive_faults([make_state(flush=0)], False, [])
-    assert set(_find_destructive_faults([make_state(logs=True)], False, [])) == {
-        "power"
-    }  # the log decides which transactions a restarted server keeps
-    assert "by hand" in _find_destructive_faults([make_state()], True, [])["kill"] and "partition" not in _find_destructive_faults(
-        [make_state()], True, []
-    )
-    assert "cake bootstraps a new cluster" in _find_destructive_faults([make_state()], True, [Node("n1", 0, label="cake")])["restart"]
+    assert set(_find_destructive_faults([make_state(flush=2)], False, [])) == {Consequence.DROPS_UNSYNCED}
+    assert Consequence.ENDS_PROCESS in _find_destructive_faults([make_state(flush=0)], False, [])
+    # The log decides which transactions a restarted server keeps.
+    assert set(_find_destructive_faults([make_state(logs=True)], False, [])) == {Consequence.DROPS_UNSYNCED}
+    of_group = _find_destructive_faults([make_state()], True, [])
+    assert "by hand" in of_group[Consequence.ENDS_PROCESS] and Consequence.ISOLATES_NODE not in of_group
+    with_bootstrap = _find_destructive_faults([make_state()], True, [Node("n1", 0, label="cake")])
+    assert "cake bootstraps a new cluster" in with_bootstrap[Consequence.ENDS_PROCESS]
 
 
 def test_already_broken_system_is_reported():

@@ -10,6 +10,7 @@ import psycopg
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.registry import find
@@ -64,7 +65,7 @@ def test_failover_manager_is_detected():
     )
     node = Node("n1", 0, instance=Postgres.recognise(seen))
     assert node.instance.role == "patroni" and Postgres.recognise(container("postgres")).role == ""
-    assert "partition" in _find_destructive_faults([], node.instance.role) and _find_destructive_faults([], "") == {}
+    assert Consequence.ISOLATES_NODE in _find_destructive_faults([], node.instance.role) and _find_destructive_faults([], "") == {}
 
 
 @pytest.mark.parametrize(
