@@ -12,7 +12,7 @@ from splitbrain.targets.zookeeper import preflight
 from testkit.owner import beside_owner
 from testkit.programs import needs_programs
 from testkit.url_servers import wait_until
-from tests.targets.judged_surveys import default_faults, withheld
+from tests.targets.judged_surveys import withheld
 from tests.targets.loopback_nodes import start_nodes
 from tests.targets.owners import assert_valid_run, survey
 from tests.targets.tls_servers import make_target
@@ -112,7 +112,7 @@ def test_znodes_that_were_not_inspected_may_be_ephemeral(hosts, monkeypatch):
         try:
             for path in ("/menu", "/menu/a", "/menu/b", "/menu/c"):
                 owner.create(path)
-            assert default_faults(survey("zookeeper", *list_urls(hosts[1:])))
+            assert not survey("zookeeper", *list_urls(hosts[1:])).endangered_by
             monkeypatch.setattr(preflight, "MAX_ZNODES_INSPECTED", 2)
             assert "beyond the first 2 may be ephemeral" in withheld(survey("zookeeper", *list_urls(hosts[1:])))["pause"]
             monkeypatch.undo()
