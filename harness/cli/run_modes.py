@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.cli.shared_options import PODS, RECORDING, SSH
+from splitbrain.harness.cli.shared_options import COPY, PODS, RECORDING, SSH
 
 COMMON_OPTIONS = ("workload", "nemesis", "schedule", "time_limit", "compose", "details")
 ALL = "all"
@@ -23,6 +23,11 @@ class Mode(NamedTuple):
 
 
 MODES = {
+    "copy": Mode(
+        "Test a disposable copy of a Compose file, with every fault.",
+        ("--compose compose.yaml", "--compose compose.yaml,ci.yaml --profile cluster --set-up ./form-cluster.sh"),
+        {"compose", "service", "via", "client", "isolation_table", "keep", COPY},
+    ),
     "recording": Mode(
         "Test an application with the requests of its own tests.", ("--compose shop -- pytest tests/e2e", "--compose shop --record")
     ),

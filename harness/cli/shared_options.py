@@ -13,6 +13,7 @@ import typer
 # Headings of the option groups in `--help`. Options without a group come first.
 LOAD, FAULTS, CHECKING, OUTPUT, ADVANCED = "Load", "Faults", "Checking", "Output", "Advanced"
 ATTACH, PODS, SSH, BY_URL, RECORDING = "Running containers", "Kubernetes", "SSH hosts", "Connection URLs", "Recording an application"
+COPY = "Copies of a Compose file"
 
 
 def value(metavar: str, description: str, *names: str, group: str | None = None, **settings: Any) -> Any:
@@ -48,6 +49,12 @@ Scheduler = Annotated[
     str, value("ADDRESS", "Dask scheduler to run on: tcp://HOST:PORT or tls://HOST:PORT (default: run on this machine).", group=ADVANCED)
 ]
 Compose = Annotated[str, value("PROJECT", "Attach to this running Docker Compose project; it is never removed.", group=ATTACH)]
+ComposeOrCopy = Annotated[
+    str, value("FILE|PROJECT", "Test a disposable copy of this Compose file, or attach to a running project.", group=ATTACH)
+]
+Profiles = Annotated[list[str], value("A,B", "Enable these Compose profiles.", group=COPY)]
+Without = Annotated[list[str], value("A,B", "Leave these services out of the copy.", group=COPY)]
+SetUp = Annotated[str, value("COMMAND", "Shell command that forms the cluster; `docker compose` in it means the copy.", group=COPY)]
 Services = Annotated[list[str], value("A,B", "Only these Compose services, or these workloads or pods. Faults can hit each.", group=ATTACH)]
 Labels = Annotated[
     list[str], value("KEY=VALUE", "Attach to the containers or pods with this label; if repeated, all must match.", group=ATTACH)

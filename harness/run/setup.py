@@ -67,8 +67,8 @@ class Setup(NamedTuple):
 
     @property
     def hazards(self) -> Hazards:
-        """What the run's faults could destroy. Nodes that it starts hold nobody's data, and by URL no fault reaches a server."""
-        if not self.plan.attach or self.plan.urls:
+        """What the run's faults could destroy. Created nodes and copies hold nobody's data, and by URL no fault reaches a server."""
+        if not self.plan.is_borrowed or self.plan.urls:
             return Hazards()
         hazards = self.plan.admission.hazards
         if hazards is None:

@@ -22,8 +22,10 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
+from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.registry import Untrusted, split_file
 from splitbrain.harness.core.urls import strip_credentials
+from splitbrain.harness.store.compose_option import find_override_file, join_compose_files, split_compose_files
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.store.trust import get_recorded_paths, is_own_file, is_run_folder
@@ -79,7 +81,11 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     crash: dict[str, Any] = {}  # for a run with one crash of a sweep: replaces load and faults (crashes.py)
     target_options: dict[str, Any] = {}
     workload_options: dict[str, Any] = {}
-    compose: str = ""
+    compose: str = ""  # a running project; `locate_compose_files` moves files from here to the next field
+    compose_files: list[str] = []  # this and the next three describe a disposable copy, as in `CopySource`
+    profile: list[str] = []
+    without: list[str] = []
+    set_up: str = ""
     service: list[str] = []
     via: str = ""  # SERVICE[:PORT]: the entry point through which the load goes
     label: str | list[str] = ""
@@ -108,12 +114,35 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     check_timeout: float = defaults.CHECK_TIMEOUT
     check_memory_mb: int = defaults.CHECK_MEMORY_MB
     admission: Admission = Admission()
+    copy: Copy | None = None  # while it is running
 
     @property
     def attach(self) -> Attach:
         label = self.label if isinstance(self.label, str) else tuple(self.label)
         pods = (self.context, self.namespace, self.agent_image, self.agent_namespace, (self.api_server, self.namespace_uid))
-        return Attach(self.compose, tuple(self.service), label, tuple(self.containers), tuple(map(strip_credentials, self.urls)), *pods)
+        project = self.copy.project if self.copy is not None else self.compose
+        urls = tuple(map(strip_credentials, self.urls))
+        return Attach(project, tuple(self.service), label, tuple(self.containers), urls, *pods, self.copy_source, self.copy)
+
+    @property
+    def copy_source(self) -> CopySource:
+        return CopySource(tuple(self.compose_files), tuple(self.profile), tuple(self.without), self.set_up)
+
+    @property
+    def is_borrowed(self) -> bool:
+        """Whether the system existed before the run and must outlast it, unlike created nodes and a copy."""
+        return bool(self.attach) and not self.compose_files
+
+    @property
+    def compose_options(self) -> dict[str, str]:
+        """The command line options that name the project or its copy; "" for those that are not given."""
+        files = join_compose_files([os.path.relpath(file) for file in self.compose_files])
+        return {
+            "--compose": files or self.compose,
+            "--profile": ",".join(self.profile),
+            "--without": ",".join(self.without),
+            "--set-up": self.set_up,
+        }
 
     @property
     def attached_cluster(self) -> str:
@@ -141,20 +170,25 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         return count
 
 
-STORED_FIELDS = tuple(name for name in Plan.__struct_fields__ if name != "admission")
+UNSTORED_FIELDS = ("admission", "copy")
+STORED_FIELDS = tuple(name for name in Plan.__struct_fields__ if name not in UNSTORED_FIELDS)
 
 
 def check_attach(plan: Plan) -> None:
     """Raise UsageError if the options for attaching conflict or are incomplete, so that one would be ignored."""
     _check_pod_options(plan)
-    selectors = {"--compose": plan.compose, "--label": plan.label, "--containers": plan.containers, "a URL": plan.urls}
+    compose = plan.compose or plan.compose_files
+    for option, value in plan.compose_options.items():
+        if value and option != "--compose" and not plan.compose_files:
+            raise UsageError(f"{option} applies only to a copy", way_out="name the Compose file: --compose compose.yaml")
+    selectors = {"--compose": compose, "--label": plan.label, "--containers": plan.containers, "a URL": plan.urls}
     given = [option for option, value in selectors.items() if value]
     if len(given) > 1:
         hint = "give one of them; --via SERVICE[:PORT] sends the load through a project's proxy" if plan.urls else "give one of them"
         raise UsageError(f"{' and '.join(given)} both select what to attach to", way_out=hint)
-    if plan.service and not plan.compose and not plan.namespace:
+    if plan.service and not compose and not plan.namespace:
         raise UsageError("--service requires --compose or --namespace", way_out="--compose PROJECT --service db")
-    if plan.via and (plan.namespace or not (plan.compose or plan.label or plan.containers)):
+    if plan.via and (plan.namespace or not (compose or plan.label or plan.containers)):
         hint = "use it with --compose, --containers or --label; to test a proxy without faults on its servers, give its URL alone"
         raise UsageError("--via works only with running Docker containers", way_out=hint)
     if plan.via and (plan.steps or plan.crash):
@@ -171,15 +205,28 @@ def _check_pod_options(plan: Plan) -> None:
     if not plan.namespace and (plan.agent_image or plan.agent_namespace or plan.cluster == "kubernetes"):
         option = "--agent-image" if plan.agent_image else "--agent-namespace" if plan.agent_namespace else "--cluster kubernetes"
         raise UsageError(f"{option} applies only to running pods", way_out="add --context NAME --namespace NAME")
-    others = {"--compose": plan.compose, "--containers": plan.containers, "a URL": plan.urls, "--ssh-hosts": plan.ssh_hosts}
+    others = {
+        "--compose": plan.compose or plan.compose_files,
+        "--containers": plan.containers,
+        "a URL": plan.urls,
+        "--ssh-hosts": plan.ssh_hosts,
+    }
     if plan.namespace and (other := next((option for option, value in others.items() if value), "")):
         raise UsageError(f"--namespace and {other} cannot be combined", way_out="select pods with --service WORKLOAD or --label SELECTOR")
 
 
 def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
     """Convert TOML data to a plan. Raise UsageError, naming the key, if it is invalid."""
-    given = {name: value for name, value in mapping.items() if name != "admission"}
-    for name in ("nemesis", "own_faults", "service", "containers", "ssh_hosts"):  # as on the command line: "partition,kill"
+    given = {name: value for name, value in mapping.items() if name not in UNSTORED_FIELDS}
+    for name in (
+        "nemesis",
+        "own_faults",
+        "service",
+        "containers",
+        "ssh_hosts",
+        "profile",
+        "without",
+    ):  # as on the command line: "partition,kill"
         if isinstance(given.get(name), str):
             given[name] = [part.strip() for part in given[name].split(",") if part.strip()]
     if "final_wait" in given:
@@ -268,6 +315,7 @@ def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: boo
         return locate_name(name, run) if allow_code else Untrusted(locate_name(name, run))
 
     map_file_names(plan, restore)
+    plan.compose_files = [paths.get(name, name) for name in plan.compose_files]
     plan.store = restore(plan.store)
     for option, value in plan.target_options.items():
         if isinstance(value, str) and os.path.exists(paths.get(value, "")):
@@ -329,6 +377,25 @@ def locate_files(plan: Plan, plan_folder: Path | None = None) -> None:
     plan.target_options = {name: _locate_option(value, folders) for name, value in plan.target_options.items()}
     if isinstance(store := plan.target_options.get("store"), str) and split_file(store):
         plan.target_options["store"] = _locate(store, folders)
+    locate_compose_files(plan, plan_folder)
+
+
+def locate_compose_files(plan: Plan, plan_folder: Path | None = None) -> None:
+    """If `compose` names files, move them to `compose_files`. Make those absolute, searching as `locate_files` does."""
+    folders = _list_search_folders(plan_folder)
+
+    def locate(name: str) -> str:
+        return os.path.abspath(next((base / name for base in folders if os.path.isfile(base / name)), name))
+
+    if not plan.compose:
+        plan.compose_files = list(map(locate, plan.compose_files))
+        return
+    given = split_compose_files(plan.compose)
+    plan.compose_files = list(map(locate, given))
+    if given == [plan.compose] and (override := find_override_file(plan.compose_files[0])):
+        plan.compose_files.append(override)
+    if given:
+        plan.compose = ""
 
 
 def _locate_option(value: Any, folders: Sequence[Path]) -> Any:

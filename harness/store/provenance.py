@@ -39,6 +39,7 @@ def store_plan(plan: Plan, path: Path) -> None:
 
     stored = msgspec.structs.replace(plan, store=shorten(plan.store), workload_options=mask_option(plan.workload_options))
     map_file_names(stored, shorten)
+    stored.compose_files = list(map(shorten, plan.compose_files))
     stored.target_options = {name: shorten_option(value) for name, value in plan.target_options.items()}
     identifier, text = os.urandom(8).hex(), format_plan(stored)
     replace_file(path, f"{ID_LINE}{identifier}\n{text}")

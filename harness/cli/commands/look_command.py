@@ -18,6 +18,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.cli.commands.attached_runs import await_startup
+from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.url_commands import look_at_urls
 from splitbrain.harness.cli.diagnostics.application import Api, format_application, read_openapi_option
 from splitbrain.harness.cli.diagnostics.draft import write_draft, write_new_file
@@ -46,7 +47,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.store.plan import Admission, Plan, check_attach
+from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
 
 FAILOVER_SCHEDULE, FAILOVER_MARGIN = "abandoned-primary", 1.5  # it needs a time limit of this many failover times
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
@@ -69,6 +70,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
         raise UsageError("--write creates a new target or scenarios, so it cannot be combined with TARGET", way_out="remove one of them")
     if wants_scenarios and plan.ssh:
         raise UsageError("scenarios run only on containers, not on --ssh-hosts", way_out=f"use {PROJECT_HINT}")
+    locate_compose_files(plan)
     _check_selection(plan)
     if has_toml_suffix(plan.target):  # its `primary` may be a command
         check_origin(plan.target, allow_code=False)
@@ -80,7 +82,8 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
         project, api = probe_project(plan.attach, plan.target_options, document) if sends_requests else (_detect_systems(plan), None)
         return project
 
-    detection = await_startup(plan, inspect, needs_system=False)
+    with provide_copy(plan):
+        detection = await_startup(plan, inspect, needs_system=False)
     if wants_scenarios:
         if openapi and not (api and api.document):
             problem = f"{openapi} is no file, and {api.service} serves no OpenAPI document as JSON there without a login" if api else ""
@@ -156,7 +159,7 @@ def _write_scenarios(plan: Plan, path: Path, api: Api | None, file: str) -> None
 def _list_project_options(plan: Plan) -> list[str]:
     """Return the options that select the plan's containers."""
     labels = [("--label", each) for each in plan.attach.labels]
-    options = [("--compose", plan.compose), *labels, ("--containers", ",".join(plan.containers)), ("--service", ",".join(plan.service))]
+    options = [*plan.compose_options.items(), *labels, ("--containers", ",".join(plan.containers)), ("--service", ",".join(plan.service))]
     return [word for option, value in [*_list_pod_options(plan).items(), *options] if value for word in (option, value)]
 
 
@@ -305,7 +308,7 @@ def format_run_command(plan: Plan, system: SystemReport) -> str:
         **_list_pod_options(plan),
         "--agent-image": plan.agent_image,
         "--agent-namespace": plan.agent_namespace,
-        "--compose": completed.compose,
+        **completed.compose_options,
         "--label": completed.label,
         "--containers": completed.containers,
         "--via": completed.via,

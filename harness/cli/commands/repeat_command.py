@@ -10,6 +10,7 @@ import shlex
 import sys
 import textwrap
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +31,7 @@ from splitbrain.harness.store.plan import Plan, locate_files, read_plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import report_write_errors
 
-BuildPlan = Callable[[Mapping[str, Any], set[str]], tuple[Plan, bool]]
+BuildPlan = Callable[[Mapping[str, Any], set[str], ExitStack], tuple[Plan, bool]]
 REFUSED_OPTIONS = ("keep", "junit", "trial", "isolation_table")
 # The fields of a plan that decide how likely a run is to show an anomaly. A seed does not: it only picks among equally good runs.
 TEST_FIELDS = ["workload", "nemesis", "interval", "time_limit", "nodes", "cluster", "rate", "concurrency", "op_timeout", "healthy"]
@@ -39,11 +40,11 @@ WORDS = {True: "VALID", False: "INVALID", "unknown": "UNKNOWN"}
 WIDTH = 100
 
 
-def repeat_command(options: Mapping[str, Any], explicit: set[str], build_plan: BuildPlan) -> int:
+def repeat_command(options: Mapping[str, Any], explicit: set[str], build_plan: BuildPlan, resources: ExitStack) -> int:
     """Repeat the run. Return 0 if a fix is believable, 1 if a repeat was invalid, and 2 if it is too early to tell."""
     folder, results = _read_original(options, explicit)
     symptom, interrupted = Symptom.of(results), False
-    plan, series, repeat = _prepare(folder, results, options, explicit, build_plan)
+    plan, series, repeat = _prepare(folder, results, options, explicit, build_plan, resources)
     if "store" not in explicit:
         plan.store = str(folder / "repeats")
         if (folder / "repeats").is_symlink():  # it may lead out of the run's folder
@@ -74,18 +75,23 @@ def repeat_command(options: Mapping[str, Any], explicit: set[str], build_plan: B
 
 
 def _prepare(
-    folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str], build_plan: BuildPlan
+    folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str], build_plan: BuildPlan, resources: ExitStack
 ) -> tuple[Plan, Series, Callable[[int], RunEnd]]:
     """Return the plan of the repeats, their empty series, and the function that makes the repeat with a given number."""
     if identify_run(folder) is SCENARIO_RUN:
         plan, make_run = build_trial_repeat(folder, results, options, explicit)
         return plan, Series(), lambda _: complete_run(make_run())
-    plan, allow_commands = build_plan({**options, "target": str(folder)}, explicit)
+    replay_options = {**options, "target": str(folder)}
+    plan, allow_commands = build_plan(replay_options, explicit, resources)
     series = _describe_changes(plan, folder, explicit)
 
     def repeat(number: int) -> RunEnd:
         fresh = copy.deepcopy(plan)
-        if number > 1:  # an attached system may have got data meanwhile
+        if number > 1 and plan.compose_files:
+            resources.close()  # removes the previous copy
+            fresh, _ = build_plan(replay_options, explicit, resources)
+            fresh.store = plan.store
+        elif number > 1:  # an attached system may have got data meanwhile
             fresh.admission = msgspec.structs.replace(plan.admission, inspected=False)
         return run_plan(fresh, True, allow_commands, bool(options["yes"]) or number > 1)
 

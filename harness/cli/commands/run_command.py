@@ -11,12 +11,14 @@ import random
 import sys
 import time
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.case import MAX_NODES, Budget
 from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
+from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan, split_urls
@@ -46,6 +48,12 @@ _NOT_IN_PLAN |= {"scope", "shard"}
 
 def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     """Build the plan and run it. The arguments are all options by parameter name, and the names of those that the user typed."""
+    with ExitStack() as resources:
+        return _dispatch_run(options, explicit, resources)
+
+
+def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> int:
+    """Do the kind of run that the options ask for. A copy that it starts lasts as long as `resources`."""
     run: single_run.Run | None
     try:
         given, options = options, {**options, "target": "URL"}  # a malformed URL must not be reported
@@ -55,16 +63,18 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
         elif "repeat" in explicit:
             from splitbrain.harness.cli.commands.repeat_command import repeat_command
 
-            return repeat_command(options, explicit, _build_plan)
+            return repeat_command(options, explicit, _build_plan, resources)
         elif options.get("isolation_table"):
             from splitbrain.harness.cli.commands.isolation_command import check_table_options, isolation_command
 
             check_table_options(str(options["target"]), explicit)
-            return isolation_command(plan_from_options(options, explicit), options)
+            plan = plan_from_options(options, explicit)
+            resources.enter_context(provide_copy(plan))
+            return isolation_command(plan, options)
         elif (suite := find_suite(options, explicit)) is not None:
             run, plan = build_scenario_run(suite, options, explicit), Plan(suite.source)
         else:
-            run, (plan, commands_allowed) = None, _build_plan(options, explicit)
+            run, (plan, commands_allowed) = None, _build_plan(options, explicit, resources)
             if "nodes" in explicit and not plan.attach and not plan.urls:
                 warn_about_node_count(plan)
     except SplitbrainError as error:
@@ -95,10 +105,11 @@ def _separate_urls(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapp
     return {**options, "target": target, "urls": urls}, explicit | {"urls"} if urls else explicit - {"urls"}
 
 
-def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
+def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> tuple[Plan, bool]:
     """Return the plan and whether the commands in its schedule may run."""
     options, explicit = _expand_stored_run(options, explicit)
     plan = plan_from_options(options, explicit)
+    resources.enter_context(provide_copy(plan))
     if plan.namespace:
         from splitbrain.harness.clusters.kubernetes.guards import check_access
 
@@ -238,7 +249,7 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         value = options[name]
         if name in ("option", "workload_option"):
             value = {**getattr(plan, _PLAN_FIELD_BY_OPTION[name]), **parse_key_values(value, "-o" if name == "option" else "-w")}
-        elif name in ("nemesis", "containers", "ssh_hosts"):
+        elif name in ("nemesis", "containers", "ssh_hosts", "profile", "without"):
             value = split_list_option(value)
         elif name == "label":
             value = normalize_labels(value)

@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
 from splitbrain.harness.core.protocols.optional import Defaults
@@ -32,6 +33,8 @@ class Attach(msgspec.Struct, frozen=True):
 
     With `context` and `namespace` it selects pods; `services` are then workloads or pods, and labels are selectors. `origin` is the API
     server's URL and the namespace's UID that a stored run was made on, each "" if any will do.
+
+    With `source` it selects a disposable copy. While that is running, `copy` describes it and `compose` is its project.
     """
 
     compose: str = ""
@@ -44,6 +47,8 @@ class Attach(msgspec.Struct, frozen=True):
     agent_image: str = ""
     agent_namespace: str = ""
     origin: tuple[str, str] = ("", "")
+    source: CopySource = CopySource()
+    copy: Copy | None = None
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -51,7 +56,7 @@ class Attach(msgspec.Struct, frozen=True):
         return (self.label,) if isinstance(self.label, str) else self.label
 
     def __bool__(self) -> bool:
-        return bool(self.compose or self.label or self.containers or self.urls or self.namespace)
+        return bool(self.compose or self.source or self.label or self.containers or self.urls or self.namespace)
 
 
 class ExcludedContainer(NamedTuple):

@@ -1,0 +1,49 @@
+"""What the rest of the harness knows about a disposable copy of a Compose project. `clusters/docker/copies` starts and removes it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+
+class CopySource(msgspec.Struct, frozen=True):
+    """What to copy. It is false without files.
+
+    files     the Compose files, as absolute paths; later ones override earlier ones
+    profiles  the profiles to enable
+    without   the services to leave out
+    set_up    a shell command that forms the cluster once its containers are up
+    """
+
+    files: tuple[str, ...] = ()
+    profiles: tuple[str, ...] = ()
+    without: tuple[str, ...] = ()
+    set_up: str = ""
+
+    def __bool__(self) -> bool:
+        return bool(self.files)
+
+
+class Copy(msgspec.Struct, frozen=True):
+    """A copy that is running. It is never stored, so each replay starts another.
+
+    id        its objects are labelled as those of a run with this id, so that `splitbrain heal` removes them
+    project   its Compose project
+    file      its own Compose file, in a private folder: it may have secrets in clear text
+    original  the names by which a command would reach the original: its project first, then its containers, volumes and networks
+    disks     the report on its disks, as `copies/disks.py` describes it
+    notes     how it differs from the original in ways that can matter for a verdict
+    """
+
+    id: str
+    project: str
+    file: str
+    original: tuple[str, ...] = ()
+    disks: dict[str, Any] = {}
+    notes: tuple[str, ...] = ()
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables with which `docker compose` in a user's command means this copy."""
+        return {"COMPOSE_PROJECT_NAME": self.project, "COMPOSE_FILE": self.file}
