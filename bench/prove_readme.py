@@ -24,7 +24,7 @@ from validation import TOP
 sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.testing.compose import _choose_program
+from splitbrain.harness.clusters.docker.compose_program import choose_program
 from testkit import bare_machine
 from testkit.harness.doc_steps import COMPOSE_UP, Step, build_script, find_failed_steps, isolate_steps, iter_steps
 from testkit.harness.docker_clusters import docker_unavailable_reason
@@ -61,7 +61,7 @@ def list_installation(way: str, clone: Path) -> list[Step]:
 
 def run_steps(steps: list[Step], folder: Path, environment: dict[str, str]) -> list[str]:
     """Type the commands into a shell, print their output, and remove their projects. Return the output of those that failed."""
-    script, compose = build_script(steps), _choose_program()  # docker-compose where the plugin is missing
+    script, compose = build_script(steps), choose_program()  # docker-compose where the plugin is missing
     output: list[str] = []
     with contextlib.ExitStack() as cleanup:
         for project, file in COMPOSE_UP.findall("\n".join(step.text for step in steps)):

@@ -50,9 +50,9 @@ class Replay:
 
     def confirm(self, allow_code: bool, allow_commands: bool = False) -> None:
         """Print everything untrusted that the plan would execute or touch. Raise UsageError unless the flags allow it."""
-        lines = [*self._list_code(), *self._list_system_file(), *self._list_options(), *self._list_machines()]
+        lines = [*self._list_code(), *self._list_system_file(), *self._list_options(), *self._list_copy(), *self._list_machines()]
         if lines:
-            commands = list(_list_commands(self.plan.schedule))
+            commands = list(map(_describe_command, read_command_lines(self.plan.schedule)))
             listing = ["this run is not known to be yours; repeating it would", *(f"  {line}" for line in (*lines, *commands))]
             print(*map(escape_line, listing), sep="\n", file=sys.stderr, flush=True)
             if not allow_code or (commands and not allow_commands):
@@ -103,6 +103,16 @@ class Replay:
             return bool(name) and value.startswith(("./", "../"))
         return not is_own_file(file[0] if file else value, self._run, self._raw_plan.store)
 
+    def _list_copy(self) -> Iterator[str]:
+        """Yield a line for the Compose files and the set-up command that a foreign plan has chosen. Both are code."""
+        plan = self.plan
+        if self._run is None or self._recorded:
+            return
+        if plan.compose_files and not plan.compose:  # otherwise the user has given --compose
+            yield f"build and start the services of {', '.join(plan.compose_files)}"
+        if plan.set_up and plan.set_up == self._raw_plan.set_up:
+            yield f"run on this machine: {plan.set_up}"
+
     def _list_machines(self) -> Iterator[str]:
         """Yield a line for the hosts and containers that the plan names: faults there need root or can damage data."""
         plan, stored = self.plan, self._raw_plan
@@ -115,7 +125,7 @@ class Replay:
             yield f"log in to {', '.join(plan.ssh_hosts)}{through}{password}, and run commands there as root"
         if plan.namespace:
             yield from self._list_pods()
-        if not plan.attach or plan.namespace or plan.attach != stored.attach:
+        if not plan.is_borrowed or plan.namespace or plan.attach != stored.attach:
             return
         if plan.urls:  # no earlier release had URLs, so a run by URL without a record is foreign wherever it is
             yield f"write to {', '.join(plan.attach.urls)}"
@@ -143,14 +153,21 @@ class Replay:
         return project is not None and is_in_store_of(project, run, defaults.STORE)
 
 
-def _list_commands(schedule: str) -> Iterator[str]:
+def read_command_lines(schedule: str) -> list[Mapping[str, Any]]:
+    """Return the lines of a schedule file that run a command, including those of its episodes."""
     try:
-        lines = load_toml(Path(schedule)).get("line") if os.path.isfile(schedule) else None
+        unread: list[Any] = [load_toml(Path(schedule))] if os.path.isfile(schedule) else []
     except (OSError, tomllib.TOMLDecodeError):  # the run reports the error
-        return
-    for line in lines if isinstance(lines, list) else ():
-        if isinstance(line, Mapping) and line.get("fault") == "command":
-            yield _describe_command(line)
+        return []
+    lines = []
+    for value in unread:  # it grows by what each table and array contains
+        if isinstance(value, list):
+            unread += value
+        elif isinstance(value, Mapping) and value.get("fault") == "command":
+            lines.append(value)
+        elif isinstance(value, Mapping):
+            unread += value.values()
+    return lines
 
 
 def _describe_command(line: Mapping[str, Any]) -> str:

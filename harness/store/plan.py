@@ -115,6 +115,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     check_memory_mb: int = defaults.CHECK_MEMORY_MB
     admission: Admission = Admission()
     copy: Copy | None = None  # while it is running
+    reuse_images: bool = False  # for the runs of a series, whose first copy has built them; never set in a run's folder
 
     @property
     def attach(self) -> Attach:

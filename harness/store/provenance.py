@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask, mask_option
 from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, map_file_names, read_plan
@@ -39,6 +39,8 @@ def store_plan(plan: Plan, path: Path) -> None:
 
     stored = msgspec.structs.replace(plan, store=shorten(plan.store), workload_options=mask_option(plan.workload_options))
     map_file_names(stored, shorten)
+    stored.reuse_images = False  # a replay tests today's code
+    stored.set_up = plan.copy.masked_set_up if plan.copy is not None else mask(plan.set_up, MASK_IN_COMMAND)
     stored.compose_files = list(map(shorten, plan.compose_files))
     stored.target_options = {name: shorten_option(value) for name, value in plan.target_options.items()}
     identifier, text = os.urandom(8).hex(), format_plan(stored)

@@ -11,13 +11,13 @@ import os
 import re
 import secrets
 import shlex
-import shutil
 import subprocess
 import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.clusters.docker.compose_program import choose_program
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.util.deadlines import Deadline
 
@@ -55,7 +55,7 @@ class ComposeProjects:
         ):
             self._compose(name, "down", "--volumes", "--timeout", "1")
             del self._up[name]
-            way_out = f"`{shlex.join([*_choose_program(), '--file', str(path), 'up'])}` shows its output"
+            way_out = f"`{shlex.join([*choose_program(), '--file', str(path), 'up'])}` shows its output"
             raise SetupError(f"{file} did not come up: {problem}", "it was taken down again", way_out)
         return name
 
@@ -72,12 +72,12 @@ class ComposeProjects:
             message = "; ".join(f"the compose project {name} was not taken down: {output}" for name, output in errors.items())
             raise SetupError(
                 message,
-                way_out="; ".join(shlex.join([*_choose_program(), "-p", name, "-f", files[name], "down", "--volumes"]) for name in errors),
+                way_out="; ".join(shlex.join([*choose_program(), "-p", name, "-f", files[name], "down", "--volumes"]) for name in errors),
             )
 
     def _compose(self, name: str, *words: str) -> subprocess.CompletedProcess[str]:
         path = self._up[name]
-        command = [*_choose_program(), "--project-name", name, "--file", str(path), *words]
+        command = [*choose_program(), "--project-name", name, "--file", str(path), *words]
         streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL}
         try:
             return subprocess.run(command, cwd=path.parent, text=True, **streams)  # type: ignore[call-overload, no-any-return]
@@ -117,13 +117,3 @@ def _find_problem(state: Mapping[str, Any]) -> str:
     if state["Status"] != "running" or health == "starting":
         return STARTING
     return "is unhealthy" if health == "unhealthy" else ""
-
-
-def _choose_program() -> list[str]:
-    return ["docker", "compose"] if _has_plugin() else ["docker-compose"]
-
-
-def _has_plugin() -> bool:
-    if shutil.which("docker") is None:
-        return False
-    return subprocess.run(["docker", "compose", "version"], capture_output=True).returncode == 0

@@ -7,7 +7,7 @@ import shlex
 import subprocess
 from collections import Counter
 
-from splitbrain.harness.testing.compose import _choose_program
+from splitbrain.harness.clusters.docker.compose_program import choose_program
 from testkit.harness.market import list_containers, start_project
 
 DOCKERFILE = """FROM debian:bookworm-slim
@@ -85,7 +85,7 @@ class Wallet:
     def __init__(self, target, name, folder):
         self.target, self.name, self.folder = target, name, folder
         self.db, self.web = (list_containers(name, service)[0] for service in ("db", "web"))
-        compose = shlex.join([*_choose_program(), "-p", name, "-f", str(folder / "compose.yaml")])
+        compose = shlex.join([*choose_program(), "-p", name, "-f", str(folder / "compose.yaml")])
         for command, script in COMMANDS.items():
             text = script.format(compose=compose, db=self.db, web=self.web, client=SERVERS[target]["client"])
             (folder / command).write_text(f"#!/bin/sh\n{text}\n")

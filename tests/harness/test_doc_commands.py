@@ -15,7 +15,7 @@ import pytest
 import typer
 
 from splitbrain.harness.cli.app import app
-from splitbrain.harness.testing.compose import _choose_program
+from splitbrain.harness.clusters.docker.compose_program import choose_program
 from testkit.harness.doc_steps import (
     BLOCK,
     COMMAND,
@@ -129,7 +129,7 @@ def test_commands_work_as_the_page_says(page, tmp_path, request):
     if request.node.get_closest_marker("docker") and (reason := docker_unavailable_reason()):
         pytest.skip(reason)
     steps = isolate_steps([step for step in iter_steps(page) if step.text not in RUN_ELSEWHERE])
-    script, compose = build_script(steps), _choose_program()  # docker-compose where the plugin is missing
+    script, compose = build_script(steps), choose_program()  # docker-compose where the plugin is missing
     folder, env = prepare_folder(page, tmp_path)
     with contextlib.ExitStack() as cleanup:
         if "--ssh-hosts" in script:

@@ -7,11 +7,11 @@ import subprocess
 
 import pytest
 
+from splitbrain.harness.clusters.docker.compose_program import choose_program
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.recording.state.project import ProjectState
 from splitbrain.harness.scenarios.attaching import open_application
-from splitbrain.harness.testing.compose import _choose_program
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import FOLDER, list_containers, run_docker, start_project
 from testkit.url_servers import wait_until
@@ -146,7 +146,7 @@ async def test_a_new_container_a_shared_volume_and_unknown_servers(tmp_path, mon
         assert read_all() == original
         change()
         run("called", "touch /store/new")
-        subprocess.run([*_choose_program(), "-p", project, "up", "-d", "--force-recreate", "-V", "web"], cwd=tmp_path, check=True)
+        subprocess.run([*choose_program(), "-p", project, "up", "-d", "--force-recreate", "-V", "web"], cwd=tmp_path, check=True)
         wait_until(lambda: "shop.db" in run("web", "ls -l /proc/1/fd || true"))
         state.restore(0)
         assert read_all()[0] == original[0]

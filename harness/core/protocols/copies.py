@@ -42,6 +42,7 @@ class Copy(msgspec.Struct, frozen=True):
     original: tuple[str, ...] = ()
     disks: dict[str, Any] = {}
     notes: tuple[str, ...] = ()
+    masked_set_up: str = ""  # the set-up command without the file's passwords, as a run's folder may have it
 
     @property
     def environment(self) -> dict[str, str]:

@@ -5,33 +5,172 @@ from __future__ import annotations
 import contextlib
 import json
 import secrets
-import tempfile
-from collections.abc import Iterator
+import shlex
+import shutil
+import threading
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
+import msgspec
+from docker.errors import APIError
+
+from splitbrain.harness.clusters.commands import run_local_command
+from splitbrain.harness.clusters.docker.attach import PROJECT
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.images import ImageSupply
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.marker import mark_copy
+from splitbrain.harness.clusters.docker.copies.passwords import mask_passwords
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
+from splitbrain.harness.clusters.docker.copies.waiting import READY_TIMEOUT_S, ReadinessWait
 from splitbrain.harness.clusters.docker.created import remove_run
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.clusters.docker.engine import RUN, Engine
+from splitbrain.harness.clusters.docker.helper import remove_container
+from splitbrain.harness.clusters.docker.images import ensure_images
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
+from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
+
+MAX_REMOVAL_ROUNDS = 3
+
+
+class CopySettings(NamedTuple):
+    """How one command starts its copy.
+
+    commands         the user's commands that will run on this machine, apart from the set-up
+    ready_timeout_s  the user's limit for the start
+    reuse_images     an earlier copy of the same series has built them
+    """
+
+    commands: Sequence[str] = ()
+    ready_timeout_s: float | None = None
+    keep: bool = False
+    offline: bool = False
+    reuse_images: bool = False
+
+
+DEFAULT_SETTINGS = CopySettings()
 
 
 @contextlib.contextmanager
-def open_copy(source: CopySource, say: Say) -> Iterator[Copy]:
-    """Start a copy, yield it once it is ready, and remove it afterwards."""
+def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
+    """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
     compose = Compose()
-    blueprint = isolate_model(resolve_model(compose, source), source, secrets.token_hex(3))
-    with contextlib.closing(Engine()) as engine, tempfile.TemporaryDirectory() as folder:
+    blueprint = _design_copy(compose, source, settings.commands)
+    with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
+        ensure_images(engine, None, settings.offline, say)
+        removal.callback(_remove_copy, engine, blueprint, say)
+        with engine.translate_errors("preparing the copy"):
+            folder = mark_copy(engine, blueprint.id, source.files[0])
+            removal.callback(shutil.rmtree, folder, ignore_errors=True)
+            ImageSupply(engine, compose, folder, say).provide(blueprint.model, settings.offline, settings.reuse_images)
+            copy = _prepare_copy(engine, blueprint, folder)
+        if settings.keep:
+            removal.pop_all()
+            removal.callback(say, _describe_kept(compose, copy))
+        say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
+        for note in copy.notes:
+            say(f"note: {note}")
+        with engine.translate_errors("starting the copy"), mask_passwords(blueprint.model):
+            masked_set_up = mask(source.set_up, MASK_IN_COMMAND)
+            notes = _start_copy(engine, compose, copy, source.set_up, settings.ready_timeout_s, say)
+        for note in notes:
+            say(f"note: {note}")
+        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), masked_set_up=masked_set_up)
+
+
+def _design_copy(compose: Compose, source: CopySource, commands: Sequence[str]) -> Blueprint:
+    """Decide what the copy consists of, or refuse it. This does not touch the Engine."""
+    model = resolve_model(compose, source)
+    ports = _list_published_ports(model)
+    blueprint = isolate_model(model, source, secrets.token_hex(3))
+    project, *objects = blueprint.original
+    refuse_commands_on_original([source.set_up, *commands], Original(project, objects, source.files, ports))
+    return blueprint
+
+
+def _list_published_ports(model: Model) -> list[str]:
+    return [str(port.get("published")) for service in model["services"].values() for port in service.get("ports", ())]
+
+
+def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path) -> Copy:
+    """Create what must exist before the containers do, and write the copy's Compose file."""
+    file = folder / "compose.json"
+    file.write_text(json.dumps(blueprint.model, indent=2, ensure_ascii=False), encoding="utf-8")
+    return Copy(blueprint.id, blueprint.project, str(file), blueprint.original, {}, tuple(blueprint.notes))
+
+
+def _start_copy(engine: Engine, compose: Compose, copy: Copy, set_up: str, limit_s: float | None, say: Say) -> list[str]:
+    """Start the containers, form the cluster, and wait until all is ready. Return notes for the user."""
+    readiness = ReadinessWait(engine, copy.project, say, limit_s)
+    _bring_up(compose, copy, readiness, needs_health=not set_up)
+    if set_up:
+        say("running the set-up command")
+        completed = run_local_command(["/bin/sh", "-c", set_up], copy.environment, limit_s or READY_TIMEOUT_S, threading.Event())
+        if completed.code:
+            problem = f"the set-up command failed: {quote_last_words(completed)}"
+            raise SetupError(problem, way_out="it has no terminal, so `exec` needs -T; --keep keeps the copy, to try it by hand")
+        readiness.wait()
+    return list(readiness.notes.values())
+
+
+def _bring_up(compose: Compose, copy: Copy, readiness: ReadinessWait, needs_health: bool) -> None:
+    """Run `docker compose up` in a thread, because it waits for dependencies silently and without a time limit."""
+
+    def is_starting() -> bool:
+        if not starting.done():
+            return True
+        if (completed := starting.result()).code:
+            readiness.report_failed_service()
+            problem = f"Compose could not start the copy: {quote_last_words(completed)}"
+            raise SetupError(problem, way_out="correct the file, or leave that service out: --without SERVICE")
+        return False
+
+    stop = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
         try:
-            file = Path(folder, "compose.json")
-            file.write_text(json.dumps(blueprint.model))
-            copy = Copy(blueprint.id, blueprint.project, str(file), blueprint.original, {}, tuple(blueprint.notes))
-            completed = compose.run(["up", "--detach", "--wait"], copy.environment)
-            if completed.code:
-                raise SetupError(f"the copy did not start: {quote_last_words(completed)}", "it was removed", "correct the file")
-            yield copy
+            starting = pool.submit(compose.run, ["up", "--detach"], copy.environment, stop)
+            readiness.wait(is_starting, needs_health)
         finally:
-            remove_run(engine, blueprint.id)
+            stop.set()
+
+
+def _describe_kept(compose: Compose, copy: Copy) -> str:
+    command = shlex.join([*compose.program, "-p", copy.project, "-f", copy.file, "ps"])
+    return f"the copy is kept: `{command}` lists it, and `splitbrain heal {copy.id}` removes it"
+
+
+def _remove_copy(engine: Engine, blueprint: Blueprint, say: Say) -> None:
+    """Remove everything of a copy. A failure is printed and not raised, since it must replace neither a verdict nor an earlier error."""
+    with defer_first_interrupt():
+        try:
+            with engine.translate_errors("removing the copy"):
+                problems = _remove_objects(engine, blueprint)
+        except SplitbrainError as error:
+            problems = [error.seen]
+        if problems:
+            say(f"warning: a part of the copy remains: {'; '.join(problems)}; run `splitbrain heal {blueprint.id}`")
+
+
+def _remove_objects(engine: Engine, blueprint: Blueprint) -> list[str]:
+    """Return what could not be removed."""
+
+    def remove(container: str) -> None:
+        with contextlib.suppress(APIError):  # `remove_run` tries again, and reports it
+            remove_container(engine, container)
+
+    # The Engine may still be creating a container for a Compose that was killed.
+    for _ in range(MAX_REMOVAL_ROUNDS):
+        containers = engine.api.containers(all=True, filters={"label": [f"{PROJECT}={blueprint.project}"]})
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(remove, [container["Id"] for container in containers]))
+        _, problems = remove_run(engine, blueprint.id)
+        if not problems and not engine.api.containers(all=True, filters={"label": [f"{RUN}={blueprint.id}"]}):
+            break
+    return problems

@@ -3,41 +3,51 @@
 from __future__ import annotations
 
 import functools
-import os
-import subprocess
+import math
+import re
+import shutil
+import threading
 from collections.abc import Mapping, Sequence
 
+from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.compose_program import choose_program
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, Completed
 
-MAX_QUOTED_CHARS = 400
+MAX_QUOTED_CHARS, MAX_QUOTED_LINES = 400, 4
+COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
+NO_NEWS = re.compile(
+    r"(Container|Network|Volume|Image) \S+ +\w+(ing|ed|Healthy|Error)"  # progress of Compose 2 and later
+    r"|(Creating|Starting|Pulling|Building) .*|Encountered errors while .*"  # of Compose 1
+    r"|time=\S+ level=warning .*| ?---> .*|Removing intermediate .*"
+)
 
 
 class Compose:
-    """The Compose program of this machine."""
+    """The Compose program of this machine. Raise SetupError if there is none."""
 
     def __init__(self) -> None:
         self.program = choose_program()
+        if shutil.which(self.program[0]) is None:
+            raise SetupError("neither `docker compose` nor `docker-compose` is installed", "nothing was started", "install Docker Compose")
 
     @functools.cached_property
     def is_legacy(self) -> bool:
         """True for Compose 1."""
         return len(self.program) == 1 and self.run(["version", "--short"]).stdout.startswith("1.")
 
-    def run(self, words: Sequence[str], env: Mapping[str, str] = EMPTY_ENV) -> Completed:
-        """Run Compose with these arguments and additional variables. Raise SetupError if it is not installed."""
-        try:
-            process = subprocess.run(
-                [*self.program, *words], env={**os.environ, **env}, stdin=subprocess.DEVNULL, capture_output=True, text=True
-            )
-        except FileNotFoundError as error:
-            raise SetupError(
-                "neither `docker compose` nor `docker-compose` is installed", "nothing was started", "install Docker Compose"
-            ) from error
-        return Completed(process.returncode, process.stdout, process.stderr)
+    def run(self, words: Sequence[str], env: Mapping[str, str] = EMPTY_ENV, stop: threading.Event | None = None) -> Completed:
+        """Run Compose with these arguments and additional variables. It is killed when `stop` is set, or this process dies."""
+        return run_local_command([*self.program, *words], env, math.inf, stop or threading.Event())
 
 
 def quote_last_words(completed: Completed) -> str:
-    """Return the end of a failed command's output on one line."""
-    return " ".join((completed.stderr or completed.stdout).split())[-MAX_QUOTED_CHARS:] or f"exit code {completed.code}"
+    """Return the end of a failed command's output on one line, without its reports of progress."""
+    output = COLOUR.sub("", mask(f"{completed.stdout}\n{completed.stderr}"))
+    lines = [" ".join(line.split()) for line in output.splitlines()]
+    news = list(dict.fromkeys(line for line in lines if line and not NO_NEWS.fullmatch(line)))
+    quoted = news[-MAX_QUOTED_LINES:]
+    while len(quoted) > 1 and len(" ".join(quoted)) > MAX_QUOTED_CHARS:
+        del quoted[0]
+    return " ".join(quoted)[-MAX_QUOTED_CHARS:].rstrip(".") or f"exit code {completed.code}"

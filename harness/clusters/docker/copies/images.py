@@ -1,0 +1,107 @@
+"""Gives each service of a copy an image that exists, without moving any of the user's tags.
+
+What has a `build` is built under a tag of our own, which follows from the build's settings. So services and copies with the same build
+share one image, and it stays as the cache for the next command. Other images are pulled only if they are missing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from docker.errors import APIError
+
+from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.cluster import Completed, Say
+
+REPOSITORY = "splitbrain/copy"
+BUILD_PROJECT = "splitbrain-build"  # Compose puts the project's name into the image, so a copy's own name would defeat the cache
+EXPORTING_KEYS = ("tags", "cache_to", "x-bake")  # of `build`: they write elsewhere than to its image
+IMAGE_KEYS = ("image", "build", "platform")
+NOTHING_STARTED = "nothing was started"
+
+
+@dataclass
+class ImageSupply:
+    """Builds and pulls through Compose, which has the user's builder and logins. `folder` is the copy's private one."""
+
+    engine: Engine
+    compose: Compose
+    folder: Path
+    say: Say
+
+    def provide(self, model: Model, offline: bool, reuse: bool) -> None:
+        """Leave each service with only an `image`. With `reuse`, what was built before is not built again. Raise SetupError."""
+        services = model["services"]
+        builders = retag_builds(services)
+        pulled = {service["image"]: name for name, service in services.items() if service["image"] not in builders}
+        ids = {tag: self.engine.image_id(tag) for tag in (*builders, *pulled)}
+        missing = {tag: name for tag, name in (builders | pulled).items() if not ids[tag]}
+        if offline and missing:
+            problem = f"--offline forbids pulling or building the image of {', '.join(missing.values())}"
+            raise SetupError(problem, NOTHING_STARTED, "run once without --offline")
+        for tag, name in pulled.items():
+            if tag in missing:
+                self._pull(model, name)
+        if outdated := [name for tag, name in builders.items() if tag in missing or not (reuse or offline)]:
+            self._build(model, outdated)
+            self._remove_superseded([ids[tag] for tag in builders if ids[tag]])
+        for service in services.values():
+            service.pop("build", None)
+            service["pull_policy"] = "never"
+
+    def _pull(self, model: Model, name: str) -> None:
+        tag = model["services"][name]["image"]
+        self.say(f"pulling the image {tag}")
+        completed = self._run(model, ["pull", "--quiet", name])
+        if not self.engine.image_id(tag):
+            problem = f"the image {tag} of {name} is missing, and Compose could not pull it: {quote_last_words(completed)}"
+            raise SetupError(problem, NOTHING_STARTED, f"correct its name, or build or pull it; or leave it out: --without {name}")
+
+    def _build(self, model: Model, names: Sequence[str]) -> None:
+        self.say(f"building the image of {', '.join(names)}")
+        completed = self._run(model, ["build", "--force-rm", *names])
+        if completed.code:
+            problem = f"Compose could not build the image of {', '.join(names)}: {quote_last_words(completed)}"
+            raise SetupError(problem, NOTHING_STARTED, "`docker compose build` shows the whole output")
+
+    def _run(self, model: Model, words: Sequence[str]) -> Completed:
+        """Run Compose on a file that has only what concerns images."""
+        services = {name: {key: service[key] for key in IMAGE_KEYS if key in service} for name, service in model["services"].items()}
+        file = self.folder / "images.json"
+        file.write_text(json.dumps({"services": services, "secrets": model.get("secrets", {})}, ensure_ascii=False), encoding="utf-8")
+        return self.compose.run([f"--project-name={BUILD_PROJECT}", f"--file={file}", *words])
+
+    def _remove_superseded(self, image_ids: Sequence[str]) -> None:
+        """Remove those of our earlier builds that have lost their last tag, so that edits do not pile up images."""
+        for image_id in image_ids:
+            with contextlib.suppress(APIError):  # a container still uses it
+                if not self.engine.api.inspect_image(image_id).get("RepoTags"):
+                    self.engine.api.remove_image(image_id)
+
+
+def retag_builds(services: Mapping[str, dict[str, Any]]) -> dict[str, str]:
+    """Let the services use our tags for what the project builds. Return each tag -> the first service that builds it."""
+    builders: dict[str, str] = {}
+    replacements: dict[str, str] = {}
+    for name, service in services.items():
+        if "build" not in service:
+            continue
+        service["build"] = {key: value for key, value in service["build"].items() if key not in EXPORTING_KEYS}
+        settings = json.dumps([service["build"], service.get("platform")], sort_keys=True)
+        tag = f"{REPOSITORY}:{hashlib.sha256(settings.encode()).hexdigest()[:12]}"
+        if "image" in service:
+            replacements[service["image"].removesuffix(":latest")] = tag
+        service["image"] = tag
+        builders.setdefault(tag, name)
+    for service in services.values():  # often only one of several nodes has the `build`
+        service["image"] = replacements.get(service["image"].removesuffix(":latest"), service["image"])
+    return builders
