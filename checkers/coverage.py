@@ -230,8 +230,9 @@ def _describe_cluster(context: CheckContext) -> str:
 
 
 def _find_primary_move(context: CheckContext) -> dict[str, Any]:
-    """Return an attached system's primaries before and after the run, or {} if they are the same or the system is not attached."""
-    attached = any(event.get("event") == "cluster" and event.get("mode") == "attached" for event in context.events)
+    """Return an attached system's primaries before and after the run, or {} if they are the same or the system ends with the run."""
+    cluster = next((event for event in context.events if event.get("event") == "cluster"), {})
+    attached = cluster.get("mode") == "attached" and not cluster.get("disposable")
     primaries = [event["primaries"] for event in context.events if event.get("event") == "primary-changed"]
     return {"before": primaries[0], "now": primaries[-1]} if attached and primaries and primaries[0] != primaries[-1] else {}
 

@@ -138,6 +138,7 @@ def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -
     if beside:
         port = cluster.endpoint(own_node, node_port)[1]
     return {
+        **(cluster.command_variables if beside else {}),
         "SPLITBRAIN_NODE": name,
         "SPLITBRAIN_NAME": cluster.container(name) or own_node.label or name,
         "SPLITBRAIN_ADDRESS": address(own_node),

@@ -97,7 +97,7 @@ class _Orchestrator:
             offline=plan.offline,
             owner_pid=int(os.environ.get("SPLITBRAIN_OWNER_PID", os.getpid())),
             ssh=plan.ssh,
-            keep_data=plan.keep_data,
+            keep_data=plan.keep_data or plan.copy is not None,  # the data of a copy goes with it
             needs=_list_effects(setup),
             caps=Caps(plan.max_connections, plan.max_traffic, plan.admission.connections),
             via=plan.via,
@@ -338,7 +338,7 @@ class _Orchestrator:
 
     async def _record_serving_nodes(self) -> None:
         """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""
-        if self.plan.attach and self.not_recovered is not None:
+        if self.plan.is_borrowed and self.not_recovered is not None:
             down = self.not_recovered
             with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
                 down = await find_still_down(self.target, self.cluster, self.access, down)
@@ -368,6 +368,8 @@ class _Orchestrator:
         keep = self.plan.keep and not self.interrupted
         is_attached = bool(self.plan.attach)
         outcome = "the attached containers are left as they were" if is_attached else "the cluster is removed"
+        if self.plan.copy is not None:
+            outcome = ""  # the command that started the copy decides what becomes of it
         if self.plan.namespace:
             outcome = "the pods are left as they were"
         if self.plan.urls:

@@ -72,7 +72,7 @@ def _is_named(container: dict[str, Any], attach: Attach, running: Containers) ->
 def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[ExcludedContainer], NodeSharedNamespaces]:
     """Return the run's nodes, the containers left out, and the namespaces that containers share.
 
-    Also record the containers' current state in a volume, so that `splitbrain heal` can restore it after a kill -9.
+    Also record the current state of borrowed containers in a volume, so that `splitbrain heal` can restore it after a kill -9.
     """
     if not engine.image_id(helper_tag()):
         hint = f"splitbrain prepare {spec.target.name} --cluster docker"
@@ -80,9 +80,10 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[Exclu
     nodes, left_out = select_containers(engine, spec.attach)
     with engine.translate_errors("finding containers that share a network"):
         shared = NodeSharedNamespaces(nodes, find_shared_namespaces(engine))
-    with engine.translate_errors("recording the attached containers"):
-        data_note = run_data.cleanup_label(spec.target, spec.run_id, spec.keep_data)
-        docker_record.write_record(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], data_note)
+    if spec.attach.is_borrowed:
+        with engine.translate_errors("recording the attached containers"):
+            data_note = run_data.cleanup_label(spec.target, spec.run_id, spec.keep_data)
+            docker_record.write_record(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], data_note)
     return nodes, left_out, shared
 
 

@@ -82,7 +82,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._tasks: set[asyncio.Task[Any]] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._shared_namespaces = NodeSharedNamespaces((), SharedNamespaces())
-        self.shared = bool(spec.attach)
+        self.shared = spec.attach.is_borrowed
+        self.command_variables = spec.attach.copy.environment if spec.attach.copy else {}
         self._baseline: Baseline | None = None
         self._sdk_output: AttachedOutput | CreatedOutput = CreatedOutput(self.plane, self.nodes)
 
@@ -98,9 +99,10 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             self.together = self._shared_namespaces.groups
             self.nodes, self.apart = await self._in_thread(detect_members, engine, self.spec.target, selected_nodes)
             self.options = self.spec.target.opt
-            self._baseline = await self._in_thread(Baseline, engine, self.nodes)
-            for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
-                self.spec.emit("warning", {"says": warning})
+            if self.spec.attach.is_borrowed:
+                self._baseline = await self._in_thread(Baseline, engine, self.nodes)
+                for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
+                    self.spec.emit("warning", {"says": warning})
             run_data.announce_scope(self.spec, self.left_out)
             self._sdk_output = AttachedOutput(engine, self.nodes, self.spec.emit)
         else:
@@ -220,7 +222,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
 
     async def note_damage(self, files: Mapping[str, Sequence[str]]) -> None:
         """Record damage for `splitbrain heal`, because damage to existing containers outlasts the run."""
-        if self.spec.attach:
+        if self.spec.attach.is_borrowed:
             by_container = {self._node(name).label: names for name, names in files.items()}
             with contextlib.suppress(LostError, SetupError):  # the fault's evidence lists the damage too
                 await self._in_thread(
@@ -257,6 +259,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         mode = "attached" if self.spec.attach else "made"
         routes = self._endpoints.describe() if self._endpoints is not None and self._nodes is not None else {}
         summary: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": description, "endpoints": routes}
+        if self.spec.attach.copy is not None:
+            summary["disposable"] = True
         if self._created is not None:
             return {**summary, "networks": [self._created.describe()], "image": self._image()}
         bridges = sorted({bridge for snapshot in self._containers.snapshots.values() for bridge in snapshot.bridges.values()})
@@ -289,7 +293,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
 
     def agent_argv(self) -> Sequence[str]:
         """Return the command that runs the fault agent in a helper container."""
-        keep_running = [node.label for node in self.nodes] if self.spec.attach else []
+        keep_running = [node.label for node in self.nodes] if self.spec.attach.is_borrowed else []
         host_config = self._created.make_agent_config() if self._created is not None else {}
         return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep_running, host_config)
 
@@ -329,7 +333,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         if any(route.how == FORWARDER for route in self._endpoints.routes.values()):
             self.spec.say("clients reach the containers through a forwarder, over the connection to the Docker Engine")
         self._started, self._connected_engine.error_class = True, LostError
-        recovery = "containers that it stopped are restarted" if self.spec.attach else "the run's containers are removed"
+        recovery = "containers that it stopped are restarted" if self.spec.attach.is_borrowed else "the run's containers are removed"
         self._connected_engine.leftovers_note = f"faults are healed by the agent; {recovery} by `splitbrain heal {self.spec.run_id}`"
 
     async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
@@ -420,8 +424,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._containers.inspect(node)
 
     async def _restore_attached(self) -> list[str]:
-        """Restart attached containers that are down and remove the run's data from them. Return a message for each failure."""
-        if not self.spec.attach or self._nodes is None:
+        """Restart borrowed containers that are down and remove the run's data from them. Return a message for each failure."""
+        if not self.spec.attach.is_borrowed or self._nodes is None:
             return []
         labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
         problems, moved = await self._in_thread(
@@ -459,7 +463,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         if problems:
             raise SetupError(
                 "; ".join(problems),
-                "everything else is unchanged" if self.spec.attach else "everything else was removed",
+                "everything else is unchanged" if self.spec.attach.is_borrowed else "everything else was removed",
                 f"splitbrain heal {self.spec.run_id}",
             )
 

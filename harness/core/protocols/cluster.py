@@ -55,6 +55,11 @@ class Attach(msgspec.Struct, frozen=True):
         """The labels, each key or key=value."""
         return (self.label,) if isinstance(self.label, str) else self.label
 
+    @property
+    def is_borrowed(self) -> bool:
+        """Whether it selects a system that outlives the run, and so must be left as it was found."""
+        return bool(self) and not self.source and self.copy is None
+
     def __bool__(self) -> bool:
         return bool(self.compose or self.source or self.label or self.containers or self.urls or self.namespace)
 
@@ -165,6 +170,7 @@ class ClusterDefaults(Defaults, Protocol):
     together: Sequence[Sequence[str]] = ()  # the groups of nodes that share a network or pid namespace
     linkless: Collection[str] = ()  # nodes without network links of their own, which therefore cannot be partitioned
     entry_point: EntryPoint | None = None  # what `ClusterSpec.via` names
+    command_variables: Mapping[str, str] = EMPTY_ENV  # what a user's command on the controller needs to address this cluster
     needs_tidying: bool = True  # cleared by an attached run that ends before its first write
     serves: Mapping[str, bool] = MappingProxyType({})  # set by an attached run: whether each node was serving at the end
 
