@@ -59,7 +59,8 @@ def create_helper(engine: Engine, name: str, command: Sequence[str] | None, labe
         settings["userns_mode"] = "host"  # remapped users could not join the host's namespaces, nor signal the nodes' processes
     if engine.has_cpu_shares:
         settings["cpu_shares"] = CPU_SHARES
-    host = api.create_host_config(cap_drop=["ALL"], cap_add=list(CAPABILITIES), **settings)
+    settings["cap_add"] = [*CAPABILITIES, *settings.get("cap_add", ())]
+    host = api.create_host_config(cap_drop=["ALL"], **settings)
     image, argv = extra.pop("image", helper_tag()), list(command) if command else None
     try:
         created = api.create_container(image, argv, name=name, labels=dict(labels), stdin_open=True, host_config=host, **extra)

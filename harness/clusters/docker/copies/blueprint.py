@@ -3,19 +3,29 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.docker.engine import run_labels
 
 Model = dict[str, Any]  # a resolved Compose file in the long syntax; a literal $ is still written as $$
 
 
+class Obstacle(NamedTuple):
+    """A setting of a service that cannot be made private. `reason` continues a sentence that begins with the setting."""
+
+    service: str
+    setting: str
+    reason: str
+
+
 @dataclass
 class Blueprint:
     """A copy that has not started yet. The fields that `Copy` has too mean the same.
 
-    model  its Compose file. Each volume and network has an explicit `name`
-    seeds  key of a volume -> the path on the Engine's host whose content it starts with
+    model   its Compose file. Each volume and network has an explicit `name`
+    seeds   key of a volume -> the path on the Engine's host whose content it starts with
+    staged  paths on that host whose copies cannot be volumes: single files, and folders of which a part is mounted too. Each maps to
+            whether it exists. Their mounts stay bind mounts, whose sources begin with `binds.STAGE` until `filling.py` has made the copies
     """
 
     id: str
@@ -23,6 +33,7 @@ class Blueprint:
     original: tuple[str, ...] = ()
     seeds: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    staged: dict[str, bool] = field(default_factory=dict)
 
     @property
     def project(self) -> str:
@@ -32,3 +43,13 @@ class Blueprint:
     def make_labels(self, role: str) -> dict[str, str]:
         """Return the labels by which an object is removed with the copy."""
         return run_labels(self.id, 0, role)
+
+
+def escape_dollars(text: str) -> str:
+    """Return the text as a model must have it."""
+    return text.replace("$", "$$")
+
+
+def unescape_dollars(text: str) -> str:
+    """Return the text that a string of a model stands for."""
+    return text.replace("$$", "$")

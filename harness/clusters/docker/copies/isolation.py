@@ -1,23 +1,197 @@
-"""Rewrites a resolved project so that it shares nothing with the original."""
+"""Rewrites a resolved project so that it shares nothing with the original, or refuses it. docs/reference/copy-isolation.md has the rules."""
 
 from __future__ import annotations
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+import json
+import re
+from collections.abc import Collection, Iterator, Sequence
+
+from splitbrain.harness.clusters.docker.copies.binds import BindMounts, Survey
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle
+from splitbrain.harness.clusters.docker.copies.host_files import survey_paths
+from splitbrain.harness.clusters.docker.copies.long_syntax import SECTIONS
+from splitbrain.harness.clusters.docker.copies.networks import is_own_bridge, isolate_networks, list_container_names
+from splitbrain.harness.clusters.docker.copies.resolve import NOTES, SEPARATOR
+from splitbrain.harness.clusters.docker.copies.service_keys import DROPPED, UNKNOWN, find_refused_settings
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 
+SHARED_NAMESPACES = ("network_mode", "pid", "ipc")
+MOUNT_TYPES = ("bind", "volume", "tmpfs", "image")
+LOCAL_LOG_DRIVERS = ("json-file", "local")
+# Programs beside the original that act on every container of the Engine, unless it has these labels.
+OPT_OUT_LABELS = {"traefik.enable": "false", "com.centurylinklabs.watchtower.enable": "false", "autoheal": "False"}
+_HOST_NAMES = re.compile(r"host-gateway|host\.(?:docker|containers)\.internal")
 
-def isolate_model(model: Model, source: CopySource, copy_id: str) -> Blueprint:
-    """Return the blueprint of a private copy. Raise UsageError for what cannot be made private."""
-    blueprint = Blueprint(copy_id, model, (model.pop("name"),))
-    for key in model.setdefault("networks", {}):
-        model["networks"][key] = {"name": f"{blueprint.project}_{key}", "internal": True, "labels": blueprint.make_labels("network")}
-    for key in model.setdefault("volumes", {}):
-        model["volumes"][key] = {"name": f"{blueprint.project}_{key}", "labels": blueprint.make_labels("volume")}
-    for name, service in model["services"].items():
-        service.pop("ports", None)
-        service.pop("container_name", None)
-        service["labels"] = blueprint.make_labels("node")
-        if any(mount["type"] == "bind" and not mount.get("read_only") for mount in service.get("volumes", ())):
-            raise UsageError(f"{name} has a writable bind mount", "nothing was started", "make it read-only")
+
+def isolate_model(model: Model, source: CopySource, copy_id: str, survey: Survey = survey_paths) -> Blueprint:
+    """Return the blueprint of a private copy. Raise UsageError for what cannot be made private.
+
+    `survey` examines the sources of bind mounts; by default on this machine.
+    """
+    model = json.loads(json.dumps(model))  # YAML's anchors may have made several services share one object
+    project, separator, notes = model.pop("name"), model.pop(SEPARATOR, "-"), model.pop(NOTES, [])
+    _check_sections(model)
+    blueprint = Blueprint(copy_id, model, _list_original_names(project, model), notes=notes)
+    _refer_to_services(project, model["services"])
+    _leave_out(blueprint, source.without)
+    binds = BindMounts(model, survey)
+    if obstacles := [*_find_obstacles(model), *binds.find_obstacles()]:
+        raise _explain_refusal(model, obstacles)
+    _merge_namesakes(model)
+    _isolate_volumes(blueprint)
+    binds.make_private(blueprint)
+    isolate_networks(blueprint, project, separator)
+    for service in model["services"].values():
+        _isolate_service(blueprint, service)
+    if callers := [name for name, service in model["services"].items() if _HOST_NAMES.search(json.dumps(service))]:
+        blueprint.notes.append(f"the settings of {', '.join(callers)} name the host, which the copy cannot reach")
     return blueprint
+
+
+def _check_sections(model: Model) -> None:
+    model.pop("models", None)  # a service that uses one is refused
+    for section in SECTIONS:
+        model.setdefault(section, {})
+    if unknown := sorted(set(model) - {"services", *SECTIONS}):
+        raise UsageError(f"the project cannot be copied: `{unknown[0]}` {UNKNOWN}", "nothing was started", "remove that section")
+
+
+def _list_original_names(project: str, model: Model) -> tuple[str, ...]:
+    names = [project]
+    for name, service in model["services"].items():
+        names += list_container_names(project, name, service)
+    names += [definition["name"] for section in ("volumes", "networks") for definition in model[section].values()]
+    return tuple(dict.fromkeys(names))
+
+
+def _refer_to_services(project: str, services: Model) -> None:
+    """Where a service names a container of its own project, let it name that container's service. The container is the original's."""
+    owners = {container: name for name, service in services.items() for container in list_container_names(project, name, service)[:2]}
+    for service in services.values():
+        for key in SHARED_NAMESPACES:
+            kind, _, container = service.get(key, "").partition(":")
+            if kind == "container" and container in owners:
+                service[key] = f"service:{owners[container]}"
+        for index, entry in enumerate(service.get("volumes_from", ())):
+            container, colon, mode = entry.removeprefix("container:").partition(":")
+            if entry.startswith("container:") and container in owners:
+                service["volumes_from"][index] = f"{owners[container]}{colon}{mode}"
+
+
+def _leave_out(blueprint: Blueprint, without: Collection[str]) -> None:
+    services = blueprint.model["services"]
+    hint = f"the services are {', '.join(services)}"
+    if unknown := sorted(set(without) - set(services)):
+        raise UsageError(f"--without names no service of the project: {', '.join(unknown)}", "nothing was started", hint)
+    if set(without) == set(services):
+        raise UsageError("--without leaves no service", "nothing was started", hint)
+    for name in set(without):
+        del services[name]
+    for name, service in services.items():
+        if "links" in service:
+            service["links"] = [link for link in service["links"] if link.partition(":")[0] not in without]
+        for other in sorted(set(without).intersection(service.get("depends_on", ()))):
+            del service["depends_on"][other]
+            blueprint.notes.append(f"{name} depends on {other}, which is left out")
+
+
+def _list_needed_services(service: Model) -> Iterator[tuple[str, str]]:
+    """Yield each key by which a service uses another's namespaces or volumes, with that other service."""
+    for key in SHARED_NAMESPACES:
+        if service.get(key, "").startswith("service:"):
+            yield key, service[key].removeprefix("service:")
+    for entry in service.get("volumes_from", ()):
+        if not entry.startswith("container:"):
+            yield "volumes_from", entry.partition(":")[0]
+
+
+def _find_obstacles(model: Model) -> Iterator[Obstacle]:
+    for name, service in model["services"].items():
+        for setting, reason in (*find_refused_settings(service), *_find_refused_references(model, service)):
+            yield Obstacle(name, setting, reason)
+
+
+def _find_refused_references(model: Model, service: Model) -> Iterator[tuple[str, str]]:
+    for key, other in _list_needed_services(service):
+        if other not in model["services"]:
+            yield key, f"needs {other}, which is left out"
+    for mount in service.get("volumes", ()):
+        if mount["type"] not in MOUNT_TYPES:
+            yield f"volumes: type: {mount['type']}", UNKNOWN
+        elif mount["type"] == "volume" and mount.get("source") and mount["source"] not in model["volumes"]:
+            yield f"volumes: {mount['source']}", "is not declared under the top-level `volumes`"
+    for section in ("secrets", "configs"):
+        for use in service.get(section, ()):
+            if not {"file", "content"}.intersection(model[section].get(use["source"], ())):
+                yield f"{section}: {use['source']}", "is kept outside the project"
+    for key, settings in service.get("networks", {}).items():
+        if reason := _judge_network(model["networks"].get(key), settings):
+            yield f"networks: {key}", reason
+
+
+def _judge_network(network: Model | None, settings: Model) -> str:
+    if network is None:
+        return "is not declared under the top-level `networks`"
+    if "host" in (network["name"], network.get("driver")):
+        return "is the host's network"
+    if not is_own_bridge(network) and {"ipv4_address", "ipv6_address"}.intersection(settings):
+        return "has a fixed address on a network outside the project"
+    return ""
+
+
+def _explain_refusal(model: Model, obstacles: Sequence[Obstacle]) -> UsageError:
+    services_by_cause: dict[tuple[str, str], list[str]] = {}
+    for obstacle in dict.fromkeys(obstacles):
+        services_by_cause.setdefault((obstacle.setting, obstacle.reason), []).append(obstacle.service)
+    clauses = [f"in {', '.join(names)}, `{setting}` {reason}" for (setting, reason), names in services_by_cause.items()]
+    refused = list(dict.fromkeys(obstacle.service for obstacle in obstacles))
+    for needed in refused:  # the list grows by the services that cannot run without one on it
+        for name, service in model["services"].items():
+            if name not in refused and any(other == needed for _, other in _list_needed_services(service)):
+                refused.append(name)
+    hint = "change that in the file or in an override file"
+    if len(refused) < len(model["services"]):
+        hint += ", or add " + " ".join(f"--without {name}" for name in refused)
+    return UsageError(f"the project cannot be copied: {'; '.join(clauses)}", "nothing was started", hint)
+
+
+def _list_volume_mounts(model: Model) -> list[Model]:
+    mounts = [mount for service in model["services"].values() for mount in service.get("volumes", ())]
+    return [mount for mount in mounts if mount["type"] == "volume" and mount.get("source")]
+
+
+def _merge_namesakes(model: Model) -> None:
+    """Use one key for volumes or networks with the same `name`, since they are one object in the original."""
+    volume_keys = {volume["name"]: key for key, volume in model["volumes"].items()}
+    for mount in _list_volume_mounts(model):
+        mount["source"] = volume_keys[model["volumes"][mount["source"]]["name"]]
+    network_keys: dict[str, str] = {}
+    for service in model["services"].values():
+        for key in list(service.get("networks", ())):
+            first_key = network_keys.setdefault(model["networks"][key]["name"], key)
+            service["networks"][first_key] = service["networks"].pop(key)
+
+
+def _isolate_volumes(blueprint: Blueprint) -> None:
+    originals, volumes, emptied = blueprint.model["volumes"], {}, []
+    for key in sorted({mount["source"] for mount in _list_volume_mounts(blueprint.model)}):
+        volumes[key] = {"name": f"{blueprint.project}_{key}", "labels": blueprint.make_labels("volume")}
+        options = originals[key].get("driver_opts", {})
+        if options.get("type") == "tmpfs" and "bind" not in options.get("o", ""):  # on a disk, its data would survive a restart
+            volumes[key]["driver_opts"] = options
+        elif options or originals[key].get("external") or originals[key].get("driver", "local") != "local":
+            emptied.append(key)
+    blueprint.model["volumes"] = volumes
+    if emptied:
+        blueprint.notes.append(f"volumes with content from outside the project start empty in the copy: {', '.join(emptied)}")
+
+
+def _isolate_service(blueprint: Blueprint, service: Model) -> None:
+    for key in DROPPED:
+        service.pop(key, None)
+    # A container cannot read its labels. They are there for programs outside, such as the original's proxy or backup job.
+    service["labels"] = OPT_OUT_LABELS | blueprint.make_labels("node")
+    service.get("deploy", {}).pop("labels", None)
+    if service.get("logging", {}).get("driver") not in LOCAL_LOG_DRIVERS:  # the Engine's default driver may send logs out too
+        service["logging"] = {"driver": "json-file"}

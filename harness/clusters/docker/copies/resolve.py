@@ -1,19 +1,182 @@
-"""Lets Compose resolve the user's files."""
+"""Lets Compose resolve the user's files, and adds what its `config` command leaves to `up`."""
 
 from __future__ import annotations
 
+import contextlib
 import json
+import os
+import re
+import tempfile
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+import yaml
 
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource
+
+NOTES, SEPARATOR = "x-notes", "x-separator"
+ALL_PROFILES = "*"
+_UNSET_VARIABLE = re.compile(r'The \\?"?(\w+)\\?"? variable is not set')
+_WARNING = re.compile(r"level=warning|^WARN|variable is not set\. Defaulting")
 
 
 def resolve_model(compose: Compose, source: CopySource) -> Model:
-    """Return the original project, with its `name`. Raise UsageError if Compose rejects it."""
-    words = [*(f"--file={file}" for file in source.files), *(f"--profile={name}" for name in source.profiles)]
-    completed = compose.run([*words, "config", "--format", "json"])
+    """Return the original project, with its `name`. Raise UsageError if Compose rejects it.
+
+    Under NOTES it has what the user should know, and under SEPARATOR the character with which this Compose joins the names of containers.
+    """
+    first_file = Path(source.files[0])
+    if compose.is_legacy:
+        completed = _run_config(compose, source, [])
+        model: Model = yaml.safe_load(completed.stdout)
+        _complete_legacy_model(model, source)
+    else:
+        completed = _run_config(compose, source, ["--format", "json"])
+        model = json.loads(completed.stdout)
+        if not set(source.profiles) <= _list_profiles(model):
+            _check_profiles(source, _run_config(compose, source, ["--profiles"]).stdout.split())
+        _inline_variables(compose, source, model)
+    if not model.get("services"):
+        raise UsageError(
+            f"{first_file} has no service to start", "nothing was started", "if its services have profiles, add --profile NAME"
+        )
+    normalize_model(model, first_file.parent)
+    _check_dependencies(model)
+    model[NOTES] = [*_describe_unset_variables(completed), *_describe_unread_overrides(source)]
+    model[SEPARATOR] = "_" if compose.is_legacy else "-"
+    return model
+
+
+def _run_config(compose: Compose, source: CopySource, options: Sequence[str], more_files: Sequence[str] = ()) -> Completed:
+    files = [f"--file={file}" for file in (*source.files, *more_files)]
+    profiles = [f"--profile={name}" for name in source.profiles]
+    completed = compose.run([*files, *profiles, "config", *options])
     if completed.code:
-        raise UsageError(f"Compose rejects {source.files[0]}: {quote_last_words(completed)}", "nothing was started", "correct the file")
-    return dict(json.loads(completed.stdout))
+        raise _explain_rejection(source, completed)
+    return completed
+
+
+def _explain_rejection(source: CopySource, completed: Completed) -> UsageError:
+    lines = [line for line in completed.stderr.splitlines() if line.strip() and not _WARNING.search(line)]
+    if "Traceback (most recent call last):" in lines:  # Compose 1 crashes on some files
+        lines = lines[-1:]
+    words = quote_last_words(Completed(completed.code, "", "\n".join(lines)))
+    env_file = Path(source.files[0]).with_name(".env")
+    hint = "correct it until `docker compose config` accepts it"
+    if misencoded := _find_misencoded([env_file, *map(Path, source.files)]):
+        hint = f"save {misencoded} as UTF-8"
+    elif unset := _list_unset_variables(completed):
+        hint = f"the cause may be a variable without a value: set {', '.join(unset)} in the environment or in {env_file}"
+    elif re.search("required variable|mandatory value", words):
+        hint = f"set the variable in the environment or in {env_file}"
+    return UsageError(f"Compose rejects {', '.join(source.files)}: {words}", "nothing was started", hint)
+
+
+def _find_misencoded(files: Sequence[Path]) -> Path | None:
+    for file in files:
+        try:
+            if "\0" in file.read_text(encoding="utf-8"):  # UTF-16 without a byte order mark
+                return file
+        except UnicodeDecodeError:
+            return file
+        except OSError:  # Compose has said so, if it needs the file
+            continue
+    return None
+
+
+def _list_unset_variables(completed: Completed) -> list[str]:
+    return sorted(set(_UNSET_VARIABLE.findall(completed.stderr)))
+
+
+def _describe_unset_variables(completed: Completed) -> list[str]:
+    unset = _list_unset_variables(completed)
+    return [f"Compose uses a blank string for variables that are not set: {', '.join(unset)}"] if unset else []
+
+
+def _describe_unread_overrides(source: CopySource) -> list[str]:
+    """Name the override file that a plain `docker compose up` would read. Compose does not, once it is given a file."""
+    first = Path(source.files[0])
+    if first.stem not in ("compose", "docker-compose"):
+        return []
+    overrides = [first.with_suffix(f".override.{suffix}") for suffix in ("yaml", "yml")]
+    unread = [file for file in overrides if file.exists() and str(file) not in source.files]
+    return [f"{file.name} was not read: as with `docker compose -f`, only the files that you name are" for file in unread]
+
+
+def _list_profiles(model: Model) -> set[str]:
+    return {name for service in model.get("services", {}).values() for name in service.get("profiles", ())}
+
+
+def _check_profiles(source: CopySource, known: Collection[str]) -> None:
+    """Refuse a misspelt profile, which Compose would ignore."""
+    if unknown := sorted(set(source.profiles) - {ALL_PROFILES, *known}):
+        hint = f"its profiles are {', '.join(sorted(known))}" if known else "leave out --profile: it has no profiles"
+        raise UsageError(f"{source.files[0]} has no profile {', '.join(unknown)}", "nothing was started", hint)
+
+
+def _check_dependencies(model: Model) -> None:
+    for name, service in model["services"].items():
+        for other, dependency in list(service.get("depends_on", {}).items()):
+            if other in model["services"]:
+                continue
+            if dependency.get("required", True):
+                raise UsageError(f"{name} depends on {other}, whose profile is not enabled", "nothing was started", "add it with --profile")
+            del service["depends_on"][other]
+
+
+def _complete_legacy_model(model: Model, source: CopySource) -> None:
+    """Name the project and apply the profiles, as Compose 1 does only in `up`."""
+    folder = Path(source.files[0]).parent
+    name = _read_setting("COMPOSE_PROJECT_NAME", folder) or folder.name or "default"
+    model["name"] = re.sub(r"[^-_a-z0-9]", "", name.lower())
+    _check_profiles(source, _list_profiles(model))
+    enabled = set(source.profiles or _read_setting("COMPOSE_PROFILES", folder).split(","))
+    if ALL_PROFILES in enabled:
+        return
+    for name, service in list(model["services"].items()):
+        if service.get("profiles") and enabled.isdisjoint(service["profiles"]):
+            del model["services"][name]
+
+
+def _read_setting(variable: str, folder: Path) -> str:
+    """Return one of Compose's own variables, from the environment or else from `.env`."""
+    if variable in os.environ:
+        return os.environ[variable]
+    text = ""
+    with contextlib.suppress(OSError):
+        text = (folder / ".env").read_text(encoding="utf-8-sig")
+    values: list[str] = re.findall(rf"""^\s*(?:export\s+)?{variable}[ \t]*=[ \t]*["']?([^"'#\n]*)""", text, re.MULTILINE)
+    value = values[-1].strip() if values else ""
+    if "$" in value:
+        problem = f"{variable} in {folder / '.env'} refers to a variable, and Compose 1 does not tell its value"
+        raise UsageError(problem, "nothing was started", f"set {variable} in the environment")
+    return value
+
+
+def _inline_variables(compose: Compose, source: CopySource, model: Model) -> None:
+    """Turn secrets and configs that come from variables into configs with `content`, since the copy is started without the user's `.env`."""
+    definitions = [*model.get("secrets", {}).values(), *model.get("configs", {}).values()]
+    variables = {definition["environment"] for definition in definitions if "environment" in definition}
+    if not variables:
+        return
+    with tempfile.NamedTemporaryFile("w", suffix=".json") as question:
+        json.dump({"x-values": {name: f"${{{name}?}}" for name in variables}}, question)
+        question.flush()
+        values = json.loads(_run_config(compose, source, ["--format", "json"], [question.name]).stdout)["x-values"]
+    configs = model.setdefault("configs", {})
+    for config in configs.values():
+        if "environment" in config:
+            config["content"] = values[config.pop("environment")]
+    for service in model["services"].values():
+        for use in list(service.get("secrets", ())):
+            if variable := model["secrets"][use["source"]].get("environment"):
+                key = f"sb-secret-{use['source']}"
+                configs[key] = {"content": values[variable]}
+                target = Path("/run/secrets", use.get("target", use["source"]))
+                service["secrets"].remove(use)
+                service.setdefault("configs", []).append({**use, "source": key, "target": str(target)})

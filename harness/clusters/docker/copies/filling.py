@@ -1,0 +1,99 @@
+"""Runs `host_files.py` in a helper container, which sees the files of the Engine's host, whoever owns them and wherever that host is."""
+
+from __future__ import annotations
+
+import inspect
+import json
+from collections.abc import Mapping, Sequence
+
+from docker.errors import APIError
+from docker.types import Mount
+
+from splitbrain.harness.clusters.docker.copies import host_files
+from splitbrain.harness.clusters.docker.copies.binds import STAGE, is_within, list_binds
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, escape_dollars
+from splitbrain.harness.clusters.docker.copies.host_files import MISSING, PathFacts
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.helper import run_once
+from splitbrain.harness.core.errors import SetupError
+
+COPY_CAPABILITIES = ("CHOWN", "FOWNER", "FSETID", "MKNOD")
+DESKTOP_PREFIX = "/host_mnt"  # where Docker Desktop's virtual machine has the user's files
+
+
+def survey_engine_host(engine: Engine, copy_id: str, paths: Mapping[str, bool]) -> dict[str, PathFacts]:
+    """Do what `host_files.survey_paths` does, on the Engine's host."""
+    facts = dict.fromkeys(paths, PathFacts(MISSING))
+    targets = {path: f"/source/{index}" for index, path in enumerate(paths)}
+    with engine.translate_errors("examining the bind mounts"):
+        while targets:
+            mounts = [_mount_read_only(path, target) for path, target in targets.items()]
+            request = {target: paths[path] for path, target in targets.items()}
+            try:
+                answer = json.loads(_run_helper(engine, copy_id, "survey", request, mounts))
+            except APIError as error:  # the Engine names one missing path at a time
+                named = str(error.explanation).partition("source path does not exist: ")[2]
+                if not targets.pop(named.removeprefix(DESKTOP_PREFIX), None):
+                    raise
+            else:
+                return facts | {path: PathFacts(*answer[target]) for path, target in targets.items()}
+    return facts
+
+
+def fill_private_copies(engine: Engine, blueprint: Blueprint) -> None:
+    """Copy the sources of the writable bind mounts, and point the staged mounts at their copies."""
+    if not blueprint.seeds and not blueprint.staged:
+        return
+    with engine.translate_errors("copying the bind mounts"):
+        mounts = [Mount(f"/volume/{key}", _create_volume(engine, blueprint, key), no_copy=True) for key in blueprint.seeds]
+        destinations = {f"/volume/{key}": path for key, path in blueprint.seeds.items()}
+        destinations |= {STAGE + path: path for path, exists in blueprint.staged.items() if exists}
+        staged = [bind for bind in list_binds(blueprint.model) if is_within(bind.path, STAGE)]
+        if staged:
+            stage = engine.api.create_volume(f"{blueprint.project}-files", labels=blueprint.make_labels("volume"))
+            mounts.append(Mount(STAGE, stage["Name"], no_copy=True))
+            for bind in staged:
+                bind.mount["source"] = escape_dollars(stage["Mountpoint"] + bind.path.removeprefix(STAGE))
+        mounts += [_mount_read_only(path, f"/source{path}") for path in destinations.values()]
+        copies = [(f"/source{path}", destination) for destination, path in destinations.items()]
+        _run_helper(engine, blueprint.id, "copy", {"copies": copies, "needed": [bind.path for bind in staged], "stage": STAGE}, mounts)
+        blueprint.notes += _describe_writers(engine, list(destinations.values()))
+
+
+def _mount_read_only(path: str, target: str) -> Mount:
+    return Mount(target, path, type="bind", read_only=True)  # unlike an entry of `binds`, this creates no missing source
+
+
+def _create_volume(engine: Engine, blueprint: Blueprint, key: str) -> str:
+    """Create a volume of the model as Compose would, so that it adopts the volume. Return its name."""
+    volume = blueprint.model["volumes"][key]
+    labels = blueprint.make_labels("volume") | volume.get("labels", {})
+    labels |= {"com.docker.compose.project": blueprint.project, "com.docker.compose.volume": key}
+    engine.api.create_volume(volume["name"], driver="local", driver_opts=volume.get("driver_opts"), labels=labels)
+    return str(volume["name"])
+
+
+def _run_helper(engine: Engine, copy_id: str, action: str, request: object, mounts: Sequence[Mount]) -> str:
+    command = ["python3", "-I", "-c", inspect.getsource(host_files), action, json.dumps(request)]
+    result = run_once(engine, command, run_labels(copy_id, 0, "once"), {"mounts": list(mounts), "cap_add": COPY_CAPABILITIES})
+    if result.code:
+        reason = result.err.strip().rpartition("\n")[2]
+        hint = "mount it read-only or as a named volume, in the file or in an override file"
+        raise SetupError(f"a bind mount cannot be copied: {reason}", "nothing was started", hint)
+    return result.out
+
+
+def _describe_writers(engine: Engine, paths: Sequence[str]) -> list[str]:
+    """Return a note if running containers can write to the copied paths."""
+    writers, written = set(), set()
+    for container in engine.api.containers():
+        for mount in container.get("Mounts") or ():
+            source = mount.get("Source", "").removeprefix(DESKTOP_PREFIX)
+            if not source or not mount.get("RW"):
+                continue
+            if shared := [path for path in paths if is_within(path, source) or is_within(source, path)]:
+                writers.add(container["Names"][0].lstrip("/"))
+                written.update(shared)
+    if not writers:
+        return []
+    return [f"files from {', '.join(sorted(written))} may be torn: they were copied while {', '.join(sorted(writers))} could write there"]

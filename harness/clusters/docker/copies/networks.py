@@ -1,0 +1,142 @@
+"""Gives a copy internal networks of its own, on which its containers answer to the names that they have in the original."""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import Any
+
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.engine import RUN, Engine
+from splitbrain.harness.core.errors import SetupError
+
+BRIDGE_NAME = "com.docker.network.bridge.name"
+KEPT_OPTIONS = ("com.docker.network.driver.mtu", "com.docker.network.bridge.enable_icc")
+DEFAULT_BRIDGE = "sb-bridge"  # the key of the network that stands for Docker's default bridge
+# Engines before 26 ask the host's resolver from the host's own namespace, even for an internal network (CVE-2024-29018). A server that
+# is named explicitly is asked from inside the container, where this one refuses at once.
+NO_RESOLVER = "127.0.0.254"
+
+
+def make_bridge_prefix(copy_id: str) -> str:
+    """Return how the names of a copy's bridges begin. The firewall knows them by it, before they exist."""
+    return f"sbc{copy_id}-"
+
+
+def isolate_networks(blueprint: Blueprint, original_project: str, separator: str) -> None:
+    """Replace the networks, and take away the containers' names and published ports."""
+    services, networks = blueprint.model["services"], blueprint.model["networks"]
+    replica_links = _link_replicas(blueprint, original_project, separator)
+    for name, service in services.items():
+        if service.get("network_mode") in ("bridge", "default"):
+            del service["network_mode"]
+            service["networks"] = {DEFAULT_BRIDGE: {}}
+            networks[DEFAULT_BRIDGE] = {"name": "bridge"}
+        if "networks" in service:
+            _keep_names(original_project, name, service, networks)
+            _expose_ports(service)
+            service["dns"] = service.get("dns") or [NO_RESOLVER]
+            if replica_links:
+                service["external_links"] = list(replica_links)
+        service.pop("container_name", None)
+        service.pop("ports", None)
+    used = sorted({key for service in services.values() for key in service.get("networks", ())})
+    blueprint.model["networks"] = {key: _make_network(blueprint, key, networks[key], index) for index, key in enumerate(used)}
+
+
+def count_replicas(service: Model) -> int:
+    """Return how many containers a service has."""
+    return int(service.get("scale", service.get("deploy", {}).get("replicas", 1)))
+
+
+def list_container_names(project: str, name: str, service: Model) -> list[str]:
+    """Return the names that a service's containers have in the original, whichever version of Compose started it."""
+    if "container_name" in service:
+        return [service["container_name"]]
+    return [separator.join((project, name, str(index + 1))) for index in range(count_replicas(service)) for separator in "-_"]
+
+
+def _keep_names(project: str, name: str, service: Model, networks: Model) -> None:
+    container_names = list_container_names(project, name, service) if count_replicas(service) == 1 else []
+    for key, settings in service["networks"].items():
+        aliases = [*settings.get("aliases", ()), *container_names]
+        # Docker also resolves NAME.NETWORK, and the copy's network has another name.
+        qualified = [f"{alias}.{networks[key]['name']}" for alias in (name, service.get("hostname", name), *aliases)]
+        service["networks"][key] = {**settings, "aliases": list(dict.fromkeys([*aliases, *qualified]))}
+
+
+def _link_replicas(blueprint: Blueprint, project: str, separator: str) -> list[str]:
+    """Return links that lead from the original's name of each replica to the copy's. An alias would name all replicas of a service."""
+    links = []
+    for name, service in blueprint.model["services"].items():
+        if count_replicas(service) == 1:
+            continue
+        for number in range(1, count_replicas(service) + 1):
+            container = separator.join((blueprint.project, name, str(number)))
+            links += [f"{container}:{project}-{name}-{number}", f"{container}:{project}_{name}_{number}"]
+    return links
+
+
+def _expose_ports(service: Model) -> None:
+    """Keep the published ports visible to the detection of systems."""
+    exposed = [str(port) for port in service.get("expose", ())]
+    exposed += [f"{port['target']}/{port['protocol']}" for port in service.get("ports", ())]
+    if exposed:
+        service["expose"] = list(dict.fromkeys(port.removesuffix("/tcp") for port in exposed))
+
+
+def _make_network(blueprint: Blueprint, key: str, original: Model, index: int) -> Model:
+    options = {name: value for name, value in original.get("driver_opts", {}).items() if name in KEPT_OPTIONS}
+    network: Model = {
+        "name": f"{blueprint.project}_{key}",
+        "driver": "bridge",
+        "driver_opts": {**options, BRIDGE_NAME: f"{make_bridge_prefix(blueprint.id)}{index}"},
+        "internal": True,
+        "labels": blueprint.make_labels("network"),
+    }
+    network |= {name: original[name] for name in ("enable_ipv4", "enable_ipv6") if name in original}
+    if original.get("external"):
+        blueprint.notes.append(f"the external network {original['name']} is a private one in the copy, without its other containers")
+    elif not is_own_bridge(original):
+        blueprint.notes.append(f"the {original['driver']} network {key} is a private bridge in the copy, with other addresses")
+    elif pools := original.get("ipam", {}).get("config"):
+        network["ipam"] = {"config": pools}
+    return network
+
+
+def is_own_bridge(network: Model) -> bool:
+    """Return True if the network's addresses are the project's own. A bridge with those of a real network would take the host's route."""
+    return not network.get("external") and network.get("driver", "bridge") in ("bridge", "default")
+
+
+def list_fixed_subnets(model: Model) -> list[str]:
+    """Return the subnets that the file of an original or a copy prescribes for the copy."""
+    used = {key for service in model["services"].values() for key in service.get("networks", ())}
+    bridges = [network for key, network in model.get("networks", {}).items() if key in used and is_own_bridge(network)]
+    return [pool["subnet"] for network in bridges for pool in network.get("ipam", {}).get("config") or () if "subnet" in pool]
+
+
+def has_fixed_subnet(model: Model) -> bool:
+    """Return True if an Engine can run only one copy of this project at a time."""
+    return bool(list_fixed_subnets(model))
+
+
+def check_subnets_are_free(engine: Engine, model: Model) -> None:
+    """Raise SetupError if another network holds a subnet that the copy needs. Docker's exceptions propagate."""
+    for subnet in list_fixed_subnets(model):
+        for network in engine.api.networks():
+            if not _overlaps(subnet, network):
+                continue
+            hint = "remove that network (`docker compose down` keeps named volumes), or use another subnet or another Engine (DOCKER_HOST)"
+            if run := (network.get("Labels") or {}).get(RUN):
+                hint = f"only one copy can run at a time: wait for the other, or remove a leftover with `splitbrain heal {run}`"
+            problem = f"the copy needs the fixed subnet {subnet}, but the network {network['Name']} holds it"
+            raise SetupError(problem, "nothing was started", hint)
+
+
+def _overlaps(subnet: str, network: dict[str, Any]) -> bool:
+    try:
+        wanted = ipaddress.ip_network(subnet, strict=False)
+    except ValueError:  # the Engine will reject it in its own words
+        return False
+    held = [pool["Subnet"] for pool in network["IPAM"].get("Config") or () if pool.get("Subnet")]
+    return any(wanted.overlaps(ipaddress.ip_network(other, strict=False)) for other in held)
