@@ -1,4 +1,4 @@
-"""Examines and copies the sources of bind mounts. This file also runs alone in a helper container, so it needs only the standard library."""
+"""Examines and copies the sources of bind mounts. It also runs alone in a helper container, so it needs only the standard library."""
 
 from __future__ import annotations
 

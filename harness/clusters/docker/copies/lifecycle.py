@@ -8,7 +8,7 @@ import secrets
 import shlex
 import shutil
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
@@ -19,9 +19,12 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
+from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
+from splitbrain.harness.clusters.docker.copies.networks import check_subnets_are_free
 from splitbrain.harness.clusters.docker.copies.passwords import mask_passwords
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
@@ -62,11 +65,12 @@ DEFAULT_SETTINGS = CopySettings()
 def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
     """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
     compose = Compose()
-    blueprint = _design_copy(compose, source, settings.commands)
+    blueprint = _design_copy(compose, source, settings, say)
     with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
         ensure_images(engine, None, settings.offline, say)
         removal.callback(_remove_copy, engine, blueprint, say)
         with engine.translate_errors("preparing the copy"):
+            check_subnets_are_free(engine, blueprint.model)
             folder = mark_copy(engine, blueprint.id, source.files[0])
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             ImageSupply(engine, compose, folder, say).provide(blueprint.model, settings.offline, settings.reuse_images)
@@ -85,13 +89,20 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), masked_set_up=masked_set_up)
 
 
-def _design_copy(compose: Compose, source: CopySource, commands: Sequence[str]) -> Blueprint:
-    """Decide what the copy consists of, or refuse it. This does not touch the Engine."""
+def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, say: Say) -> Blueprint:
+    """Decide what the copy consists of, or refuse it. This leaves nothing on the Engine."""
+    copy_id = secrets.token_hex(3)
+
+    def survey(paths: Mapping[str, bool]) -> dict[str, PathFacts]:
+        with contextlib.closing(Engine()) as engine:
+            ensure_images(engine, None, settings.offline, say)
+            return survey_engine_host(engine, copy_id, paths)
+
     model = resolve_model(compose, source)
     ports = _list_published_ports(model)
-    blueprint = isolate_model(model, source, secrets.token_hex(3))
+    blueprint = isolate_model(model, source, copy_id, survey)
     project, *objects = blueprint.original
-    refuse_commands_on_original([source.set_up, *commands], Original(project, objects, source.files, ports))
+    refuse_commands_on_original([source.set_up, *settings.commands], Original(project, objects, source.files, ports))
     return blueprint
 
 
@@ -101,6 +112,7 @@ def _list_published_ports(model: Model) -> list[str]:
 
 def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file."""
+    fill_private_copies(engine, blueprint)
     file = folder / "compose.json"
     file.write_text(json.dumps(blueprint.model, indent=2, ensure_ascii=False), encoding="utf-8")
     return Copy(blueprint.id, blueprint.project, str(file), blueprint.original, {}, tuple(blueprint.notes))

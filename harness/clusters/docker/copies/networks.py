@@ -71,7 +71,8 @@ def _link_replicas(blueprint: Blueprint, project: str, separator: str) -> list[s
         if count_replicas(service) == 1:
             continue
         for number in range(1, count_replicas(service) + 1):
-            container = separator.join((blueprint.project, name, str(number)))
+            # The Engine ignores the slash. Without it, Compose 1 rejects the link of a container to itself.
+            container = "/" + separator.join((blueprint.project, name, str(number)))
             links += [f"{container}:{project}-{name}-{number}", f"{container}:{project}_{name}_{number}"]
     return links
 

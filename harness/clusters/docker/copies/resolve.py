@@ -159,7 +159,7 @@ def _read_setting(variable: str, folder: Path) -> str:
 
 
 def _inline_variables(compose: Compose, source: CopySource, model: Model) -> None:
-    """Turn secrets and configs that come from variables into configs with `content`, since the copy is started without the user's `.env`."""
+    """Turn secrets and configs that come from variables into configs with `content`, since the copy starts without the user's `.env`."""
     definitions = [*model.get("secrets", {}).values(), *model.get("configs", {}).values()]
     variables = {definition["environment"] for definition in definitions if "environment" in definition}
     if not variables:
