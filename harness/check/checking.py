@@ -18,6 +18,7 @@ from splitbrain.harness.check.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import STATS, Case, CheckRequest, is_builtin_check, read_case
 from splitbrain.harness.check.circumstances import annotate_causes
+from splitbrain.harness.check.copies import add_copy_facts
 from splitbrain.harness.check.dead_answers import check_dead_answers
 from splitbrain.harness.check.discarded_data import withdraw_after_discard
 from splitbrain.harness.check.doubts import withdraw_if_in_doubt
@@ -236,6 +237,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
             results.tested["sharded"] = True
         if others := _get_event_fields(context, "other-workloads").get("names"):
             results.tested["other_workloads"] = others
+        add_copy_facts(results, plan, context.events)
         if plan.via:
             results.tested["via"] = plan.via
         promises = [event for event in context.events if event["event"] == "promised"]  # an entry point may weaken the first one

@@ -215,7 +215,7 @@ def heal(
     urls: Annotated[
         list[str] | None, typer.Argument(metavar="RUN|URL", help="A run's id or folder, or the connection URLs of a running system.")
     ] = None,
-    compose: Annotated[str, value("PROJECT", "Only the runs on this Docker Compose project.")] = "",
+    compose: Annotated[str, value("FILE|PROJECT", "Only the copies of this Compose file, or the runs on this project.")] = "",
     store: Store = defaults.STORE,
     everyone: Annotated[bool, flag("--all", "Also end runs that are still in progress, after listing them.")] = False,
     option: TargetOptions = [],

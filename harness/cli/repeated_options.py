@@ -7,9 +7,11 @@ folders are overridden silently. Typer's parser records the order of the options
 from __future__ import annotations
 
 import sys
+from itertools import pairwise
 from typing import Any
 
 from splitbrain.harness.cli.command_classes import Command
+from splitbrain.harness.core.compose_option import split_compose_files
 
 SINGLE_VALUE_OPTIONS = {"compose", "context", "namespace", "schedule", "workload", "target", "as_"}
 COMMAND = "splitbrain.command"  # in a context's `meta`: the words after `--`
@@ -22,11 +24,22 @@ class RepeatWarningCommand(Command):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Parse as usual, and warn about repeated options."""
         *_, order = self.make_parser(ctx).parse_args(args=list(args))
+        files = _list_compose_files(args)
         rest = super().parse_args(ctx, args)
+        if len(files) > 1:  # as with Compose's own -f, they add up
+            ctx.params["compose"] = ",".join(files)
+            order = [parameter for parameter in order if parameter.name != "compose"]
         for parameter in dict.fromkeys(order):
             if parameter.name in SINGLE_VALUE_OPTIONS and order.count(parameter) > 1:
                 print(f"warning: {parameter.opts[0]} is given more than once; using {ctx.params[parameter.name]}", file=sys.stderr)
         return rest
+
+
+def _list_compose_files(args: list[str]) -> list[str]:
+    """Return the values of all --compose options, or [] if one names a project."""
+    words = [part for word in args for part in (word.split("=", 1) if word.startswith("--compose=") else [word])]
+    values = [value for option, value in pairwise(words) if option == "--compose"]
+    return values if all(map(split_compose_files, values)) else []
 
 
 class RunCommand(RepeatWarningCommand):

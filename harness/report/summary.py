@@ -68,7 +68,8 @@ OTHERS_LABEL = "also found"
 OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
 ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind", "your data")
-COMMAND_LABELS = ("replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
+COPY_LABEL = "test a copy"
+COMMAND_LABELS = (COPY_LABEL, "replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
 UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "path")  # they are, or may have, something to copy
 NEXT_STEP_LABEL = "next step"
 # The codes of a valid verdict's reasons that the parts `allowed`, `not tested` and `never fired` state.
@@ -154,7 +155,7 @@ def _describe_outage(results: Results) -> Iterator[Part]:
 def _prepare_text(label: str, text: str | list[str], prefix: str, results: Results) -> str:
     """Escape each line, so that a line break in a user's data stays text. Quoted log lines are otherwise left as they are."""
     lines = [line for line in ([text] if isinstance(text, str) else text) if line]
-    if label != LOG_LABEL:
+    if label not in (LOG_LABEL, COPY_LABEL):
         lines = [label_nodes(strip_prefix(line, prefix), results.names) for line in lines]
     return "\n".join(map(escape_line, lines))
 
@@ -318,6 +319,8 @@ def _describe_options(tested: Mapping[str, Any]) -> str:
     if changed:
         return ", ".join(changed) + (f" and its own {own}" if own else "")
     unchanged = "its existing configuration" if "overrides" in tested else "default options"
+    if files := tested.get("copy_of"):
+        unchanged = f"the configuration of {' + '.join(files)}"
     return f"{unchanged} ({own})" if own else unchanged
 
 
@@ -403,6 +406,7 @@ def _describe_existing_data(results: Results) -> Iterator[Part]:
     faults = results.coverage.get("faults") or {}
     if withheld := [kind for kind, facts in faults.items() if facts.get("withheld")]:
         yield "left out", f"{', '.join(withheld)}, to protect existing data; --details says why"
+        yield COPY_LABEL, results.tested.get("copy_command", "")
     if injected := [(kind, facts["danger"]) for kind, facts in faults.items() if facts.get("danger") and facts["asked"]]:
         yield "your data", f"may have been harmed by {format_exclusions(injected)}"
 

@@ -175,7 +175,7 @@ class ScenarioRun:
 
 def _list_attach_options(plan: Plan) -> list[str]:
     options = [
-        ("--compose", plan.compose),
+        *plan.compose_options.items(),
         ("--context", plan.context),
         ("--namespace", plan.namespace),
         ("--service", ",".join(plan.service)),

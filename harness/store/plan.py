@@ -19,13 +19,13 @@ import msgspec
 import tomli_w
 
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.compose_option import find_override_file, join_compose_files, split_compose_files
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.registry import Untrusted, split_file
 from splitbrain.harness.core.urls import strip_credentials
-from splitbrain.harness.store.compose_option import find_override_file, join_compose_files, split_compose_files
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.store.trust import get_recorded_paths, is_own_file, is_run_folder
@@ -132,7 +132,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     @property
     def is_borrowed(self) -> bool:
         """Whether the system existed before the run and must outlast it, unlike created nodes and a copy."""
-        return bool(self.attach) and not self.compose_files
+        return bool(self.compose) or (bool(self.attach) and not self.compose_files)
 
     @property
     def compose_options(self) -> dict[str, str]:

@@ -70,7 +70,7 @@ def isolate_steps(steps):
     """Give compose projects and loopback ports unused names and numbers, so that the steps cannot reach those of the developer."""
     text = "\n".join(step.text for step in steps if not step.name)
     projects = {name for name, _ in COMPOSE_UP.findall(text)}
-    assert set(re.findall(r"--compose (\S+)", text)) <= projects, "the page must start each project that it attaches to"
+    assert set(re.findall(r"--compose ([\w-]+)(?![\w./-])", text)) <= projects, "the page must start each project that it attaches to"
     calls = set(re.findall(r"docker[ -]compose\b(?!\.yml)(?: -p \w+ )?", text))  # docker-compose.yml is a file, not a call
     assert calls <= {f"docker compose -p {name} " for name in projects}, (
         "write `docker compose -p NAME`, with a project that the page starts"
@@ -78,7 +78,7 @@ def isolate_steps(steps):
     ports = {port: find_free_port() for port in LOOPBACK_PORT.findall(text)}
 
     def isolate(command):
-        command = re.sub(r"(docker compose -p|--compose) (\w+)", rf"\1 \g<2>docs{os.getpid()}", command)
+        command = re.sub(r"(docker compose -p|--compose) (\w+)(?![\w./-])", rf"\1 \g<2>docs{os.getpid()}", command)
         return LOOPBACK_PORT.sub(lambda port: ports[port[0]], command)
 
     return [step if step.name else step._replace(text=isolate(step.text)) for step in steps]

@@ -127,10 +127,10 @@ BAD_COMMANDS = {  # command line -> what the sentence must name
 @pytest.fixture(scope="module")
 def answers(place):
     """Run every bad command line, two at a time since Python's start-up dominates, and return the finished processes."""
-    before = sorted(path.name for path in place.iterdir())
+    before = {path.name for path in place.iterdir()} | {"__pycache__"}  # Python caches the user's files that it imports
     with ThreadPoolExecutor(2) as pool:
         done = dict(zip(BAD_COMMANDS, pool.map(lambda line: splitbrain(place, *line.split()), BAD_COMMANDS), strict=True))
-    assert sorted(path.name for path in place.iterdir()) == before  # nothing was started, nothing is left
+    assert {path.name for path in place.iterdir()} | {"__pycache__"} == before  # nothing was started, nothing is left
     return done
 
 

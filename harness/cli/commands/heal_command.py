@@ -170,7 +170,8 @@ def _choose_places(ssh: Ssh, pods: Attach, scope: Scope | None) -> dict[str, Hea
 
         return {"ssh": partial(heal_hosts, ssh)}
     if scope is not None:
-        return {name: partial(_heal_runs, name, scope.run_ids) for name in list_registered("clusters")}
+        run_ids = [*sorted(scope.run_ids), *sorted(scope.copy_ids)]
+        return {name: partial(_heal_runs, name, run_ids) for name in list_registered("clusters")}
     return {name: partial(_heal_cluster, name) for name in list_registered("clusters")}
 
 
@@ -182,15 +183,15 @@ def _heal_cluster(name: str, everyone: bool, say: Say) -> tuple[int, int]:
     return counts
 
 
-def _heal_runs(name: str, run_ids: set[str], everyone: bool, say: Say) -> tuple[int, int]:
+def _heal_runs(name: str, run_ids: list[str], everyone: bool, say: Say) -> tuple[int, int]:
     """Heal only these runs on one kind of cluster."""
     cluster = load_cluster_class(name)
     removed = failed = 0
-    for run_id in sorted(run_ids):
+    for run_id in run_ids:
         newly_removed, newly_failed = cluster.heal_named_run(run_id, everyone, say)
         removed += newly_removed
         failed += newly_failed
     for description in () if everyone else cluster.list_live_runs():
-        if run_ids.intersection(description.split()[:2]):
+        if set(run_ids).intersection(description.split()[:2]):
             say(escape_line(f"{name}: kept {description}, which is in progress; --all ends it too"))
     return removed, failed

@@ -12,12 +12,14 @@ import msgspec
 
 from splitbrain.harness.clusters.attached.records import list_records
 from splitbrain.harness.clusters.docker.attach import resolve_project
-from splitbrain.harness.clusters.docker.project_runs import find_halting_runs, read_project_runs
+from splitbrain.harness.clusters.docker.project_runs import find_copies, find_halting_runs, read_project_runs
 from splitbrain.harness.clusters.kubernetes.record import RECORDS_FOLDER
+from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.urls import is_url
 from splitbrain.harness.recording.state.journal import Manifest, list_journals, read_manifest
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan, check_attach, read_plan
 
@@ -34,6 +36,7 @@ class Scope:
     clusters  the kinds of cluster that its runs are known to have used
     unhealed  a line for each run that concerns it, but needs another command
     notes     other lines to print
+    copy_ids  the disposable copies to remove after the runs
     """
 
     title: str
@@ -41,6 +44,7 @@ class Scope:
     clusters: set[str] = field(default_factory=set)
     unhealed: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    copy_ids: set[str] = field(default_factory=set)
 
 
 def select_scope(plan: Plan) -> Scope | None:
@@ -57,7 +61,17 @@ def select_scope(plan: Plan) -> Scope | None:
         return None
     if plan.ssh_hosts:
         raise UsageError("--compose and --ssh-hosts cannot be combined", UNTOUCHED, "give only one of them")
+    if files := split_compose_files(plan.compose):
+        return select_copies(files[0])
     return select_project(plan.compose)
+
+
+def select_copies(file: str) -> Scope:
+    """Return the scope of the copies of a Compose file, and of the runs on them. Raise SetupError without Docker."""
+    copy_ids = find_copies(file)
+    projects = {f"sb-{copy_id}" for copy_id in copy_ids}
+    run_ids = {run_id for run_id, attachment in read_project_runs().runs.items() if attachment.projects and attachment.projects <= projects}
+    return Scope(f"the copies of {file}", run_ids, {"docker"}, copy_ids=copy_ids)
 
 
 def select_run(name: str, store: Path) -> Scope:
@@ -108,6 +122,9 @@ def _add_plan(scope: Scope, folder: Path) -> None:
         scope.notes.append(f"only this machine is checked, because the run's plan cannot be read: {error.seen}")
         return
     scope.clusters.add(plan.cluster)
+    if plan.compose_files:
+        named = {str(event.get("id")) for event in read_events(folder / "events.jsonl") if event["event"] == "copy"}
+        scope.copy_ids |= set(filter(RUN_ID.fullmatch, named))
     if plan.ssh_hosts:
         command = shlex.join(["splitbrain", "heal", "--ssh-hosts", ",".join(plan.ssh_hosts)])
         scope.unhealed.append(f"the hosts of run {_read_run_id(folder)} were not checked; to heal all dead runs there: {command}")

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.cli.commands.scenario_command import OPTIONS, plan_application_run
+from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS, OPTIONS, plan_application_run
 from splitbrain.harness.cli.options import split_list_option
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.single_run import Run
 
 OWN_OPTIONS = {"record", "accept", "restore", "allow", "yes_outside", "scope", "shard"}
 POD_OPTIONS = {"context", "namespace", "agent_image", "agent_namespace"}
-APPLICABLE_OPTIONS = (OPTIONS | OWN_OPTIONS | {"yes"}) - POD_OPTIONS - {"target"}
+APPLICABLE_OPTIONS = (OPTIONS | OWN_OPTIONS | {"yes"}) - POD_OPTIONS - COPY_OPTIONS - {"target"}
 USAGE = "splitbrain run --compose PROJECT -- pytest tests/e2e, or --record to use a browser"
 
 
@@ -44,6 +44,9 @@ def build_recorded_run(options: Mapping[str, Any], explicit: set[str]) -> Run:
         raise UsageError(f"--{unused[0].replace('_', '-')} does not apply to recorded requests", way_out="leave it out")
     check_selection(options["scope"], options["shard"], options["trial"])
     plan, limit_s = plan_application_run("recording", options, explicit)
+    if plan.compose_files:
+        problem = "recording needs a running project: a copy publishes no ports, so your requests would reach the original"
+        raise UsageError(problem, way_out=f"start it with `docker compose up -d`, then: {USAGE}")
     if not plan.attach:
         raise UsageError("recording needs a running application", way_out=USAGE)
     if command:

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.scenario_command import build_trial_repeat
 from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, UsageError, format_error
@@ -80,7 +81,12 @@ def _prepare(
     """Return the plan of the repeats, their empty series, and the function that makes the repeat with a given number."""
     if identify_run(folder) is SCENARIO_RUN:
         plan, make_run = build_trial_repeat(folder, results, options, explicit)
-        return plan, Series(), lambda _: complete_run(make_run())
+
+        def repeat_trial(_number: int) -> RunEnd:
+            with provide_copy(plan):
+                return complete_run(make_run())
+
+        return plan, Series(), repeat_trial
     replay_options = {**options, "target": str(folder)}
     plan, allow_commands = build_plan(replay_options, explicit, resources)
     series = _describe_changes(plan, folder, explicit)

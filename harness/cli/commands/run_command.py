@@ -20,11 +20,12 @@ from splitbrain.harness.check.case import MAX_NODES, Budget
 from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
 from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
-from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
+from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS, build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan, split_urls
 from splitbrain.harness.cli.options import check_budget, check_seed, normalize_labels, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file, print_expectations
+from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.registry import check_consistency, find
@@ -72,7 +73,7 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
             resources.enter_context(provide_copy(plan))
             return isolation_command(plan, options)
         elif (suite := find_suite(options, explicit)) is not None:
-            run, plan = build_scenario_run(suite, options, explicit), Plan(suite.source)
+            run, plan = build_scenario_run(suite, options, explicit, resources), Plan(suite.source)
         else:
             run, (plan, commands_allowed) = None, _build_plan(options, explicit, resources)
             if "nodes" in explicit and not plan.attach and not plan.urls:
@@ -109,6 +110,8 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     """Return the plan and whether the commands in its schedule may run."""
     options, explicit = _expand_stored_run(options, explicit)
     plan = plan_from_options(options, explicit)
+    if plan.compose_files:
+        _check_names(plan)
     resources.enter_context(provide_copy(plan))
     if plan.namespace:
         from splitbrain.harness.clusters.kubernetes.guards import check_access
@@ -131,6 +134,18 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     if is_system_file(plan.target):
         print_expectations(plan)
     return plan, bool(options["allow_commands"]) or not _is_replay(plan, str(options["target"]))
+
+
+def _check_names(plan: Plan) -> None:
+    """Raise UsageError for a misspelt target, workload or fault now, and not only after a copy has been built and started."""
+    from splitbrain.harness.core.target_loading import load_target_class
+
+    if plan.target:
+        load_target_class(plan.target)
+    if plan.workload:
+        find("workloads", plan.workload)
+    for name in set(plan.nemesis) - {"default", "all"}:
+        find("faults", name)
 
 
 def _expand_stored_run(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
@@ -225,7 +240,7 @@ def report_run(
 
 def _report_no_verdict(plan: Plan, why: str, junit: Path | None, as_json: bool) -> None:
     """Report a run without a verdict to CI."""
-    report_to_ci([(make_error_results(plan.target or plan.compose or plan.namespace, why), 0.0)], junit, as_json, plan)
+    report_to_ci([(make_error_results(plan.target or plan.compose_options["--compose"] or plan.namespace, why), 0.0)], junit, as_json, plan)
 
 
 def _write_page(folder: Path) -> None:
@@ -270,6 +285,8 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         _use_client_program(plan, str(options["client"]))
     if replay is not None:
         replay.confirm(bool(options.get("allow_code")), bool(options.get("allow_commands")))
+    if replay is not None and "compose" in to_apply and not split_compose_files(plan.compose):
+        _drop_stored_copy(plan, to_apply)
     locate_files(plan)  # absolute paths, because the stored plan is used from other folders
     if is_system_file(target):
         check_origin(target, bool(options.get("allow_code")))
@@ -286,6 +303,12 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         plan.seed = random.SystemRandom().randrange(1, 1 << 31)
     validate_plan(plan)
     return plan
+
+
+def _drop_stored_copy(plan: Plan, given: set[str]) -> None:
+    """Let the plan of a run on a copy attach to a running project instead. What the user has just given stays, to be refused."""
+    for name in COPY_OPTIONS - given:
+        setattr(plan, name, getattr(Plan(""), name))
 
 
 def _use_client_program(plan: Plan, program: str) -> None:

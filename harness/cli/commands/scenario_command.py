@@ -5,19 +5,23 @@ from __future__ import annotations
 import math
 import shlex
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.options import normalize_labels, split_list_option
 from splitbrain.harness.cli.system_files import is_system_file
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.single_run import Run
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.store.kinds import SCENARIO_RUN, identify_run
-from splitbrain.harness.store.plan import Plan, check_attach, is_recorded, read_plan
+from splitbrain.harness.store.plan import Plan, check_attach, is_recorded, locate_compose_files, read_plan
 from splitbrain.harness.store.results import Results
 
+COPY_OPTIONS = {"profile", "without", "set_up"}
 OPTIONS = {
+    *COPY_OPTIONS,
     "target",
     "compose",
     "label",
@@ -64,12 +68,13 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
     return None
 
 
-def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[str]) -> Run:
+def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> Run:
     """Return the run that the options ask for."""
     from splitbrain.harness.scenarios.campaign import Settings
     from splitbrain.harness.scenarios.runs import ScenarioRun
 
     plan, limit_s = plan_application_run(suite.source, options, explicit)
+    resources.enter_context(provide_copy(plan))
     return ScenarioRun(suite, plan, Settings(limit_s, options["trial"], options["exhaustive"]), bool(options["quiet"] or options["json"]))
 
 
@@ -82,6 +87,12 @@ def plan_application_run(target: str, options: Mapping[str, Any], explicit: set[
     plan.label, plan.containers = normalize_labels(options["label"]), split_list_option(options["containers"])
     plan.context, plan.namespace, plan.service = options["context"], options["namespace"], split_list_option(options["service"])
     plan.agent_image, plan.agent_namespace, plan.cluster = options["agent_image"], options["agent_namespace"], plan.attached_cluster
+    plan.profile, plan.without, plan.set_up = (
+        split_list_option(options["profile"]),
+        split_list_option(options["without"]),
+        options["set_up"],
+    )
+    locate_compose_files(plan)
     check_attach(plan)
     return plan, limit_s
 

@@ -17,11 +17,13 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached import run_data
 from splitbrain.harness.clusters.docker import record as docker_record
+from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, find_shared_namespaces
 from splitbrain.harness.clusters.docker.states import ContainerState, classify_container
 from splitbrain.harness.core.aliases import Aliases, format_exclusions, format_name_list, resolve_names
+from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Node
@@ -80,6 +82,7 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[Exclu
     nodes, left_out = select_containers(engine, spec.attach)
     with engine.translate_errors("finding containers that share a network"):
         shared = NodeSharedNamespaces(nodes, find_shared_namespaces(engine))
+        emit_origin(engine, spec, nodes[0].label)
     if spec.attach.is_borrowed:
         with engine.translate_errors("recording the attached containers"):
             data_note = run_data.cleanup_label(spec.target, spec.run_id, spec.keep_data)
@@ -107,15 +110,24 @@ def _list_containers(engine: Engine, attach: Attach) -> tuple[Containers, Contai
         all_containers = [each for each in list_all_containers(engine) if _labels(each).get(ROLE) in (None, "node")]
     if attach.compose:
         return all_containers, _in_project(all_containers, attach)
+    if attach.source:
+        raise _file_error(attach.source.files[0])
     if attach.label:
         return all_containers, _with_labels(all_containers, attach.labels)
     return all_containers, _by_name(all_containers, attach.containers)
+
+
+def _file_error(file: str) -> UsageError:
+    hint = "start it with `docker compose up -d`, and give the project's name: --compose PROJECT"
+    return UsageError(f"this command needs a running project, and starts no copy of {file}", "nothing was touched", hint)
 
 
 def _in_project(all_containers: Containers, attach: Attach) -> Containers:
     projects = sorted({_labels(each)[PROJECT] for each in all_containers if PROJECT in _labels(each)})
     project = resolve_project(attach.compose, projects)
     members = [each for each in all_containers if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
+    if not members and split_compose_files(attach.compose):
+        raise _file_error(attach.compose)
     if not members:
         available = f"available: {', '.join(projects[:MAX_PROJECTS_SHOWN])}" if projects else "start it first: docker compose up -d"
         raise UsageError(f"no container belongs to the compose project {attach.compose!r}", "nothing was touched", available)

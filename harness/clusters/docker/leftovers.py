@@ -18,6 +18,7 @@ from typing import Any
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker import record as docker_record
+from splitbrain.harness.clusters.docker.copies.marker import COPY_ROLE, remove_private_folder
 from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.damage import describe_damage
 from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
@@ -67,7 +68,7 @@ def _find_living(runs: Mapping[str, Sequence[Mapping[str, str]]]) -> set[str]:
     """Return the runs whose owner is alive. A kept cluster also counts as alive while a live run is attached to it."""
     living = {run for run, objects in runs.items() if any(is_owner_alive(labels) for labels in objects)}
     in_use = _attached(runs, living)
-    return living | {run for run in runs if any(name.startswith(f"sb-{run}-") for name in in_use)}
+    return living | {run for run in runs if any(name.startswith((f"sb-{run}-", f"sb-{run}_")) for name in in_use)}
 
 
 def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
@@ -110,11 +111,14 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
         living = living - {only} if only else set()
     in_use = _attached(runs, living)
     removed = failed = 0
-    for run in sorted((set(runs) | runs_with_tables) - living):
+    copies = {run for run, objects in runs.items() if any(labels.get(ROLE) == COPY_ROLE for labels in objects)}
+    # A copy goes after the run on it, whose agent may still hold its disks or restart its containers.
+    for run in sorted((set(runs) | runs_with_tables) - living, key=lambda run: (run in copies, run)):
         if only and run != only:
             continue
         attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
+        remove_private_folder(runs.get(run, ()))
         removed_now, problems = remove_run(engine, run)  # first the helper, which heals if it is still alive
         # Only a run with attached containers, a table or a record can have left effects outside its own objects.
         if attached or run in runs_with_tables or any(labels.get(ROLE) == docker_record.RECORD_ROLE for labels in runs.get(run, ())):

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from splitbrain.harness.clusters.docker.attach import list_all_containers, map_projects
+from splitbrain.harness.clusters.docker.copies.marker import list_copies
 from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, Engine
 from splitbrain.harness.clusters.docker.record import HALTED_LABEL, PROJECTS_LABEL
 
@@ -63,3 +65,9 @@ def find_halting_runs(containers: Collection[str]) -> set[str]:
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for halted containers"):
         records = engine.api.volumes(filters={"label": [HALTED_LABEL]})["Volumes"] or []
     return {record["Labels"][RUN] for record in records if record["Labels"][HALTED_LABEL] in containers}
+
+
+def find_copies(file: str) -> set[str]:
+    """Return the ids of the copies of a Compose file. Raise SetupError if no Engine answers."""
+    with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for copies"):
+        return {copy_id for copy_id, copied in list_copies(engine).items() if copied == os.path.realpath(file)}

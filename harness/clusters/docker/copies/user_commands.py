@@ -21,6 +21,7 @@ from splitbrain.harness.core.errors import UsageError
 MAX_SCRIPT_BYTES = 1 << 18
 WORD = re.compile(r"""[^\s"'=;&|()`<>,\[\]]+""")
 END_OF_COMMAND = re.compile(r"[;&|\n()`]")
+SIMPLE_COMMAND = re.compile(r"""(?:'[^']*'|"[^"]*"|[^;&|\n])+""")
 COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
 OWN_VARIABLE = re.compile(r"\$\{?(SPLITBRAIN_|COMPOSE_)")
 COMPOSE_OPTIONS_WITH_VALUE = (
@@ -82,18 +83,20 @@ def _read_scripts(command: str) -> Iterator[tuple[str, str]]:
 
 def _list_mentions(text: str, original: Original) -> Iterator[str]:
     text = COMMENT.sub("", text).replace("\\\n", " ")
+    for command in SIMPLE_COMMAND.findall(text):  # within the quoted arguments of `docker exec`, localhost is the container
+        words = WORD.findall(command)
+        yield from _list_published_ports(words[: _find_docker(words)], original)
     for part in END_OF_COMMAND.split(text):
         words = WORD.findall(part)
         start = _find_docker(words)
         yield from _list_settings(words, original)
-        yield from _list_published_ports(words[:start], original)
         if start == len(words):
             continue
         program, *arguments = words[start:]
         if program.endswith("-compose"):
             yield from _list_compose_options(arguments, original)
-        elif arguments[:1] == ["compose"]:
-            yield from _list_compose_options(arguments[1:], original)
+        elif "compose" in arguments:
+            yield from _list_compose_options(arguments[arguments.index("compose") + 1 :], original)
         else:
             yield from _list_objects(arguments, text, original)
 

@@ -1,0 +1,45 @@
+"""Adds to a run's results what concerns disposable copies: that it ran on one, or the command that would."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.core.compose_option import join_compose_files
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.results import Results
+
+UNKNOWN_FILE = "COMPOSE_FILE.yaml"
+
+
+def add_copy_facts(results: Results, plan: Plan, events: Sequence[Mapping[str, Any]]) -> None:
+    """Set `tested.copy_of` or `tested.copy_command`, and warn of a copy's differences from its original."""
+    has_withheld = any(facts.get("withheld") for facts in (results.coverage.get("faults") or {}).values())
+    for event in events:
+        if event["event"] == "copy":
+            results.tested["copy_of"] = [os.path.basename(file) for file in plan.compose_files]
+            results.warnings += event["notes"]
+        elif event["event"] == "compose-files" and has_withheld:
+            results.tested["copy_command"] = _format_copy_command(plan, event["files"] or [UNKNOWN_FILE])
+
+
+def _format_copy_command(plan: Plan, files: list[str]) -> str:
+    """Return the command that tests a copy in the same way, with the faults that this run had to leave out."""
+    words = ["splitbrain", "run", _shorten(plan.target), "--compose", join_compose_files(files)]
+    options = {"--service": ",".join(plan.service), "--via": plan.via, "--workload": _shorten(plan.workload)}
+    if plan.chosen_faults:
+        options["--nemesis"] = "default"
+    else:
+        options |= {"--nemesis": ",".join(map(_shorten, plan.nemesis)), "--schedule": _shorten(plan.schedule)}
+    for option, value in options.items():
+        words += [option, value] if value else []
+    for name, value in plan.target_options.items():
+        if name != "sql":  # each run draws its own
+            words += ["-o", f"{name}={str(value).lower() if isinstance(value, bool) else value}"]
+    return shlex.join(words)
+
+
+def _shorten(name: str) -> str:
+    return os.path.relpath(name) if os.path.isabs(name) else name
