@@ -8,15 +8,23 @@ resource limit may have begun to stop, and gets 2 s to finish. The verdict is ne
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.checkers.crashes import Crash, CrashEvidence
+from splitbrain.harness.check.intervals import format_fault_phrase
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, split_quoted_output
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.util.formatting import shorten
+from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
+from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
+from splitbrain.harness.store.logs import SERVICE_LOG
 
 RUNS = frozenset({"load", "directed"})
+CRASH = "unexpected-exit"
+MAX_EXAMPLES, MAX_KINDS = 8, 20
+MAX_HEADLINE_QUOTE_CHARS = 100
 STOPPING_NS = 2_000_000_000
 
 
@@ -29,17 +37,46 @@ class UnexpectedExit:
         self.options = options
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Return the verdict, with an anomaly for each of the first 8 exits."""
+        """Return the verdict, with a reason and an anomaly for each different crash. Repeats fill the anomalies up to 8."""
         exits = list(_find_unexcused_exits(context.events))
-        anomalies = [
-            Anomaly(
-                "unexpected-exit",
-                _describe_exit(event),
-                witness={key: event.get(key) for key in ("node", "code", "says", "time")},
-            )
-            for event in exits[:8]
-        ]
-        return Verdict(not exits, anomalies=anomalies, counts={"unexpected-exit": len(exits)} if exits else {})
+        if not exits:
+            return Verdict(True)
+        evidence = CrashEvidence(history, context)
+        by_kind: dict[str | None, list[Crash]] = {}
+        for crash in map(evidence.explain, exits):
+            by_kind.setdefault(crash.kind, []).append(crash)
+        groups = list(by_kind.values())[:MAX_KINDS]
+        shown = [group[0] for group in groups]
+        repeats = sorted((crash for group in groups for crash in group[1:]), key=lambda crash: crash.event["time"])
+        shown += repeats[: max(0, MAX_EXAMPLES - len(shown))]
+        anomalies = [_build_anomaly(crash, evidence, context) for crash in shown]
+        reasons = [_build_reason(group, anomaly) for group, anomaly in zip(groups, anomalies, strict=False)]
+        return Verdict(False, anomalies=anomalies, counts={CRASH: len(exits)}, reasons=reasons)
+
+
+def _build_anomaly(crash: Crash, evidence: CrashEvidence, context: CheckContext) -> Anomaly:
+    fault = evidence.find_last_fault(crash)
+    witness = {key: crash.event.get(key) for key in ("node", "code", "says", "time")}
+    witness["last_fault"] = "" if fault is None else format_fault_phrase(fault)
+    message = _describe_exit(crash.event)
+    if crash.reason is not None and crash.line is not None and context.service_lines is not None:
+        number = context.service_lines.find_line_number(crash.node, crash.line)
+        witness |= {"file": SERVICE_LOG, "line": number, "text": crash.reason.quote}
+        place = f"at {crash.line.time / 1e9:.1f} s (logs/{crash.node}/{SERVICE_LOG}:{number})"
+        message = f"{split_quoted_output(message)[0].rstrip('; ')}; {place} it{LOGGED_MARKER}{crash.reason.quote}"
+    return Anomaly(CRASH, message, kind=crash.kind, witness=witness, faults=[] if fault is None else [fault.text()])
+
+
+def _build_reason(crashes: Sequence[Crash], example: Anomaly) -> Reason:
+    """Describe the crashes of one kind, of which the example is the first."""
+    first = crashes[0]
+    nodes = format_name_list(sorted({crash.node for crash in crashes}))
+    name = CRASH if len(crashes) == 1 else f"{CRASH} ×{len(crashes):,}"
+    if first.reason is None:
+        code = "" if first.kind is None else f" with code {first.event['code']}"
+        return Reason(CRASH, f"{nodes} exited{code} without being killed by a fault ({name})", example.message)
+    quote = shorten(first.reason.quote, MAX_HEADLINE_QUOTE_CHARS, tail_chars=MAX_HEADLINE_QUOTE_CHARS // 2)
+    return Reason(CRASH, f"{nodes} crashed ({name}) and{LOGGED_MARKER}{quote}", example.message)
 
 
 def _describe_exit(event: Mapping[str, Any]) -> str:

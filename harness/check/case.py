@@ -22,7 +22,7 @@ from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.store.logs import RunLogs
+from splitbrain.harness.store.logs import RunLogs, ServiceLines
 
 ALL_MODELS_HINT = "`splitbrain list models` lists the models; for your own, use --as FILE.py:Class"
 WITHOUT_PLAN = "this file lacks the plan and the events of its run"
@@ -249,6 +249,7 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
         requires = [require for require in requires if require.where == "final"]
     context = build_run_context(plan.require_faults or request.require_faults, events, nodes, requires, expected)
     context.logs = RunLogs(folder / "logs")
+    context.service_lines = ServiceLines(folder / "logs", events)
     context.read_only |= frozenset(workload.read_only)
     context.max_outage = request.max_outage or plan.max_outage
     if context.max_outage and (plan.steps or plan.crash):

@@ -19,6 +19,7 @@ from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.seen import Seen
 from splitbrain.harness.store.assertions import AssertionRecord
+from splitbrain.harness.store.logs import ServiceLines
 from splitbrain.harness.store.records import Records
 
 
@@ -120,6 +121,7 @@ class CheckContext(msgspec.Struct):
     max_outage  the option --max-outage, or ""
     statuses    the samples of `Target.node_status`, in `records`
     assertions  what the nodes reported through an Antithesis SDK, in `records`
+    service_lines  finds what the services logged at some time, without reading whole files
     """
 
     expected: str = ""
@@ -136,6 +138,7 @@ class CheckContext(msgspec.Struct):
     max_outage: str = ""
     statuses: Records[StatusSample] = msgspec.field(default_factory=lambda: Records([]))
     assertions: Records[AssertionRecord] = msgspec.field(default_factory=lambda: Records([]))
+    service_lines: ServiceLines | None = None
 
     @property
     def unfinished(self) -> bool:

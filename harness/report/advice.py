@@ -9,6 +9,7 @@ from typing import Any
 from splitbrain.harness.check.idle_faults import describe_idle_fault
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.verdict import Anomaly, Known
+from splitbrain.harness.report.crashes import advise_on_crash
 from splitbrain.harness.report.maelstrom_terms import get_maelstrom_workload
 from splitbrain.harness.store.results import Results
 
@@ -34,7 +35,7 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         return remedy
     if example.type == "lost-write" and _lost_data_while_all_down(results):
         return _advise_on_durability(results)
-    action = _advise_where_to_look(results, example)
+    action = advise_on_crash(example) or _advise_where_to_look(results, example)
     if results.holds and results.not_:
         option = f"--consistency {shlex.quote(results.holds[0])}"
         if get_maelstrom_workload(results):  # `maelstrom test` lacks this option

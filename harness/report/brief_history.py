@@ -12,6 +12,7 @@ from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report import summary
 from splitbrain.harness.report.brief import MAX_LINES, count_rows, format_brief
 from splitbrain.harness.report.cause import describe_brief_cause
+from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
 from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.harness.report.example import describe_brief_example, get_missing_item, tell_anomaly
 from splitbrain.harness.report.expectation import describe_expected, describe_failure
@@ -71,6 +72,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
             yield "expected", describe_expected(results)
     example = choose_headline_anomaly(results)
     yield from _illustrate(results, violations, example)
+    yield LAST_FAULT_LABEL, describe_last_fault(example)
     if not violations.names_cause:
         row = find_losing_fault(results)
         is_fault_named = row is not None and len(row.ops) == 1  # the table does not say which of several faults is the likeliest cause

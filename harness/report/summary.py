@@ -31,6 +31,7 @@ from splitbrain.harness.report.advice import (
     list_undecided_checkers,
 )
 from splitbrain.harness.report.cause import LOG_LABEL, describe_cause, describe_multiple_primaries
+from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
 from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.harness.report.example import describe_example, get_missing_item
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
@@ -270,6 +271,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
             lines[-1] += f" (an example of {name_type(results, example.type)})"
         yield "example", lines
     yield SQL_LABEL, summarize_sql(example)
+    yield LAST_FAULT_LABEL, describe_last_fault(example)
     if not violations.names_cause:
         yield from describe_cause(results, example)
     yield from advise_on_violations(results, violations, example)

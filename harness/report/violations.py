@@ -15,6 +15,7 @@ from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
 from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, needs_no_fault
+from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.fault_costs import describe_occasion
 from splitbrain.harness.report.headline import MAX_HEADLINE_CHARS
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, format_anomaly_count
@@ -84,11 +85,11 @@ def name_types(results: Results, types: list[str]) -> str:
 
 
 def breaks_model(results: Results) -> bool:
-    """Return False if only a user's rules, the nodes' own or the recovery failed, which says nothing about a consistency model."""
+    """Return False if only a user's rules, the nodes themselves or the recovery failed, which says nothing about a consistency model."""
     types = list_violated_types(results)
     if not types:
         return True
-    types = [type_ for type_ in types if type_ not in (*INSIDE_TYPES, *RECOVERY_TYPES)]
+    types = [type_ for type_ in types if type_ not in (CRASH, *INSIDE_TYPES, *RECOVERY_TYPES)]
     return bool(types and results.not_) or any(type_ not in results.meanings for type_ in types)
 
 
@@ -202,7 +203,7 @@ def _choose_example(results: Results, worst_type: str) -> Anomaly:
     candidates = _prefer(candidates, lambda anomaly: not anomaly.rests_on)
     if lost := [anomaly for anomaly in candidates if anomaly.kind == ON_NO_NODE]:
         return _prefer(lost, lambda anomaly: _is_of_largest_loss(results, anomaly))[0]
-    if worst_type in INSIDE_TYPES:  # the earliest comes first, and the others may be its effects
+    if worst_type in (CRASH, *INSIDE_TYPES):  # the earliest comes first, and the others may be its effects
         return candidates[0]
     kind = _find_commonest_kind(results, worst_type)
     candidates = _prefer(candidates, lambda anomaly: anomaly.kind == kind)

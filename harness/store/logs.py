@@ -66,6 +66,14 @@ class LogLine(NamedTuple):
     text: str
 
 
+class PlacedLine(NamedTuple):
+    """A line with its indentation, and the offset at which it begins in its file."""
+
+    time: int
+    offset: int
+    text: str
+
+
 class ServiceLines:
     """Finds what the nodes' services logged at some time of a run, reading at most MAX_READ_BYTES of each file in total."""
 
@@ -75,6 +83,7 @@ class ServiceLines:
         self._start_time_of_day = (start["wall_ns"] - start["time"]) % DAY_NS if start is not None else 0
         files = (node / SERVICE_LOG for node in _list_node_folders(folder))
         self._budgets = dict.fromkeys(filter(is_regular_file, files), MAX_READ_BYTES) if times_are_unambiguous else {}
+        self._paths = {path.parent.name: path for path in self._budgets}
 
     def between(self, begin: int, end: int) -> Iterator[LogLine]:
         """Yield each node's lines between two times (ns since the start of the run)."""
@@ -88,6 +97,26 @@ class ServiceLines:
                     if time is not None and time >= begin:
                         yield LogLine(time, path.parent.name, line[STAMP_LENGTH:].decode(errors="replace").strip())
                 self._budgets[path] = budget - (file.tell() - start)
+
+    def read_node(self, node: str, begin: int, end: int) -> Iterator[PlacedLine]:
+        """Yield one node's lines between two times. MAX_READ_BYTES does not apply."""
+        if node not in self._paths:
+            return
+        with self._paths[node].open("rb") as file:
+            offset = self._seek(file, self._paths[node].stat().st_size, begin)
+            while line := file.readline(BLOCK_BYTES):
+                time = self._parse_time(line)
+                if time is not None and time > end:
+                    break
+                if time is not None and time >= begin:
+                    yield PlacedLine(time, offset, line[STAMP_LENGTH:].decode(errors="replace").rstrip())
+                offset += len(line)
+
+    def find_line_number(self, node: str, line: PlacedLine) -> int:
+        """Return the number of a line that `read_node` has yielded, counting from 1."""
+        with self._paths[node].open("rb") as file:
+            blocks = (file.read(min(BLOCK_BYTES, line.offset - start)) for start in range(0, line.offset, BLOCK_BYTES))
+            return 1 + sum(block.count(b"\n") for block in blocks)
 
     def _seek(self, file: BinaryIO, size: int, begin: int) -> int:
         """Seek, by binary search, to the start of a line shortly before the time `begin`, and return that offset."""

@@ -95,7 +95,7 @@ def test_node_left_broken_by_the_harness_is_not_an_anomaly():
 
 
 def test_every_exit_is_counted_and_eight_are_shown():
-    events = [{"event": "unexpected-exit", "node": "n1", "code": n, "time": n * 10**9} for n in range(11)]
+    events = [{"event": "unexpected-exit", "node": "n1", "code": 3, "time": n * 10**9} for n in range(11)]
     verdict = UnexpectedExit().check(History([]), CheckContext(events=events))
     assert (verdict.valid, verdict.counts, len(verdict.anomalies)) == (False, {"unexpected-exit": 11}, 8)
     assert verdict.anomalies[3].message == "the service of n1 exited unexpectedly at 3.0 s with code 3"

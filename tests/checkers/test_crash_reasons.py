@@ -1,0 +1,114 @@
+"""A crash is reported by the line that gives its reason, and different crashes are different findings."""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.checkers.crash_lines import find_crash_line
+from splitbrain.harness.experiments.fix_check import Symptom
+from splitbrain.harness.report.brief_history import build_brief_parts
+from testkit.checkers.histories_availability import SimulatedRun
+
+OUTPUT = tomllib.loads(Path(__file__).with_name("crash_output.toml").read_text())
+QUOTED = {
+    "c-asan": ("heap-use-after-free", "log.c:8"),
+    "c-assert": ("index == last + 1", "log.c:4"),
+    "c-free": ("double free",),
+    "c-segv": ("Segmentation fault",),
+    "cpp-range": ("std::out_of_range", "_M_range_check"),
+    "cpp-throw": ("snapshot is empty",),
+    "erlang-app": ("badmatch", "store.erl"),
+    "erlang-boot": ("badmatch",),
+    "go-apply": ("nil pointer", "m.go:4"),
+    "go-dead": ("deadlock",),
+    "go-panic": ("tocommit(57)", "m.go:9"),
+    "go-vote": ("nil pointer", "m.go:5"),
+    "java-assert": ("no quorum", "M.java:2"),
+    "java-cause": ("epoch 4 is older", "M.java:1"),
+    "python-assert": ("AssertionError", "m.py:3"),
+    "python-chain": ("lacks entry 12", "m.py:9"),
+    "rust-assert": ("term went back", "m.rs:2"),
+    "rust-unwrap": ("None", "m.rs:3"),
+}
+HARMLESS = [
+    "2026-01-01 10:00:00.000 UTC [31] FATAL:  the database system is starting up",
+    "2026/01/01 10:00:00 http: panic serving 127.0.0.1:4000: broken pipe",
+    "ignoring a non-fatal error; assertions are enabled",
+]
+HANDLED = ["java.net.ConnectException: refused", "\tat Peer.connect(Peer.java:9)", '  File "peer.py", line 4, in send', "BrokenPipeError"]
+DUMP = [f"register r{number}: 0" for number in range(40)]
+
+
+@pytest.mark.parametrize("name", OUTPUT)
+def test_the_reason_is_found_between_survived_errors_and_a_dump(name):
+    reason = find_crash_line([*HARMLESS, *HANDLED, *OUTPUT[name].splitlines(), *DUMP])
+    assert all(part in reason.quote for part in QUOTED[name]), reason
+
+
+def test_ordinary_lines_are_no_reason():
+    assert find_crash_line([*HARMLESS, *DUMP]) is None
+
+
+def test_different_bugs_have_different_signatures():
+    assert len({find_crash_line(text.splitlines()).signature for text in OUTPUT.values()}) == len(OUTPUT)
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        "panic: member 8e9e05c5216{0} cannot open /runs/{1}/n{0}/wal at 0x{0}f",
+        "thread '{1}' ({0}) panicked at src/log.rs:4:1:\nindex {0}",
+        '{{"level":"fatal","ts":"{1}","msg":"cannot start","error":"entry {0} is torn"}}',
+        "{0}:M 0{0} Jan 2026 10:00:00.00{0} # ==> log.c:5 'term > 0' is not true",
+        "\x1b[3{0}mFATAL\x1b[0m entry {0} is torn",
+    ],
+)
+def test_one_bug_has_one_signature(template):
+    first, second = (find_crash_line(template.format(*values).splitlines()) for values in ((1, "one"), (2, "two")))
+    assert first.signature == second.signature
+
+
+def check(folder, logged, exits, code=2):
+    """Check a run in which n1 is killed from 3 to 4 s, and n2 paused from 5 to 6 s. `logged` is (second, text) for the log of n1."""
+    run = SimulatedRun().emit(0, "start", wall_ns=0).inject("kill", 3, 4, nodes=["n1"]).inject("pause", 5, 6, nodes=["n2"])
+    for at in exits:
+        run.emit(at, "unexpected-exit", node="n1", code=code, says="n1 exited; last output: bye")
+    log = run.add_load(lambda *_: None, rate=5).store(folder / "run") / "logs/n1/service.log"
+    log.parent.mkdir(parents=True)
+    log.write_text("".join(f"00:00:{at:06.3f} {line}\n" for at, text in logged for line in text.rstrip("\n").split("\n")))
+    return sb.check(folder / "run").results
+
+
+def test_the_verdict_has_the_reason_its_line_and_the_last_fault_on_that_node(tmp_path):
+    results = check(tmp_path, [(1, "loading\rloaded\n" * 9000), (7, "panic: n1 has voted twice"), (7, "\n".join(DUMP))], exits=[7])
+    results.nodes = {"n1": "db"}
+    parts = dict(build_brief_parts(results))
+    assert parts["INVALID"].startswith("db ") and "panic: n1 has voted twice" in parts["INVALID"]
+    assert "logs/n1/service.log:9001" in parts["example"]
+    assert parts["last fault"].startswith("kill of db")
+
+
+def test_a_frequent_crash_does_not_hide_a_rare_one(tmp_path):
+    logged = [(at, OUTPUT["go-apply" if at < 20 else "go-vote"]) for at in range(8, 21)]
+    results = check(tmp_path / "both", logged, exits=range(8, 21))
+    parts = dict(build_brief_parts(results))
+    assert "m.go:4" in parts["INVALID"] and "×12" in parts["INVALID"] and "m.go:5" in parts["also found"]
+    only_rare = check(tmp_path / "rare", logged[-1:], exits=[20])
+    assert Symptom.of(only_rare).appears_in(results) and not Symptom.of(results).appears_in(only_rare)
+
+
+@pytest.mark.parametrize(
+    ("logged_at", "name", "exited_at", "code", "is_reason"),
+    [
+        pytest.param(2.9, "go-panic", 4.5, 2, False, id="of the process before the kill"),
+        pytest.param(8, "go-panic", 7, 2, False, id="of the next process"),
+        pytest.param(7, "python-chain", 20, 2, False, id="survived"),
+        pytest.param(7, "python-chain", 7, 137, False, id="killed from outside"),
+        pytest.param(7, "c-assert", 20, -6, True, id="slow core file"),
+    ],
+)
+def test_a_line_is_the_reason_only_if_it_can_have_ended_that_process(tmp_path, logged_at, name, exited_at, code, is_reason):
+    (anomaly,) = check(tmp_path, [(logged_at, OUTPUT[name])], [exited_at], code).anomalies
+    assert ("line" in anomaly.witness, anomaly.message.endswith("bye")) == (is_reason, not is_reason)
