@@ -7,8 +7,9 @@ branding:
 inputs:
   arguments:
     description: >-
-      The arguments of `splitbrain run`, such as `--compose shop --time-limit 60`, or `--compose shop --yes -- pytest tests/e2e` to record and
-      test those tests' requests. Quotes group words as in a shell, but nothing is expanded. Pass passwords in the step's `env`.
+      The arguments of `splitbrain run`, such as `--compose compose.yaml --time-limit 60` to test a disposable copy of that file, or
+      `--compose shop --yes -- pytest tests/e2e` to record and test those tests' requests on a running project.
+      Quotes group words as in a shell, but nothing is expanded. Pass passwords in the step's `env`.
     required: true
   extras:
     description: Further client libraries to install, separated by commas. Only `opensearch` and `s3` need that.
@@ -52,6 +53,13 @@ runs:
         ACTION_PYTHON: ${{ steps.install.outputs.python }}
         ACTION_ARGUMENTS: ${{ inputs.arguments }}
       run: exec "$ACTION_PYTHON" -P "$GITHUB_ACTION_PATH/tools/action.py" run
+    - id: clean-up
+      if: ${{ always() && steps.test.outputs.unfinished != '' }}
+      shell: bash
+      env:
+        ACTION_PYTHON: ${{ steps.install.outputs.python }}
+        ACTION_UNFINISHED: ${{ steps.test.outputs.unfinished }}
+      run: exec "$ACTION_PYTHON" -P "$GITHUB_ACTION_PATH/tools/action.py" clean-up
     - if: ${{ always() && steps.test.outputs.folder != '' }}
       uses: actions/upload-artifact@v7
       with:

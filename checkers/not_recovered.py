@@ -7,7 +7,8 @@ reports the same anomaly for an operation that never succeeds again although the
 
 The verdict is `unknown` if the final heal did not complete or left faults behind, because a node that is still affected by a fault, or that
 could not be killed or started, need not serve. So is that of a run by URL, which sees only its own connections and can start nothing;
-there, a server that the user's failover command has replaced (the event `retired`) need not come back.
+there, a server that the user's failover command has replaced (the event `retired`) need not come back. It is also unknown if the
+machine was overloaded for much of the wait.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
+from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -53,6 +55,9 @@ class NotRecovered:
         if anomalies and any(event.get("event") == "cluster" and event.get("cluster") == URL_CLUSTER for event in context.events):
             headline = f"{', '.join(down_nodes)} did not serve at the end, and a run by URL cannot tell why"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"])
+        if anomalies and _was_machine_overloaded(context):
+            headline = f"{', '.join(down_nodes)} did not recover in time, but the machine was overloaded"
+            return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"], OVERLOAD_HINT)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts={"not-recovered": len(anomalies)})
         if not context.is_run:
@@ -62,6 +67,11 @@ class NotRecovered:
         if heal.type != OK:
             return Verdict.unknown("not-healed", "not all faults could be healed", str(heal.error))
         return Verdict(True)
+
+
+def _was_machine_overloaded(context: CheckContext) -> bool:
+    waits = (event for event in context.events if event.get("event") == "not-recovered")
+    return all(is_wait_spoiled(context.events, wait["time"] - wait["waited_s"] * 1e9, wait["time"]) for wait in waits)
 
 
 def find_final_heal(history: History) -> Op | None:

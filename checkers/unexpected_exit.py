@@ -3,7 +3,8 @@
 Each such exit (a panic, a failed assertion, an out-of-memory kill) is reported as `unexpected-exit`, which rules out no consistency model.
 A process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
 while its disk was dead or full, or after its files were damaged, because a careful service stops then. One that outlasted a full disk or a
-resource limit may have begun to stop, and gets 2 s to finish. The verdict is never `unknown`.
+resource limit may have begun to stop, and gets 2 s to finish. The verdict is `unknown` if the only exits are kills while the whole
+machine was out of memory.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from splitbrain.checkers.crashes import Crash, CrashEvidence
 from splitbrain.harness.check.intervals import format_fault_phrase
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
@@ -26,6 +28,7 @@ CRASH = "unexpected-exit"
 MAX_EXAMPLES, MAX_KINDS = 8, 20
 MAX_HEADLINE_QUOTE_CHARS = 100
 STOPPING_NS = 2_000_000_000
+KILLED_CODE = 137  # of a container, after SIGKILL
 
 
 class UnexpectedExit:
@@ -41,6 +44,10 @@ class UnexpectedExit:
         exits = list(_find_unexcused_exits(context.events))
         if not exits:
             return Verdict(True)
+        shortages = [event for event in context.events if event.get("lacks") == MEMORY]
+        if all(_is_killed_during(event, shortages) for event in exits):
+            headline = f"{exits[0].get('node')} was killed while the machine was out of memory"
+            return Verdict.unknown("exit-undecided", headline, _describe_exit(exits[0]), OVERLOAD_HINT)
         evidence = CrashEvidence(history, context)
         by_kind: dict[str | None, list[Crash]] = {}
         for crash in map(evidence.explain, exits):
@@ -77,6 +84,11 @@ def _build_reason(crashes: Sequence[Crash], example: Anomaly) -> Reason:
         return Reason(CRASH, f"{nodes} exited{code} without being killed by a fault ({name})", example.message)
     quote = shorten(first.reason.quote, MAX_HEADLINE_QUOTE_CHARS, tail_chars=MAX_HEADLINE_QUOTE_CHARS // 2)
     return Reason(CRASH, f"{nodes} crashed ({name}) and{LOGGED_MARKER}{quote}", example.message)
+
+
+def _is_killed_during(event: Mapping[str, Any], shortages: Iterable[Mapping[str, Any]]) -> bool:
+    # The kill ends the shortage, and is noticed a little later.
+    return event.get("code") == KILLED_CODE and measure_overload_s(shortages, event["time"] - STOPPING_NS, event["time"]) > 0
 
 
 def _describe_exit(event: Mapping[str, Any]) -> str:

@@ -1,4 +1,4 @@
-"""The two steps of the GitHub Action (action.yml): `install` and `run`. It uses only the standard library.
+"""The steps of the GitHub Action (action.yml): `install`, `run` and `clean-up`. The first has only the standard library.
 
 Inputs arrive in environment variables and never pass through a shell, so a branch name or a title in them cannot run a command.
 """
@@ -12,12 +12,14 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 import tomllib
 from pathlib import Path
 from typing import NoReturn
 
 TOP = Path(__file__).resolve().parents[1]
 EXIT_USAGE = 254
+EXIT_WAIT_S = 120.0  # the runner gives a cancelled job five minutes, and the upload follows
 VERDICTS = {0: "VALID", 1: "INVALID", 2: "UNKNOWN"}  # by exit code
 
 
@@ -55,7 +57,7 @@ def parse_arguments(text: str) -> list[str]:
     except ValueError as error:
         fail(f"`arguments` cannot be split into words: {str(error).lower()}", "close every quote")
     if not words:
-        fail("`arguments` is empty", "give the arguments of `splitbrain run`, such as: --compose shop --time-limit 60")
+        fail("`arguments` is empty", "give the arguments of `splitbrain run`, such as: --compose compose.yaml --time-limit 60")
     if any(word.partition("=")[0] == "--store" for word in words[: [*words, "--"].index("--")]):  # a test command may follow
         fail("the action sets --store itself", "remove it; the output `folder` is the store")
     return words
@@ -63,6 +65,8 @@ def parse_arguments(text: str) -> list[str]:
 
 def run(arguments_text: str) -> int:
     """Run the test, set the outputs, and return the command's exit code."""
+    from splitbrain.harness.clusters.docker.engine import start_time
+
     set_output("verdict", "ERROR")
     words = parse_arguments(arguments_text)
     folder = Path(tempfile.mkdtemp(prefix="splitbrain-report-", dir=os.environ["RUNNER_TEMP"]))
@@ -70,6 +74,9 @@ def run(arguments_text: str) -> int:
     with subprocess.Popen([sys.executable, "-P", "-m", "splitbrain", "run", "--store", str(folder), *words]) as process:
         for number in (signal.SIGINT, signal.SIGTERM):  # the runner cancels a job by signalling this process; the run then heals
             signal.signal(number, lambda received, _frame: process.send_signal(received))
+        set_output("unfinished", f"{process.pid} {start_time(process.pid)}")
+    if process.returncode in VERDICTS:
+        set_output("unfinished", "")
     (folder / "latest").unlink(missing_ok=True)  # the upload would follow the link, and store the run twice
     if process.returncode == 0 and not any(folder.iterdir()):  # as after --help
         fail("the command ended without running a test", "check `arguments`")
@@ -77,5 +84,21 @@ def run(arguments_text: str) -> int:
     return process.returncode if process.returncode >= 0 else 128 - process.returncode
 
 
+def clean_up(unfinished: str) -> int:
+    """Remove what the run with this process id and start time has left in Docker. The runner kills a cancelled step after ten seconds."""
+    from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans
+    from splitbrain.harness.clusters.docker.engine import start_time
+
+    pid, _, started = unfinished.partition(" ")
+    deadline = time.monotonic() + EXIT_WAIT_S
+    while started and start_time(int(pid)) == started:  # it has outlived its step, and is cleaning up
+        if time.monotonic() > deadline:
+            fail(f"the run's process {pid} has not ended", "end it, and run `splitbrain heal` on the runner")
+        time.sleep(0.2)
+    return 0 if remove_orphans(int(pid), started, print) else 1
+
+
 if __name__ == "__main__":
+    if sys.argv[1] == "clean-up":
+        sys.exit(clean_up(os.environ["ACTION_UNFINISHED"]))
     sys.exit(install(os.environ["ACTION_EXTRAS"]) if sys.argv[1] == "install" else run(os.environ["ACTION_ARGUMENTS"]))

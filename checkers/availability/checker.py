@@ -57,7 +57,7 @@ class Availability:
         for group in assign_outages(group_overlapping(run.faults), outages):
             cost = make_cost(run, services, group)
             limits.judge(group, cost)
-            judge_majority(majority, promised_s, group, cost, findings)
+            judge_majority(run, majority, promised_s, group, cost, findings)
             is_notable = cost.too_long or any(outage.length >= MIN_UNPROVOKED_NS for outage in group.outages)
             if group.faults or is_notable:
                 costs.append(cost)

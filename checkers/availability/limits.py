@@ -1,7 +1,7 @@
 """Judges outages against the user's limits and the target's promise.
 
 An outage is a violation only if it exceeds the limit whatever the error of the measurement is. It passes only if it cannot have exceeded
-the limit. Between the two, the verdict is unknown.
+the limit. Between the two, the verdict is unknown. Time in which the machine was overloaded counts as such an error.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, measure_within, to_seconds
 from splitbrain.harness.check.intervals import FaultInterval
 from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.verdict import Reason
 
 TOO_LONG_HINT = "shorten the failure detection of the system and of any proxy, or raise the limit if this outage is acceptable"
@@ -71,6 +72,8 @@ class Limits:
         if outage.at_least > limit_s * SECOND and None in map(self._get_limit, suspects):
             hint = "give each of these lines a max_outage, or leave time between them"
             self._findings.doubts.append(Reason(UNDECIDED, f"{excessive}, but a fault without a limit took part", cost.occasion, hint))
+        elif _is_explained_by_overload(self._run, outage, outage.at_least / SECOND - limit_s):
+            self._findings.doubts.append(Reason(UNDECIDED, f"{excessive}, but the machine was overloaded", cost.occasion, OVERLOAD_HINT))
         elif outage.at_least > limit_s * SECOND:
             cost.too_long, cost.max_outage_s = True, limit_s
             self._findings.add_violation("outage-too-long", f"{excessive}, when {cost.occasion}", outage, TOO_LONG_HINT)
@@ -98,7 +101,12 @@ class Limits:
             self._findings.doubts.append(Reason(UNDECIDED, headline, detail, PRECISION_HINT))
 
 
-def judge_majority(majority: Majority, promised_s: float | None, group: Group, cost: FaultCost, findings: Findings) -> None:
+def _is_explained_by_overload(run: Run, outage: Measured, excess_s: float) -> bool:
+    """Return whether an outage is over its limit, but by no more than the time for which the machine was overloaded meanwhile."""
+    return 0 < excess_s <= measure_overload_s(run.events[OVERLOAD_EVENT], outage.gap.start, outage.gap.end)
+
+
+def judge_majority(run: Run, majority: Majority, promised_s: float | None, group: Group, cost: FaultCost, findings: Findings) -> None:
     """Enter the longest outage with a healthy majority into the row, and judge each against the target's promise, if it has one."""
     for outage in group.outages:
         part = majority.measure(outage)
@@ -108,7 +116,9 @@ def judge_majority(majority: Majority, promised_s: float | None, group: Group, c
         if promised_s is None or part.length <= promised_s * SECOND:
             continue
         seen = f"{name_subject(outage)} were down for {part.length / SECOND:.1f} s with a healthy majority"
-        if part.at_least > promised_s * SECOND:
+        if _is_explained_by_overload(run, outage, part.at_least / SECOND - promised_s):
+            findings.doubts.append(Reason(UNDECIDED, f"{seen}, but the machine was overloaded", hint=OVERLOAD_HINT))
+        elif part.at_least > promised_s * SECOND:
             findings.add_violation("majority-outage", f"{seen}, but the target promises at most {promised_s:g} s", outage, MAJORITY_HINT)
         else:
             findings.doubts.append(Reason(UNDECIDED, f"{seen}, too close to the promised {promised_s:g} s to decide", hint=PRECISION_HINT))

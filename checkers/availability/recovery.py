@@ -20,6 +20,7 @@ from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span, measure_within, subtract_spans
 from splitbrain.checkers.not_recovered import find_final_heal
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.service import MIN_RECOVERY_S, get_recovery_allowance_s
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.history.keys import has_named_key
@@ -90,6 +91,8 @@ def _judge_refusal(run: Run, service: Service, subject: str, outage: Measured, f
     headline = f"{subject} were still failing {after_s:.0f} s after the last fault was lifted"
     if excuse := _find_excuse(run, service, outage, attempts, is_long):
         findings.doubts.append(Reason(UNDECIDED, f"{headline}, but {excuse}", findings.describe(outage), HINT))
+    elif is_wait_spoiled(run.events[OVERLOAD_EVENT], since, outage.gap.end):
+        findings.doubts.append(Reason(UNDECIDED, f"{headline}, but the machine was overloaded", findings.describe(outage), OVERLOAD_HINT))
     else:
         findings.add_violation("not-recovered", headline, outage, VIA_HINT if run.events["via"] else HINT)
 

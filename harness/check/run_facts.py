@@ -12,6 +12,7 @@ from typing import Any
 
 from splitbrain.harness.check.inside import collect_inside_facts
 from splitbrain.harness.check.run_failures import CRASHED, HOOK_FAILED
+from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.core.verdict import Primaries
 from splitbrain.harness.store.results import Results
 
@@ -30,6 +31,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
     results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
     results.warnings += _describe_engine_stalls(events)
+    results.warnings += describe_overload(events)
     results.warnings += collect_inside_facts(results, "warnings")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads
         is_undisturbed = _is_undisturbed(results, events)  # then a warning about durability would excuse another defect

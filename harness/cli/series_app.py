@@ -16,19 +16,23 @@ from splitbrain.harness.cli.shared_options import (
     LOAD,
     OUTPUT,
     AllowCode,
-    Compose,
+    ComposeOrCopy,
     Consistency,
     Containers,
     Jobs,
     Json,
     Labels,
+    Profiles,
     Rate,
     Scheduler,
     Seed,
     Services,
+    SetUp,
     Store,
     TargetOptions,
     Urls,
+    Via,
+    Without,
     WorkloadOptions,
     Yes,
     find_explicit_options,
@@ -51,10 +55,12 @@ SEARCH_PLAN_OPTIONS = {
     "option",
     "workload_option",
 }
-SEARCH_ATTACH_OPTIONS = {"compose", "service", "label", "containers"}
+SEARCH_ATTACH_OPTIONS = {"compose", "service", "label", "containers", "via", "profile", "without"}
 SearchTarget = Annotated[
     str,
-    typer.Argument(help="Target name, FILE.py[:Class], system file, or a run's plan.toml, which supplies all options (default: detected)."),
+    typer.Argument(
+        help="Target name, FILE.py[:Class], system file, or a run's folder or plan.toml, which supplies all options (default: detected)."
+    ),
 ]
 SearchFaults = Annotated[
     list[str],
@@ -181,11 +187,13 @@ def shrink(
     scheduler: Scheduler = "",
     allow_code: AllowCode = False,
     yes: Yes = False,
+    set_up: SetUp = "",
 ) -> int:
     """Reduce a failing run to a minimal reproduction.
 
     Repeats the run with only the episode around its violation, with fewer and shorter faults, fewer nodes and less load. A run on attached
-    containers or by URL is repeated there, one run at a time; give the URLs again if they had credentials. Repeat the command to resume.
+    containers or by URL is repeated there, one run at a time; give the URLs again if they had credentials. A run on a copy
+    gets a fresh copy each time. Repeat the command to resume.
 
     Exit codes: 0 shrunk, 1 not reproduced, 2 no verdict, out of time before the anomaly showed, or an attached cluster did not recover.
 
@@ -197,7 +205,7 @@ def shrink(
     from splitbrain.harness.experiments.machines import use_scheduler
 
     with use_scheduler(scheduler):
-        return shrink_command(run, ShrinkOptions(anomaly, for_, jobs, store, allow_code, urls or (), yes, scheduler))
+        return shrink_command(run, ShrinkOptions(anomaly, for_, jobs, store, allow_code, urls or (), yes, scheduler, set_up))
 
 
 @app.command(cls=Command)
@@ -205,7 +213,7 @@ def search(
     context: typer.Context,
     target: SearchTarget = "",
     for_: Annotated[str, value("DURATION", "Time limit, such as 30m (with --crash-points, 4h).", "--for")] = "1h",
-    jobs: Jobs = 1,
+    jobs: Annotated[int | None, value("N", "Number of parallel runs (default: 1; on copies, as many as the load allows).")] = None,
     workload: Annotated[str, value("NAME", "What the clients do (default: the target's workloads in turn).")] = "",
     nodes: Annotated[int, value("N", "Number of nodes.")] = defaults.NODES,
     cluster: Annotated[str, value("KIND", "Where the nodes run: local or docker.")] = defaults.CLUSTER,
@@ -228,8 +236,12 @@ def search(
     shrink: Annotated[bool, flag("--shrink/--no-shrink", "Spend up to 25% of the time on shrinking (default: on).", CHECKING)] = True,
     json: Annotated[bool, flag("--json", "With --crash-points: print only the result, as JSON.", OUTPUT)] = False,
     junit: Annotated[Path | None, value("FILE", "With --crash-points: also write the verdict as JUnit XML.", group=OUTPUT)] = None,
-    compose: Compose = "",
+    compose: ComposeOrCopy = "",
+    profile: Profiles = [],
+    without: Without = [],
+    set_up: SetUp = "",
     service: Services = [],
+    via: Via = "",
     label: Labels = [],
     containers: Containers = [],
     yes: Yes = False,
@@ -249,16 +261,20 @@ def search(
     Examples:
         splitbrain search etcd --for 30m --jobs 2
         splitbrain search ./mydb.py --nemesis partition,kill --stop-on-anomaly
-        splitbrain search --compose shop --for 10m
+        splitbrain search --compose compose.yaml --for 10m
         splitbrain search embedded -o store=./mystore.py --crash-points
     """
     given = {name: value for name, value in locals().items() if name != "context"}
     explicit = find_explicit_options(context, given)
+    from splitbrain.harness.store.trust import is_run_folder
+
+    if target and is_run_folder(Path(target)):
+        given["target"] = str(Path(target, "plan.toml"))
     _check_search_options(given, explicit)
     if crash_points:
         from splitbrain.harness.cli.commands.sweep_command import sweep_command
 
-        return sweep_command(given, explicit)
+        return sweep_command({**given, "jobs": 1 if jobs is None else jobs}, explicit)
     from splitbrain.harness.cli.commands.search_command import SearchOptions, search_command
     from splitbrain.harness.experiments.machines import use_scheduler
 
@@ -270,13 +286,20 @@ def search(
 def _check_search_options(given: dict[str, Any], explicit: set[str]) -> None:
     """Raise UsageError for options of `search` that do not fit together, and warn of those that a plan file overrides."""
     from splitbrain.harness.cli.system_files import is_plan_file
+    from splitbrain.harness.core.compose_option import split_compose_files
 
+    if given["crash_points"] and (split_compose_files(given["compose"]) or given["set_up"]):
+        from splitbrain.harness.cli.commands.sweep_command import refuse_sweep_of_copy
+
+        refuse_sweep_of_copy()
     target, is_attached = given["target"], any(given[name] for name in SEARCH_ATTACH_OPTIONS)
     if given["crash_points"] and is_attached:
         hint = "name a target without --compose, --service, --label and --containers, so that it starts a copy of its own"
         raise UsageError("a sweep of crash points deletes its nodes' data, so it cannot use a running system", way_out=hint)
     if not target and not is_attached:
-        raise UsageError("no target is given", way_out="name one from `splitbrain list targets`, or use --compose PROJECT")
+        raise UsageError(
+            "no target is given", way_out="name one from `splitbrain list targets`, or use --compose FILE or --compose PROJECT"
+        )
     if given["crash_points"]:
         return
     if unused := sorted(explicit & {"concurrency", "json", "junit"}):

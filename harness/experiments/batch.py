@@ -25,14 +25,25 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.compiled.policy import make_command_environment
-from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SetupError, strip_error_prefix
+from splitbrain.harness.core.compose_option import split_compose_files
+from splitbrain.harness.core.errors import (
+    ERROR_PREFIX,
+    EXIT_INTERNAL,
+    EXIT_INTERRUPTED,
+    EXIT_UNKNOWN,
+    EXIT_USAGE,
+    SetupError,
+    strip_error_prefix,
+)
 from splitbrain.harness.core.undecided import Undecided
+from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml
 
 SLACK_S = 240.0  # in addition to the plan's times: cluster up and down, heal, settle, checkers
+COPY_SLACK_S = 900.0  # for the start of a copy, whose steps have their own limits
 MAX_THREADS = 100_000  # no real limit: a pool starts threads only as they are needed
 RECOUNT_INTERVAL_S = 1.0  # how soon a new worker gets a run
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -150,14 +161,17 @@ def count_parallel_runs(jobs: int) -> int:
     return max(jobs, _count_slots())
 
 
-def run_in_parallel(tasks: Iterable[Callable[[], None]], jobs: int) -> None:
-    """Call the tasks in threads, taking each from the iterable only when it can start. After an error, wait for the running ones."""
+def run_in_parallel(tasks: Iterable[Callable[[], None]], jobs: int, admit: Callable[[int], bool] | None = None) -> None:
+    """Call the tasks in threads, taking each from the iterable only when it can start. After an error, wait for the running ones.
+
+    `admit` replaces `jobs`. It gets the number of running tasks about once a second, and returns whether another may start.
+    """
+    admit = admit or (lambda count: count < count_parallel_runs(jobs))
     waiting = iter(tasks)
     running: set[Future[None]] = set()
     with ThreadPoolExecutor(MAX_THREADS) as pool:
         while True:
-            slots = count_parallel_runs(jobs)
-            while len(running) < slots and (task := next(waiting, None)) is not None:
+            while admit(len(running)) and (task := next(waiting, None)) is not None:
                 running.add(pool.submit(task))
             if not running:
                 return
@@ -201,25 +215,40 @@ def run_in_subprocess(plan: Plan, html: bool = True, confirmed: bool = False) ->
         write_plan(plan, path)
         # The file has the URLs without their credentials, so they are passed as the user passed them: as arguments.
         arguments = [str(path), *plan.urls, *([] if html else ["--no-html"]), *(["--yes"] if confirmed else [])]
-        return run_arguments(arguments, plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S)
+        limit_s = plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S
+        if plan.compose_files or split_compose_files(plan.compose):
+            return run_arguments(arguments, limit_s + COPY_SLACK_S, removes_copy=not plan.keep)
+        return run_arguments(arguments, limit_s)
 
 
-def run_arguments(arguments: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
+def run_arguments(arguments: Sequence[str], limit_s: float, cwd: str | None = None, removes_copy: bool = False) -> ChildResult:
     """Execute `splitbrain run` with these arguments in the folder `cwd`, locally or through the runner set by `use_runner`."""
     if _remote_runner is not None:
         return _remote_runner(arguments, limit_s)
     if threading.current_thread() is threading.main_thread():
         # Use a helper thread. In the main thread, a signal handled between starting and registering the child would miss it.
         with forward_signals(), ThreadPoolExecutor(1) as pool:
-            return pool.submit(run_arguments, arguments, limit_s, cwd).result()
-    return run_child(arguments, limit_s, cwd)
+            return pool.submit(run_arguments, arguments, limit_s, cwd, removes_copy).result()
+    return run_child(arguments, limit_s, cwd, removes_copy)
 
 
-def run_child(arguments: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
-    """Execute `splitbrain run` with these arguments on this machine. Must not be called in the main thread."""
+def run_child(arguments: Sequence[str], limit_s: float, cwd: str | None = None, removes_copy: bool = False) -> ChildResult:
+    """Execute `splitbrain run` with these arguments on this machine. Must not be called in the main thread.
+
+    With `removes_copy`, its copy of a Compose file is removed even if the run is killed.
+    """
     child = _children.start([sys.executable, "-P", "-m", "splitbrain", "run", *arguments, "--quiet", "--json"], cwd)
     if child is None:
         return ChildResult(EXIT_INTERRUPTED, {}, "interrupted before it began")
+    if not removes_copy:
+        return _await_child(child, limit_s)
+    from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans_afterwards
+
+    with remove_orphans_afterwards(child.pid, lambda line: print(escape_lines(line), file=sys.stderr, flush=True)):
+        return _await_child(child, limit_s, prints_progress=True)
+
+
+def _await_child(child: subprocess.Popen[str], limit_s: float, prints_progress: bool = False) -> ChildResult:
     try:
         out, err = child.communicate(timeout=limit_s)
     except subprocess.TimeoutExpired:
@@ -234,6 +263,8 @@ def run_child(arguments: Sequence[str], limit_s: float, cwd: str | None = None) 
         results = msgspec.json.decode(lines[-1]) if lines else {}
     except msgspec.DecodeError:
         results = {}
+    if prints_progress and (child.returncode < 0 or ERROR_PREFIX in err):  # what came before is no part of the reason
+        err = f"\n{err}".partition(f"\n{ERROR_PREFIX}")[2]
     signalled = [f"the run was killed by signal {-child.returncode}"] if child.returncode < 0 else []
     return ChildResult(
         _to_exit_code(child.returncode), results, "\n".join([*strip_error_prefix(err).strip().splitlines(), *signalled][-3:])

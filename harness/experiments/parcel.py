@@ -11,9 +11,10 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.util.user_code import PACKAGE_FOLDER
 from splitbrain.harness.store.plan import Plan, format_plan, locate_files, read_plan
@@ -22,6 +23,12 @@ from splitbrain.harness.store.schedule_parts import list_schedule_parts
 
 MAX_SIBLING_FILES = 200  # with this many Python files next to a target's file, none of them is sent
 OPTION_FLAGS = ("-o", "--option")
+
+
+def refuse_remote_copy() -> NoReturn:
+    """Raise the UsageError for a copy with --scheduler."""
+    problem = "copies of a Compose file run only on this machine, because its images, mounted files and secrets are not sent to workers"
+    raise UsageError(problem, way_out="leave out --scheduler")
 
 
 class Parcel:
@@ -41,6 +48,9 @@ class Parcel:
         self._recipe_files: set[str] = set()
         options = dict(word.partition("=")[::2] for flag, word in pairwise(arguments) if flag in OPTION_FLAGS)
         for before, argument in pairwise(["", *arguments]):
+            option, _, files = argument.partition("=") if argument.startswith("--") else (before, "", argument)
+            if option == "--compose" and split_compose_files(files):
+                refuse_remote_copy()
             if before == "--store":
                 self.store = Path(argument)
             elif before in OPTION_FLAGS:
@@ -54,6 +64,8 @@ class Parcel:
                 self.arguments.append(self._add_code(argument))
 
     def _add_plan(self, plan: Plan) -> str:
+        if plan.compose_files or split_compose_files(plan.compose):
+            refuse_remote_copy()
         self.store, plan.store, plan.target = Path(plan.store), defaults.STORE, self._add_target(plan)
         plan.workload, plan.schedule = self._add_code(plan.workload), self._add_code(plan.schedule)
         plan.nemesis, plan.own_faults = list(map(self._add_code, plan.nemesis)), list(map(self._add_code, plan.own_faults))

@@ -51,6 +51,7 @@ from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWor
 from splitbrain.harness.run.impatient_clients import ImpatientClients
 from splitbrain.harness.run.interpreter import SECOND, Interpreter
 from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
 from splitbrain.harness.run.setup import Setup
@@ -152,6 +153,8 @@ class LoadDriver:
             restarts = ClientRestarts(self.clients, self.serving, self.primaries.claims.is_deposed)
             watchers.append(asyncio.create_task(restarts.watch(lambda: self.is_loading)))
         watchers.append(asyncio.create_task(watch_stalls(self.events)))
+        if self.plan.compose_files:
+            watchers.append(asyncio.create_task(watch_overload(self.events)))
         watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
         watchers += [asyncio.create_task(self._stop_at_cap())] if self.plan.urls else []
         watchers += [asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load))] if self.failures is not None else []

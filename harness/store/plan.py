@@ -43,6 +43,7 @@ class Admission(msgspec.Struct, frozen=True):
     connections         the most that the clients may open to one server, so that the application keeps its share; 0 if unlimited
     warned              the warnings that have been printed
     hazards             what faults could destroy there; None if nothing has found that out
+    masked_set_up       for a series on copies: the set-up command without the passwords that its first copy has shown
     """
 
     inspected: bool = False
@@ -51,6 +52,7 @@ class Admission(msgspec.Struct, frozen=True):
     connections: int = 0
     warned: tuple[str, ...] = ()
     hazards: Hazards | None = None
+    masked_set_up: str = ""
 
 
 class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):

@@ -40,12 +40,19 @@ def store_plan(plan: Plan, path: Path) -> None:
     stored = msgspec.structs.replace(plan, store=shorten(plan.store), workload_options=mask_option(plan.workload_options))
     map_file_names(stored, shorten)
     stored.reuse_images = False  # a replay tests today's code
-    stored.set_up = plan.copy.masked_set_up if plan.copy is not None else mask(plan.set_up, MASK_IN_COMMAND)
+    stored.set_up = mask_set_up(plan)
     stored.compose_files = list(map(shorten, plan.compose_files))
     stored.target_options = {name: shorten_option(value) for name, value in plan.target_options.items()}
     identifier, text = os.urandom(8).hex(), format_plan(stored)
     replace_file(path, f"{ID_LINE}{identifier}\n{text}")
     record_run(identifier, tomllib.loads(text), paths)
+
+
+def mask_set_up(plan: Plan) -> str:
+    """Return the set-up command as it is stored. Only a copy that has started shows which words are its passwords."""
+    if plan.copy is not None:
+        return plan.copy.masked_set_up
+    return plan.admission.masked_set_up or mask(plan.set_up, MASK_IN_COMMAND)
 
 
 def make_relative(name: str) -> str:

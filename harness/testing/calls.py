@@ -22,9 +22,11 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.compiled.policy import make_command_environment
+from splitbrain.harness.core.compose_option import PROJECT_NAME, join_compose_files, split_compose_files
 from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError, strip_error_prefix
 from splitbrain.harness.core.registry import ALLOW_CODE
+from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.kinds import is_stored_run
@@ -76,8 +78,12 @@ def run(
     such as workload="set", nemesis=["partition", "kill"], time_limit=20, seed=7, compose="shop". With crash_points=True, they are those
     of `splitbrain search --crash-points`. `command` is a list of words, such as ["pytest", "tests/e2e"], whose requests are recorded and
     tested. Raise UsageError or SetupError if nothing was tested.
+
+    If `compose` is a Compose file or a list of them, a disposable copy is tested; `profile`, `without` and `set_up` apply to that.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
+    if settings.get("compose"):
+        settings["compose"] = _format_compose(settings["compose"])
     verb = "search" if settings.get("crash_points") else "run"
     words = [sys.executable, "-P", "-m", "splitbrain", verb, *([os.fspath(target)] if target else []), "--json"]
     for flag, values in (("-o", options), ("-w", workload_options)):
@@ -91,8 +97,9 @@ def run(
     if isinstance(command, str):
         raise UsageError("`command` is a list of words", way_out=f"command={command.split()!r}")
     words += [] if command is None else ["--", *(os.fspath(word) for word in command)]
+    has_copy = bool(split_compose_files(settings.get("compose") or ""))
     with interrupt_on_hangup():
-        code, out, err = _run_process(words)
+        code, out, err = _run_process(words, removes_copy=has_copy and not settings.get("keep"))
     line = next((line for line in out.splitlines() if line.startswith("{")), "")
     if not line:
         if code < 0 or code == EXIT_INTERRUPTED:
@@ -139,10 +146,23 @@ def check(
     return Judged(results, allow_unknown)
 
 
-def _run_process(command: list[str]) -> tuple[int, str, str]:
+def _format_compose(compose: Any) -> str:
+    """Return the value of --compose for a project, a file, or a list of exactly the files to merge."""
+    if isinstance(compose, os.PathLike) and os.path.isfile(compose):  # its name may look like a project's
+        return os.path.abspath(compose)
+    if not isinstance(compose, list | tuple):
+        return _format_argument(compose)
+    names = list(map(_format_compose, compose))
+    if len(names) == 1 and PROJECT_NAME.fullmatch(names[0]):
+        return names[0]
+    return join_compose_files(names)
+
+
+def _run_process(command: list[str], removes_copy: bool = False) -> tuple[int, str, str]:
     """Run the command and return its exit code, stdout and stderr. If the caller is interrupted, interrupt the run and let it heal."""
     errors: list[str] = []
     with (
+        contextlib.ExitStack() as afterwards,
         _collect_errors(errors) as stderr,
         subprocess.Popen(
             command,
@@ -156,6 +176,10 @@ def _run_process(command: list[str]) -> tuple[int, str, str]:
         ) as process,
     ):
         try:
+            if removes_copy:  # even if the run is killed
+                from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans_afterwards
+
+                afterwards.enter_context(remove_orphans_afterwards(process.pid, lambda line: print(escape_lines(line), file=sys.stderr)))
             out, _ = process.communicate()
         except BaseException:  # Ctrl-C, or the time limit of a test
             note_interruption()

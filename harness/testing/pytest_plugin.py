@@ -103,6 +103,8 @@ def splitbrain_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
         __tracebackhide__ = True
         if settings.get("client"):
             settings["client"] = _resolve_file(settings["client"], folders)
+        if settings.get("compose"):
+            settings["compose"] = _resolve_compose(settings["compose"], folders)
         return call(_resolve_file(target, folders), **settings)
 
     return start
@@ -147,6 +149,19 @@ def splitbrain_compose(pytestconfig: pytest.Config) -> Iterator[Callable[[str | 
 
     yield bring_up
     projects.down()
+
+
+def _resolve_compose(compose: Any, folders: Sequence[Path]) -> Any:
+    """Resolve a Compose file, or each of several, as `_resolve_file` does. A project's name stays, even if a file has it too."""
+    from splitbrain.harness.core.compose_option import split_compose_files
+
+    if isinstance(compose, list | tuple):
+        return [_resolve_compose(each, folders) for each in compose]
+    if isinstance(compose, os.PathLike):
+        return Path(_resolve_file(compose, folders))
+    if isinstance(compose, str) and split_compose_files(compose):
+        return ",".join(_resolve_file(file, folders) for file in compose.split(","))
+    return compose
 
 
 def _resolve_file(name: str | os.PathLike[str], folders: Sequence[Path]) -> str:

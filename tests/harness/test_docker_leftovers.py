@@ -45,7 +45,7 @@ def test_containers_shared_with_a_live_run_are_left_alone(monkeypatch):
     mine = {**run_labels("aaaaaa", os.getpid(), "record"), ATTACHED: "web-1"}
     dead = {**mine, RUN: "dddddd", STARTED: "0", ATTACHED: "web-1,db-1"}
     undone = []
-    monkeypatch.setattr(docker_leftovers, "_objects_by_run", lambda engine: {"aaaaaa": [mine], "dddddd": [dead]})
+    monkeypatch.setattr(docker_leftovers, "list_objects_by_run", lambda engine: {"aaaaaa": [mine], "dddddd": [dead]})
     monkeypatch.setattr(docker_leftovers, "_runs_with_tables", lambda engine: set())
     monkeypatch.setattr(docker_leftovers, "remove_run", lambda engine, run: (1, []))
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: (undone.append((run, attached)), (0, [], [], []))[1])
@@ -65,7 +65,7 @@ def test_run_that_starts_during_heal_is_not_taken_for_dead(monkeypatch):
         begun["bbbbbb"] = [run_labels("bbbbbb", os.getpid(), "network")]
         return {"bbbbbb"}
 
-    monkeypatch.setattr(docker_leftovers, "_objects_by_run", lambda engine: dict(begun))
+    monkeypatch.setattr(docker_leftovers, "list_objects_by_run", lambda engine: dict(begun))
     monkeypatch.setattr(docker_leftovers, "_runs_with_tables", tables)
     monkeypatch.setattr(docker_leftovers, "remove_run", lambda engine, run: (removed.append(run), (1, []))[1])
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: ([], []))

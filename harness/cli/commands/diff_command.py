@@ -106,6 +106,9 @@ def _read_run_plan(folder: Path, plan: Plan) -> Plan:
             f"{folder.name} is a run by URL, whose servers are not compared",
             way_out=f"give their addresses: splitbrain diff {plan.target} H,H",
         )
+    if stored.compose_files:
+        hint = f"repeat it with --keep, and name the project that it prints: splitbrain diff {plan.target} --compose PROJECT"
+        raise UsageError(f"{folder.name} is a run on a disposable copy, whose nodes cannot be found from the run", way_out=hint)
     locate_files(stored, folder)
     if isinstance(stored.target, Untrusted):  # use the target that the user named instead of untrusted code
         stored.target = plan.target

@@ -42,12 +42,13 @@ from splitbrain.harness.experiments.search.workloads import list_other_workloads
 from splitbrain.harness.run.fault_notices import announce_series, confirm_named_faults
 from splitbrain.harness.run.setup import choose_default_options, set_up
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, locate_files, read_plan
-from splitbrain.harness.store.provenance import store_plan
+from splitbrain.harness.store.provenance import mask_set_up, store_plan
 from splitbrain.harness.store.resolve import load_workload_class, make_target
 from splitbrain.harness.store.runs import report_write_errors
 
 SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
-CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults", "allowed_faults")  # plan fields that may differ when a search is resumed
+# The plan fields that may differ when a search is resumed.
+CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults", "allowed_faults", "reuse_images")
 MIN_EPISODES_T = 20  # the default length of a run with episodes, in failover times, if that is more than a run's own default
 QUARTERS = 4
 
@@ -59,7 +60,7 @@ class SearchOptions(NamedTuple):
     """
 
     for_: str
-    jobs: int
+    jobs: int | None
     name: str
     random: bool
     shrink: bool
@@ -75,7 +76,7 @@ def search_command(plan_options: Mapping[str, Any], options: SearchOptions) -> i
 
     Return 1 with anomalies, 2 if none of this command's runs had a verdict, 130 if interrupted, and otherwise 0.
     """
-    if options.jobs < 1:
+    if options.jobs is not None and options.jobs < 1:
         raise UsageError(f"--jobs {options.jobs} is not a number of runs", way_out="use --jobs 1 or more")
     if "/" in options.name:
         raise UsageError(f"--name {options.name} is a path, not a name", way_out="use --store DIR to choose the directory")
@@ -115,10 +116,15 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
     is_from_plan = is_plan_file(str(plan_options.get("target")))
     # The options -w and --consistency are meant for one workload.
     takes_turns = not (is_from_plan or plan.workload or plan.workload_options or plan.consistency)
-    if plan.attach:
+    jobs, confirmed, capacity = options.jobs or 1, False, None
+    if plan.compose_files:
+        from splitbrain.harness.cli.commands.copy_series import open_copy_series
+
+        jobs, confirmed, capacity = open_copy_series(plan, options.jobs, options.scheduler, options.yes)
+    elif plan.attach:
         from splitbrain.harness.cli.commands.series_admission import open_attached_series
 
-        series = open_attached_series(plan, options.jobs, options.scheduler, options.yes)
+        series = open_attached_series(plan, jobs, options.scheduler, options.yes)
     setup = set_up(plan)
     if series is not None:
         announce_series(setup)
@@ -126,13 +132,15 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
     if not is_from_plan and "time_limit" not in options.explicit and setup.schedule(setup.nodes or node_names(plan.nodes)).episodes:
         plan.time_limit = max(defaults.TIME_LIMIT, float(math.ceil(MIN_EPISODES_T * setup.failover_s)))
     folder = Path(plan.store) / f"search-{options.name or _name_search(plan)}"
-    return SearchSettings(plan, folder, options.jobs, options.random, list_other_workloads(plan) if takes_turns else (), series)
+    other_workloads = list_other_workloads(plan) if takes_turns else ()
+    return SearchSettings(plan, folder, jobs, options.random, other_workloads, series, capacity, confirmed)
 
 
 def _name_search(plan: Plan) -> str:
-    """Return the name of the target, followed by that of the project or namespace if the search attaches to one."""
+    """Return the name of the target, followed by that of the project or namespace if the search attaches to one, or of a copy's folder."""
     target = Path(plan.target.partition(".py")[0]).name.removesuffix(".toml")
-    project = re.sub(r"[^\w.-]", "-", plan.compose or plan.namespace)
+    place = f"{Path(plan.compose_files[0]).parent.name}-copy" if plan.compose_files else plan.compose or plan.namespace
+    project = re.sub(r"[^\w.-]", "-", place)
     return f"{target}-{project}" if project else target
 
 
@@ -177,14 +185,16 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
         replay = Replay(Path(target))
         plan = replay.plan
         plan.schedule, plan.nemesis = "", plan.nemesis or ["default"]
+        plan.set_up = plan_options.get("set_up") or plan.set_up  # it is stored without its passwords
         replay.confirm(options.allow_code)
     else:
         plan = Plan(target=target, nemesis=split_list_option(plan_options["nemesis"]) or ["default"])
-        for name in ("cluster", "nodes", "workload", "rate", "interval", "consistency", "time_limit", "compose"):
+        for name in ("cluster", "nodes", "workload", "rate", "interval", "consistency", "time_limit", "compose", "set_up", "via"):
             setattr(plan, name, plan_options[name])
         plan.target_options = parse_key_values(plan_options["option"], "-o")
         plan.workload_options = parse_key_values(plan_options["workload_option"], "-w")
         plan.service, plan.containers = split_list_option(plan_options["service"]), split_list_option(plan_options["containers"])
+        plan.profile, plan.without = split_list_option(plan_options["profile"]), split_list_option(plan_options["without"])
         plan.label = normalize_labels(plan_options["label"])
         locate_files(plan)
     if is_system_file(target):
@@ -209,6 +219,8 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         stored.workload_options = {name: implied[name] for name in plan.workload_options if name in implied} | stored.workload_options
         if stored.allowed_faults == sorted(stored.nemesis):  # an earlier release stored the harmless faults in place of `default`
             stored.nemesis = plan.nemesis
+        if stored.set_up == mask_set_up(plan):
+            stored.set_up = plan.set_up
         compared = (name for name in STORED_FIELDS if name not in CHANGEABLE_FIELDS)
         if changed := [name for name in compared if mask_option(getattr(stored, name)) != mask_option(getattr(plan, name))]:
             message = f"{folder} holds a search with different settings: {changed[0].replace('_', '-')} is {getattr(stored, changed[0])!r}"

@@ -31,7 +31,7 @@ from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.run.url_runs import admit_series
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.named_faults import list_named_faults
-from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.runs import find_stored_run, report_write_errors
 from splitbrain.harness.store.toml_file import load_toml
@@ -51,6 +51,7 @@ class ShrinkOptions(NamedTuple):
     urls: Sequence[str] = ()
     yes: bool = False
     scheduler: str = ""
+    set_up: str = ""
 
 
 def shrink_command(run: str, options: ShrinkOptions) -> int:
@@ -66,15 +67,19 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     require_history(folder, "fault schedule to shrink")
     case, anomaly = _read_test_case(folder, options.allow_code, urls), _choose_anomaly(folder, options.anomaly)
     schedule, case.plan.schedule = case.plan.schedule, ""  # each case brings its own
+    if options.set_up:  # it is stored without its passwords
+        case.plan.set_up = options.set_up
+        check_attach(case.plan)
     if by_url := bool(case.plan.urls):
         _admit_urls(case.plan, folder, options._replace(urls=urls))
-    attached = _admit_attached(case, folder, options) if case.plan.attach and not by_url else None
+    attached = _admit_attached(case, folder, options) if case.plan.is_borrowed and not by_url else None
     if attached is not None and case.lines:
         case = _drop_withheld_lines(case, attached)
         if not case.lines:
             print(f"UNKNOWN  whether {anomaly} can be reproduced: each of the run's faults was left out to protect existing data")
             return EXIT_UNKNOWN
-    until, confirmed_by_user = time.monotonic() + limit_s, by_url or options.yes
+    confirmed_by_user = _admit_copies(case.plan, options) if case.plan.compose_files else by_url or options.yes
+    until = time.monotonic() + limit_s
     shrinker = RunShrinker(anomaly, Path(options.store), options.jobs, until, _print_step, confirmed_by_user, attached)
     print(f"{anomaly} in {folder.name}: {describe_case(case)}", flush=True)
     with report_write_errors(folder, "nothing was run"):
@@ -147,6 +152,13 @@ def _report_not_reproduced(shrinker: RunShrinker, baseline: Reproduction, folder
     if undecided := shrinker.describe_undecided():
         print(undecided)
     return 1 if baseline.is_decided and not shrinker.is_out_of_time else EXIT_UNKNOWN
+
+
+def _admit_copies(plan: Plan, options: ShrinkOptions) -> bool:
+    """Return whether the repeats get --yes. Raise SplitbrainError unless the run's Compose file can be copied."""
+    from splitbrain.harness.cli.commands.copy_series import open_copy_series
+
+    return open_copy_series(plan, options.jobs, options.scheduler, options.yes).confirmed
 
 
 def _admit_attached(case: ShrinkCase, folder: Path, options: ShrinkOptions) -> AttachedSeries:

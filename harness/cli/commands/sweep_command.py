@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 import msgspec
 
@@ -60,11 +60,19 @@ def _say(line: str) -> None:
     print(escape_line(line), file=sys.stderr, flush=True)
 
 
+def refuse_sweep_of_copy() -> NoReturn:
+    """Raise the UsageError for --crash-points with a Compose file."""
+    hint = "leave out --crash-points: a search of a copy cuts the power at random times"
+    raise UsageError("crash points need traced system calls, and a copy's containers are not traced", way_out=hint)
+
+
 def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, Target]:
     """Return the plan and its target. Of a plan file, the system and the workload are used, but not the faults or the pace."""
     name = str(options["target"])
     replay = Replay(Path(name)) if name.endswith(".toml") else None
     given = replay.plan if replay is not None else Plan(name, nodes=0)
+    if given.compose_files:
+        refuse_sweep_of_copy()
     if given.attach or (options["cluster"] if "cluster" in explicit else given.cluster) in ("ssh", "kubernetes") or "://" in name:
         hint = "name the target, so that it starts a copy of its own with --cluster local or docker"
         raise UsageError("a sweep of crash points deletes its nodes' data, so it cannot use a running system", way_out=hint)

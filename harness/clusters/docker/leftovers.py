@@ -59,7 +59,7 @@ def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
 def list_live_runs() -> list[str]:
     """Describe the runs on this Engine that `heal` skips. Raise SetupError if no Engine answers."""
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for runs in progress"):
-        runs = _objects_by_run(engine)
+        runs = list_objects_by_run(engine)
         names = {run: ", ".join(sorted(_attached(runs, {run}))) for run in sorted(_find_living(runs))}
         return [f"run {run} at {engine.endpoint}" + (f" (attached to {each})" if each else "") for run, each in names.items()]
 
@@ -84,7 +84,7 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
             messages.clear()
             removed_now, failed = heal(False, messages.append, only=run_id)
             removed += removed_now
-            if run_id not in _objects_by_run(engine):
+            if run_id not in list_objects_by_run(engine):
                 break
         else:
             messages.append(format_error(f"docker, run {run_id}: not everything could be removed.\nhint: splitbrain heal {run_id}"))
@@ -105,7 +105,7 @@ def _wait_for_healing(engine: Engine, run_id: str) -> None:
 
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     runs_with_tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
-    runs = _objects_by_run(engine)
+    runs = list_objects_by_run(engine)
     living = _find_living(runs)
     if everyone:
         living = living - {only} if only else set()
@@ -146,11 +146,11 @@ def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], run_ids: set[str]
 
 def attached_by_other_runs(engine: Engine, run: str) -> set[str]:
     """Return the names of the containers that other live runs are attached to."""
-    runs = _objects_by_run(engine)
+    runs = list_objects_by_run(engine)
     return _attached(runs, {other for other, objects in runs.items() if other != run and any(is_owner_alive(labels) for labels in objects)})
 
 
-def _objects_by_run(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
+def list_objects_by_run(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
     """Return run id -> the labels of each object that the run created."""
     api, label_filter = engine.api, {"label": [f"{LABEL}=1"]}
     objects: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=label_filter)]

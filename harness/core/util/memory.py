@@ -59,7 +59,12 @@ def measure_free_memory(proc: Path = _PROC, groups: Path = _GROUPS) -> FreeMemor
 
 def is_memory_low(proc: Path = _PROC, groups: Path = _GROUPS) -> bool:
     """Return whether the machine or a cgroup is so full that the OOM killer may soon act."""
-    return any(bound.size < MIN_FREE_BYTES for bound in [*_iter_machine_limit(proc), *_iter_cgroup_limits(proc, groups)])
+    return any(size < MIN_FREE_BYTES for size in list_shared_free_memory(proc, groups))
+
+
+def list_shared_free_memory(proc: Path = _PROC, groups: Path = _GROUPS) -> list[int]:
+    """Return the free bytes under each limit that this process shares with others: the machine's, and its cgroups'."""
+    return [bound.size for bound in [*_iter_machine_limit(proc), *_iter_cgroup_limits(proc, groups)]]
 
 
 def measure_resident_memory(pid: int) -> int:

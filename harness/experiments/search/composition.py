@@ -99,7 +99,7 @@ def _sample_faults(setup: Setup, nodes: Sequence[str], has_episodes: bool) -> li
 
     lines = sample(plan.nemesis, SAMPLE_SIZE)
     # An attached system gets only the faults that `run` would choose for it, and nodes without sockets have faults of their own.
-    if DEFAULT_NAMES.isdisjoint(plan.nemesis) or plan.attach or setup.target.network is not None:
+    if DEFAULT_NAMES.isdisjoint(plan.nemesis) or plan.is_borrowed or setup.target.network is not None:
         return lines
     return lines + sample(EXTRA_FAULTS + (EXTRA_LINK_FAULTS if len(nodes) > 1 else ()), EXTRA_SAMPLE_SIZE)
 

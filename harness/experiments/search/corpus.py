@@ -44,6 +44,8 @@ class SearchRun(msgspec.Struct):
     failover_s  the failover time that it measured; 0 if it did not
     unexercised     the system's `sometimes` and `reachable` assertions that never held in it
     election_lines  the log lines that accompanied its changes of primary
+    serving         the nodes that served its clients
+    overloaded_s    for how long the machine was overloaded; measured only on copies
     """
 
     number: int
@@ -68,6 +70,8 @@ class SearchRun(msgspec.Struct):
     failover_s: float = 0.0
     unexercised: list[str] = []
     election_lines: list[ElectionLine] = []
+    serving: list[str] = []
+    overloaded_s: float = 0.0
 
     @property
     def has_fixed_times(self) -> bool:

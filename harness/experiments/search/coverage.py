@@ -27,6 +27,9 @@ def describe_coverage(loop: SearchLoop) -> Iterator[str]:
     if unexercised := loop.corpus.list_unexercised():
         more = f", and {len(unexercised) - MAX_LISTED} more" if len(unexercised) > MAX_LISTED else ""
         yield f"assertions that never held: {', '.join(map(repr, unexercised[:MAX_LISTED]))}{more}"
+    if overloads := [run.overloaded_s for run in loop.corpus.runs if run.overloaded_s]:
+        extent = f"{len(overloads)} of {format_count(len(loop.corpus.runs), 'run')}, for up to {max(overloads):.0f} s"
+        yield f"the machine was overloaded in {extent}: the outage figures of those times describe the machine, not the system"
 
 
 def _describe_chains(loop: SearchLoop) -> Iterator[str]:
@@ -57,5 +60,5 @@ def _describe_untried(loop: SearchLoop, moves: Moves) -> Iterator[str]:
         injected = {line["fault"] for run in loop.corpus.runs for line in run.lines}
         others = sorted(set(list_registered("faults")) - moves.faults - injected - UNSEARCHABLE_FAULTS)
         # Some of them would destroy an attached system's data, so nothing invites the user to add them there.
-        label = "faults that were left out" if loop.search.plan.attach else "tried only if named, as in --nemesis default,FAULT"
+        label = "faults that were left out" if loop.search.plan.is_borrowed else "tried only if named, as in --nemesis default,FAULT"
         yield f"{label}: {', '.join(others)}"

@@ -5,6 +5,7 @@ Each run is a separate process. Each result is stored at once in the corpus (`co
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import threading
 import time
@@ -17,7 +18,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_USAGE, LostError
 from splitbrain.harness.core.undecided import Undecided, select_commonest
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.experiments.attached_series import AttachedSeries, NotRecoveredError
 from splitbrain.harness.experiments.batch import (
     ChildResult,
@@ -29,6 +30,7 @@ from splitbrain.harness.experiments.batch import (
 )
 from splitbrain.harness.experiments.relative_cases import SOURCE_FILE
 from splitbrain.harness.experiments.repeats import SEED_LIMIT, SEED_STRIDE, derive_seed
+from splitbrain.harness.experiments.search.capacity import Capacity
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
 from splitbrain.harness.experiments.search.observation import observe_run
@@ -39,6 +41,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
 
+MAX_HISTORY_AGE_S = 10.0  # a run whose history has grown within this time has clients at work
 MAX_FAILED_RUNS = 10  # runs in a row without any results, after which the search stops
 MAX_KEPT_UNDECIDED = 10  # folders of runs without a verdict, one for each reason; the commonest reason always has one
 
@@ -46,7 +49,8 @@ MAX_KEPT_UNDECIDED = 10  # folders of runs without a verdict, one for each reaso
 class SearchSettings(NamedTuple):
     """The settings of a search. `folder` holds all its files. `random` uses only random schedules, as a baseline.
 
-    `other_workloads` take turns with the plan's own. `series` guards the runs on an attached cluster.
+    `other_workloads` take turns with the plan's own. `series` guards the runs on an attached cluster. On copies, `capacity` may replace
+    `jobs`, and `confirmed` gives the runs --yes.
     """
 
     plan: Plan
@@ -55,6 +59,8 @@ class SearchSettings(NamedTuple):
     random: bool = False
     other_workloads: Sequence[str] = ()
     series: AttachedSeries | None = None
+    capacity: Capacity | None = None
+    confirmed: bool = False
 
     @property
     def named(self) -> frozenset[str]:
@@ -78,6 +84,7 @@ class SearchLoop:
         self.before_s = max((run.at_s for run in self.corpus.runs), default=0.0)
         self.since = time.monotonic()
         self.failed = 0
+        self.most_at_once = 0  # known only if the load decides it
         self.chooser = ScheduleChooser(search.plan, self.corpus, search.random, say)
         self.workloads = [search.plan.workload, *search.other_workloads]
         # the workload and strategy of each run so far, including those in progress
@@ -117,9 +124,29 @@ class SearchLoop:
         """
         self.since = time.monotonic()
         try:
-            run_in_parallel(self._plan_runs(deadline, is_done), self.search.jobs)
+            capacity = self.search.capacity
+            run_in_parallel(self._plan_runs(deadline, is_done), self.search.jobs, partial(self._admit_run, capacity) if capacity else None)
         finally:
             self.before_s, self.since = self.spent_s, time.monotonic()
+
+    def _admit_run(self, capacity: Capacity, running: int) -> bool:
+        """Return whether the load allows another run now. Say so when more are in progress than ever before."""
+        if running > self.most_at_once:
+            self.most_at_once = running
+            self.say(f"{self.spent_s:7.0f} s  {format_count(running, 'run')} in progress")
+        capacity.measure(running, min(running, self._count_loaded_runs()))
+        return capacity.admit_run(running)
+
+    def _count_loaded_runs(self) -> int:
+        """Return how many runs have clients at work. The others wait for their copy, which may look cheap."""
+        count = 0
+        for folder in (self.search.folder / "runs").iterdir():
+            if folder.is_symlink() or (folder / "results.json").exists():
+                continue
+            with contextlib.suppress(OSError):  # it has no history yet, or is being removed
+                if time.time() - (folder / "history.jsonl").stat().st_mtime < MAX_HISTORY_AGE_S:
+                    count += 1
+        return count
 
     def _plan_runs(self, deadline: float, is_done: Callable[[], bool]) -> Iterator[Callable[[], None]]:
         """Yield a task for each run. Its schedule is chosen only when it can start, from all results so far."""
@@ -171,7 +198,7 @@ class SearchLoop:
             plan.schedule, plan.nemesis = str(schedule), []
         try:
             if series is None:
-                return run_in_subprocess(plan, html=False)
+                return run_in_subprocess(plan, html=False, confirmed=self.search.confirmed)
             series.admit_run(plan)
             return run_in_subprocess(plan, html=False, confirmed=series.confirmed)
         finally:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT
 from splitbrain.harness.experiments.reductions import read_node_roles
 from splitbrain.harness.experiments.search.behaviour import extract_timed_features, read_log_lines
@@ -29,6 +30,8 @@ def observe_run(row: SearchRun, folder: Path, schedule: NextSchedule, moves: Mov
     row.features, row.nodes = sorted(feature_times), read_node_roles(events)
     row.lines = load_toml(folder / "schedule.toml").get("line", []) if (folder / "schedule.toml").is_file() else []
     row.unexercised = list_unexercised_assertions(folder)
+    row.serving = next((list(event.get("serving", ())) for event in events if event["event"] == "nodes"), [])
+    row.overloaded_s = round(measure_overload_s(events), 1)
     if moves is None:
         return
     times = [feature_times[feature] for feature in row.features]

@@ -81,7 +81,8 @@ def shrink_all(corpus: Corpus, search: SearchSettings, deadline: float, say: Cal
         say(f"{kind}: shrinking the schedule")
         anomaly_deadline = time.monotonic() + remaining_s / (len(pending) - i)
         store = search.folder / "runs"
-        shrinker = RunShrinker(kind, store, search.jobs, anomaly_deadline, lambda line: say(f"  {line}"), attached=search.series)
+        jobs = search.capacity.fitting if search.capacity else search.jobs
+        shrinker = RunShrinker(kind, store, jobs, anomaly_deadline, lambda line: say(f"  {line}"), search.confirmed, search.series)
         shrinker.resume(search.folder / f"{kind}-attempts.json")
         try:
             case, is_decided = _find_reproduction(shrinker, search, run)

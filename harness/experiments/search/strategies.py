@@ -96,7 +96,7 @@ class ScheduleChooser:
             return NextSchedule()
         if self.episodes and not self.no_points:
             self._check_points()
-        if self.plan.attach:
+        if self.plan.is_borrowed:
             self._count_attached_nodes()
             if not any(run.nodes for run in self.corpus.runs):  # only a run shows what the cluster has
                 return NextSchedule(strategy=EPISODES if self.episodes else DRAWN)
@@ -131,6 +131,9 @@ class ScheduleChooser:
         return NextSchedule(generated, strategy=EPISODES, background=background)
 
     def _check_points(self) -> None:
+        if self.plan.compose_files:
+            self.give_up_points("they need traced system calls, and a copy's containers are not traced")
+            return
         try:
             check_points_supported(self.plan, set_up(self.plan).cluster)
         except UsageError as error:
@@ -160,9 +163,13 @@ class ScheduleChooser:
     def _mutate(self, rng: Random) -> NextSchedule | None:
         """Mutate the schedule of a run that showed something new, with faults from any such run. Return None if there is none."""
         # A mutation names nodes, and could move a fault to an attached container that random faults spare.
-        parent = None if self.plan.attach else self.corpus.choose_parent(rng)
+        parent = None if self.plan.is_borrowed else self.corpus.choose_parent(rng)
         if parent is None:
             return None
         donor_schedules = [run.lines for run in self.corpus.runs if run.new and run.has_fixed_times]
-        generated = mutate_schedule(parent.lines, donor_schedules, parent.roles(self.plan.nodes), self.plan.time_limit, rng)
+        roles = parent.roles(self.plan.nodes)
+        if self.plan.compose_files and parent.serving:
+            # In a copy, each service is a role, and some are no part of the system. So faults move only among the servers.
+            roles = dict.fromkeys(parent.serving, "node")
+        generated = mutate_schedule(parent.lines, donor_schedules, roles, self.plan.time_limit, rng)
         return NextSchedule(generated, parent.number, strategy=MUTATED)
