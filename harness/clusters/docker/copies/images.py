@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,6 +27,7 @@ REPOSITORY = "splitbrain/copy"
 BUILD_PROJECT = "splitbrain-build"  # Compose puts the project's name into the image, so a copy's own name would defeat the cache
 EXPORTING_KEYS = ("tags", "cache_to", "x-bake")  # of `build`: they write elsewhere than to its image
 IMAGE_KEYS = ("image", "build", "platform")
+BUILD_STEP = re.compile(r"^ ---> Running in ([0-9a-f]{12})$", re.MULTILINE)
 NOTHING_STARTED = "nothing was started"
 
 
@@ -70,8 +72,15 @@ class ImageSupply:
         self.say(f"building the image of {', '.join(names)}")
         completed = self._run(model, ["build", "--force-rm", *names])
         if completed.code:
+            self._remove_failed_steps(completed.stdout + completed.stderr)
             problem = f"Compose could not build the image of {', '.join(names)}: {quote_last_words(completed)}"
             raise SetupError(problem, NOTHING_STARTED, "`docker compose build` shows the whole output")
+
+    def _remove_failed_steps(self, output: str) -> None:
+        """Remove the classic builder's containers. Compose 2 and later use it where buildx is missing, and ignore --force-rm."""
+        for container in BUILD_STEP.findall(output):
+            with contextlib.suppress(APIError):  # those of the successful steps are gone
+                self.engine.api.remove_container(container, v=True)
 
     def _run(self, model: Model, words: Sequence[str]) -> Completed:
         """Run Compose on a file that has only what concerns images."""

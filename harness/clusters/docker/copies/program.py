@@ -18,9 +18,10 @@ from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, Completed
 MAX_QUOTED_CHARS, MAX_QUOTED_LINES = 400, 4
 COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
 NO_NEWS = re.compile(
-    r"(Container|Network|Volume|Image) \S+ +\w+(ing|ed|Healthy|Error)"  # progress of Compose 2 and later
+    r"(Container|Network|Volume|Image) \S+ +\w+(ing|ed|Healthy)|(Container|Image) \S+ Error\b.*"  # progress of Compose 2 and later
     r"|(Creating|Starting|Pulling|Building) .*|Encountered errors while .*"  # of Compose 1
-    r"|time=\S+ level=warning .*| ?---> .*|Removing intermediate .*"
+    r"|time=\S+ level=warning .*"
+    r"|---> .*|Removing intermediate .*|Step \d+/\d+ : .*|DEPRECATED: .*|Install the buildx .*|\S+/go/buildx/"  # of the classic builder
 )
 
 
@@ -47,7 +48,8 @@ def quote_last_words(completed: Completed) -> str:
     output = COLOUR.sub("", mask(f"{completed.stdout}\n{completed.stderr}"))
     lines = [" ".join(line.split()) for line in output.splitlines()]
     news = list(dict.fromkeys(line for line in lines if line and not NO_NEWS.fullmatch(line)))
-    quoted = news[-MAX_QUOTED_LINES:]
+    last = news[-MAX_QUOTED_LINES:]
+    quoted = [line for line in last if not any(line.endswith(f" {other}") for other in last)]  # Compose 1 repeats its errors
     while len(quoted) > 1 and len(" ".join(quoted)) > MAX_QUOTED_CHARS:
         del quoted[0]
-    return " ".join(quoted)[-MAX_QUOTED_CHARS:].rstrip(".") or f"exit code {completed.code}"
+    return "; ".join(quoted).replace(":; ", ": ")[-MAX_QUOTED_CHARS:].rstrip(".") or f"exit code {completed.code}"
