@@ -83,7 +83,7 @@ def run(
     """
     __tracebackhide__ = True  # pytest shows the caller's line
     if settings.get("compose"):
-        settings["compose"] = _format_compose(settings["compose"])
+        settings["compose"] = format_compose(settings["compose"])
     verb = "search" if settings.get("crash_points") else "run"
     words = [sys.executable, "-P", "-m", "splitbrain", verb, *([os.fspath(target)] if target else []), "--json"]
     for flag, values in (("-o", options), ("-w", workload_options)):
@@ -146,16 +146,21 @@ def check(
     return Judged(results, allow_unknown)
 
 
-def _format_compose(compose: Any) -> str:
+def format_compose(compose: Any) -> str:
     """Return the value of --compose for a project, a file, or a list of exactly the files to merge."""
     if isinstance(compose, os.PathLike) and os.path.isfile(compose):  # its name may look like a project's
-        return os.path.abspath(compose)
+        return str(Path(compose).absolute())
     if not isinstance(compose, list | tuple):
         return _format_argument(compose)
-    names = list(map(_format_compose, compose))
+    names = list(map(format_compose, compose))
     if len(names) == 1 and PROJECT_NAME.fullmatch(names[0]):
         return names[0]
     return join_compose_files(names)
+
+
+def print_message(text: str) -> None:
+    """Print a message about a copy."""
+    print(escape_lines(text), file=sys.stderr, flush=True)
 
 
 def _run_process(command: list[str], removes_copy: bool = False) -> tuple[int, str, str]:
@@ -179,7 +184,7 @@ def _run_process(command: list[str], removes_copy: bool = False) -> tuple[int, s
             if removes_copy:  # even if the run is killed
                 from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans_afterwards
 
-                afterwards.enter_context(remove_orphans_afterwards(process.pid, lambda line: print(escape_lines(line), file=sys.stderr)))
+                afterwards.enter_context(remove_orphans_afterwards(process.pid, print_message))
             out, _ = process.communicate()
         except BaseException:  # Ctrl-C, or the time limit of a test
             note_interruption()

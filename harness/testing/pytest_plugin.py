@@ -103,8 +103,6 @@ def splitbrain_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
         __tracebackhide__ = True
         if settings.get("client"):
             settings["client"] = _resolve_file(settings["client"], folders)
-        if settings.get("compose"):
-            settings["compose"] = _resolve_compose(settings["compose"], folders)
         return call(_resolve_file(target, folders), **settings)
 
     return start
@@ -125,6 +123,8 @@ def _bind_to_test(run: Callable[..., Judged], request: pytest.FixtureRequest, fo
 
     def start(*arguments: Any, **settings: Any) -> Judged:
         __tracebackhide__ = True
+        if settings.get("compose"):
+            settings["compose"] = _resolve_compose(settings["compose"], [request.path.parent, request.config.rootpath])
         with _lock_machine():
             judged.append(run(*arguments, **{"store": str(store), **settings}))
         if "GITHUB_ACTIONS" in os.environ:

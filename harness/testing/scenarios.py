@@ -5,25 +5,26 @@ its state.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup
-from splitbrain.harness.experiments.single_run import complete_run
+from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import validate_suite
 from splitbrain.harness.scenarios.runs import ScenarioRun
 from splitbrain.harness.scenarios.scenario import DEFAULT_WITHIN_S, Scenario, Step, Suite
-from splitbrain.harness.store.plan import Plan, check_attach
-from splitbrain.harness.testing.calls import Judged
+from splitbrain.harness.store.plan import Plan, check_attach, locate_compose_files
+from splitbrain.harness.testing.calls import Judged, format_compose, print_message
 
 
 def run_scenarios(
     *scenarios: Scenario,
-    compose: str = "",
+    compose: str | os.PathLike[str] | Sequence[str | os.PathLike[str]] = "",
     context: str = "",
     namespace: str = "",
     ready: Step = "",
@@ -40,11 +41,14 @@ def run_scenarios(
     exhaustive: bool = False,
     quiet: bool = False,
     data: Sequence[str] = (),
+    profile: Sequence[str] = (),
+    without: Sequence[str] = (),
+    set_up: str = "",
 ) -> Judged:
-    """Test a running compose project, or the pods of a namespace, with these scenarios, and return the verdict.
+    """Test a running compose project, a copy of Compose files, or the pods of a namespace, with these scenarios, and return the verdict.
 
     `ready`, `service`, `within`, `allow`, `ignore`, `data`, `given` and `headers` are the keys at the top of a scenario file; `trial`,
-    `time_limit` and `exhaustive` are the command's options. Progress goes to stderr unless `quiet`.
+    `time_limit`, `exhaustive`, `profile`, `without` and `set_up` are the command's options. Progress goes to stderr unless `quiet`.
     Raise UsageError or SetupError if nothing was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
@@ -57,22 +61,41 @@ def run_scenarios(
     suite.data = [data] if isinstance(data, str) else data
     validate_suite(suite)
     settings = Settings(time_limit, trial, exhaustive)
-    plan = Plan("scenarios", compose=compose, context=context, namespace=namespace, store=os.fspath(store))
+    plan = Plan("scenarios", compose=format_compose(compose or ""), context=context, namespace=namespace, store=os.fspath(store))
+    plan.profile = profile.replace(",", " ").split() if isinstance(profile, str) else list(profile)
+    plan.without = without.replace(",", " ").split() if isinstance(without, str) else list(without)
+    plan.set_up = set_up
+    locate_compose_files(plan)
     plan.cluster = plan.attached_cluster
     check_attach(plan)
-    run = ScenarioRun(suite, plan, settings, quiet=quiet)
-    if _has_running_loop():  # an async test or a notebook
-        with interrupt_on_hangup(), ThreadPoolExecutor(1) as pool:
-            try:
-                end = pool.submit(complete_run, run, in_child=False).result()
-            finally:
-                settings.time_limit_s = 0  # after Ctrl-C, the thread begins no further case
-    else:
-        with interrupt_on_hangup():
-            end = complete_run(run, in_child=False)
+    with interrupt_on_hangup(), _provide_copy(plan):
+        end = _complete_run(ScenarioRun(suite, plan, settings, quiet=quiet), settings)
     if end.exit_code == EXIT_INTERRUPTED or end.results is None:
         raise KeyboardInterrupt
     return Judged(end.results, allow_unknown)
+
+
+@contextlib.contextmanager
+def _provide_copy(plan: Plan) -> Iterator[None]:
+    if not plan.compose_files:
+        yield
+        return
+    from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
+    from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
+
+    with open_copy(plan.copy_source, print_message) as copy, export_variables(copy.environment):
+        plan.copy = copy
+        yield
+
+
+def _complete_run(run: ScenarioRun, settings: Settings) -> RunEnd:
+    if not _has_running_loop():
+        return complete_run(run, in_child=False)
+    with ThreadPoolExecutor(1) as pool:  # an async test or a notebook
+        try:
+            return pool.submit(complete_run, run, in_child=False).result()
+        finally:
+            settings.time_limit_s = 0  # after Ctrl-C, the thread begins no further case
 
 
 def _has_running_loop() -> bool:

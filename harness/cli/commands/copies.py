@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from splitbrain.harness.cli.replay import read_command_lines
 from splitbrain.harness.core.errors import UsageError
@@ -22,13 +22,14 @@ def provide_copy(plan: Plan) -> Iterator[None]:
         return
     from splitbrain.harness.cli.commands.attached_runs import read_ready_timeout
     from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
+    from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
 
     _check_source(plan)
     commands = [str(line.get("run")) for line in read_command_lines(plan.schedule) if line.get("where") == "beside"]
     if commands or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images)
-    with open_copy(plan.copy_source, _say, settings) as copy, _export(copy.environment):
+    with open_copy(plan.copy_source, _say, settings) as copy, export_variables(copy.environment):
         plan.copy = copy
         try:
             yield
@@ -43,19 +44,6 @@ def _check_source(plan: Plan) -> None:
             raise UsageError(f"the Compose file {os.path.relpath(file)} does not exist", "nothing was started", hint)
     if MASK_IN_COMMAND in plan.set_up:
         raise UsageError("the set-up command was stored without its password", "nothing was started", "give it again: --set-up COMMAND")
-
-
-@contextlib.contextmanager
-def _export(variables: Mapping[str, str]) -> Iterator[None]:
-    """Set variables for whatever the user's code starts during the block: a client program, or a command of a target or fault."""
-    previous = {name: os.environ[name] for name in variables if name in os.environ}
-    os.environ.update(variables)
-    try:
-        yield
-    finally:
-        for name in variables:
-            del os.environ[name]
-        os.environ.update(previous)
 
 
 def _say(line: str) -> None:

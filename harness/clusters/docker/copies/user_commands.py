@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -147,3 +147,16 @@ def _list_objects(arguments: Sequence[str], text: str, original: Original) -> It
             # A loop or an assignment gives the name (`for node in mongo1 mongo2`), or its end (`mongo$i`).
             prefix = word.partition("$")[0]
             yield from (name for name in original.objects if (name.startswith(prefix) if prefix else name in WORD.findall(text)))
+
+
+@contextlib.contextmanager
+def export_variables(variables: Mapping[str, str]) -> Iterator[None]:
+    """Set variables for whatever the user's code starts during the block: a client program, or a command of a target or fault."""
+    previous = {name: os.environ[name] for name in variables if name in os.environ}
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        for name in variables:
+            del os.environ[name]
+        os.environ.update(previous)
