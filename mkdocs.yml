@@ -94,6 +94,7 @@ nav:
       - guides/remote-engines.md
       - guides/platforms.md
       - guides/run-folders.md
+      - guides/merged-log.md
       - guides/diff.md
       - guides/maelstrom.md
       - guides/specs.md

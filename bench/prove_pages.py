@@ -56,6 +56,9 @@ def start_browser(width: int, scheme: str) -> Any:
     options = webdriver.ChromeOptions()
     for argument in ("--headless=new", "--no-sandbox", f"--window-size={width},1600", "--enable-unsafe-swiftshader"):
         options.add_argument(argument)
+    options.add_argument("--disable-background-networking")
+    options.add_argument("--disable-component-update")
+    options.add_argument("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost")
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
     driver = shutil.which("chromedriver")  # with an explicit driver, selenium does not download one
     if driver is None:

@@ -50,6 +50,10 @@ class RunReport(ABC):
     def render_page(self, check_options: Sequence[str] = ()) -> str:
         """Return report.html. `check_options` are the command line options that the verdict depends on."""
 
+    def write_log(self) -> None:
+        """Write merged.log into the run's folder, if this kind of run has one. If that fails, warn."""
+        return
+
     def describe_headline(self) -> str:
         """Return the headline."""
         return self.list_parts()[0][1]
@@ -137,12 +141,19 @@ class HistoryReport(RunReport):
 
         return render_page_or_verdict(self._read_case(), self.results, check_options)
 
+    def write_log(self) -> None:
+        from splitbrain.harness.report.text import upgrade_results, write_merged_log
+
+        case = self._read_case()
+        write_merged_log(case, upgrade_results(self.results, case.context.events, Path(case.path)))
+
     def _read_case(self) -> Case:
         try:
-            return self._case or read_recorded_case(Path(self.results.path))
+            self._case = self._case or read_recorded_case(Path(self.results.path))
         except OSError as error:
             hint = "`splitbrain show` prints the verdict, and needs only results.json"
             raise UsageError(f"{self.results.path} cannot be read: {error.strerror}", way_out=hint) from error
+        return self._case
 
 
 class OutlineReport(RunReport):

@@ -42,6 +42,7 @@ from splitbrain.harness.report.summary import (
 )
 from splitbrain.harness.report.violations import describe_kept_data
 from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.logs import MERGED_LOG
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
 
@@ -147,7 +148,8 @@ def format_run_verdict(folder: Path, results: Results, in_full: bool = False) ->
         steps = [(label, commands[label]) for label in ("try the fix", "run again") if label in commands][:1]
         return "\n".join(format_brief([*build_brief_parts(results), *steps, point_to_details(str(folder))], get_output_width()))
     lines = [format_verdict(results, in_full, events)]
-    lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if has_schedule else ''}logs/, report.md")
+    logs = f"logs/, {MERGED_LOG}" if (folder / MERGED_LOG).is_file() else "logs/"
+    lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if has_schedule else ''}{logs}, report.md")
     lines += [line for label, text in commands.items() for line in wrap_paragraph(label, text, WIDTH)]
     with isolate_failure("the message diagram", results.path):
         if results.valid is False and (messages := draw_first_diagram(folder, results.anomalies)):
@@ -187,7 +189,7 @@ def list_next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]
 
 
 def write_report(case: Case, results: Results) -> None:
-    """Write results.json, report.md and clocks.svg next to the history. If one fails, warn and still write the others."""
+    """Write results.json, report.md, clocks.svg and merged.log next to the history. If one fails, warn and still write the others."""
     folder = Path(case.path)
     offsets = (label_nodes_in_data(event, results.names) if event["event"] == "offset" else event for event in case.context.events)
     files: dict[str, Callable[[], str | bytes]] = {
@@ -196,6 +198,17 @@ def write_report(case: Case, results: Results) -> None:
         "clocks.svg": lambda: draw_clock_chart(list(offsets)),
     }
     write_files(folder, files)
+    write_merged_log(case, results, only_if_quick=True)  # a large one must not delay the verdict or a series, and comes with the page
+
+
+def write_merged_log(case: Case, results: Results, only_if_quick: bool = False) -> None:
+    """Write merged.log next to the history. If that fails, warn."""
+    from splitbrain.harness.report.merged_log.merging import MergedLog
+
+    with isolate_failure(f"writing {Path(case.path, MERGED_LOG)}", results.path):
+        log = MergedLog(case, results)
+        if not only_if_quick or log.is_quick():
+            log.write()
 
 
 def format_markdown_report(case: Case, results: Results) -> str:

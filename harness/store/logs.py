@@ -13,6 +13,7 @@ from typing import Any, BinaryIO, NamedTuple
 from splitbrain.harness.store.files import is_regular_file, list_regular_files
 
 SERVICE_LOG = "service.log"
+MERGED_LOG = "merged.log"  # in the run folder itself
 STAMP_LENGTH = 13
 DAY_NS = 24 * 3600 * 1_000_000_000
 MAX_EARLY_NS = 60_000_000_000  # lines may seem a little older than the run
@@ -24,6 +25,11 @@ def _list_node_folders(logs: Path) -> list[Path]:
     if logs.is_symlink() or not logs.is_dir():
         return []
     return [path for path in sorted(logs.iterdir()) if path.is_dir() and not path.is_symlink()]
+
+
+def find_service_logs(logs: Path) -> dict[str, Path]:
+    """Return node -> its service.log, for the nodes that have one."""
+    return {node.name: node / SERVICE_LOG for node in _list_node_folders(logs) if is_regular_file(node / SERVICE_LOG)}
 
 
 class NodeLogs(Mapping[str, list[str]]):

@@ -67,6 +67,7 @@ def test_partition_shows_the_anomaly_and_the_run_is_stored(mode, tmp_path):
         "results.json",
         "report.md",
         "clocks.svg",
+        "merged.log",
         "logs",
         "harness.log",
     }

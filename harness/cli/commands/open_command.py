@@ -117,7 +117,7 @@ def _format_check_options(request: CheckRequest) -> list[str]:
 def ensure_report_page(folder: Path, results: Results | None = None) -> Path:
     """Return the path of the run's report.html, writing it if it is missing, stale, or was not rendered on this machine.
 
-    A page from elsewhere is not trusted, because it can contain any script.
+    A page from elsewhere is not trusted, because it can contain any script. merged.log is written whenever the page is.
     """
     from splitbrain.harness.report.page.write import PAGE_FILE, PAGE_MARK, store_page
     from splitbrain.harness.store.plan import is_recorded
@@ -128,9 +128,11 @@ def ensure_report_page(folder: Path, results: Results | None = None) -> Path:
     is_current = PAGE_MARK.encode() in stored[:HEAD_BYTES] and is_own_page(stored)
     if is_current and is_regular_file(results_file) and path.stat().st_mtime >= results_file.stat().st_mtime:
         return path
-    html = make_report(results).render_page()
+    report = make_report(results)
+    html = report.render_page()
     if not os.access(folder, os.W_OK):
         return _write_elsewhere(html, folder, None)
+    report.write_log()  # first: if it fails, the page is marked to be written again
     store_page(folder, html, results)
     record_page(read_regular_file(path), lasting=is_recorded(find_plan(folder)))  # reading a foreign run writes nothing outside it
     return path

@@ -18,6 +18,8 @@ def escape_line(text: str) -> str:
     text = mask_distinctive(text)
     if not text.isprintable():
         text = "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
+    if "::" not in text and "##" not in text:  # true of most lines of a large log, and much faster than the patterns
+        return text
     return _INLINE_COMMAND.sub(r"\\x23", _LINE_COMMAND.sub(r"\1\\x3a", text))
 
 

@@ -62,7 +62,7 @@ def _build_group(type_: str, results: Results, lead: Anomaly | None, limit: int)
         means=_describe_group(type_, witnesses, total, results),
         total=total,
         kinds=dict(kinds),
-        allowed=_is_allowed(type_, results),
+        allowed=is_type_allowed(type_, results),
         examples=_choose_examples(witnesses, limit),
         unit="keys" if is_per_key else "findings",
     )
@@ -80,7 +80,8 @@ def _describe_group(type_: str, witnesses: Sequence[Anomaly], total: int, result
     return descriptions.pop() or general
 
 
-def _is_allowed(type_: str, results: Results) -> bool:
+def is_type_allowed(type_: str, results: Results) -> bool:
+    """Return whether the checked model allows anomalies of this type."""
     if results.valid is True:
         return True
     if results.broken:

@@ -1,4 +1,4 @@
-"""Writes report.html: the verdict with the picture of its finding, the cause and next steps, all findings, plots, and details.
+"""Writes report.html: the verdict with the picture of its finding, the cause and next steps, all findings, plots, the log, and details.
 
 Jinja escapes all text. Jinja and Bokeh are imported on use. The page loads nothing from the network.
 """
@@ -22,11 +22,13 @@ from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.failures import has_failed, isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
+from splitbrain.harness.report.merged_log.merging import MergedLog
 from splitbrain.harness.report.page.cards import arrange_summary
 from splitbrain.harness.report.page.costs import build_cost_table
 from splitbrain.harness.report.page.faults import FaultRow, build_fault_table
 from splitbrain.harness.report.page.finding import build_finding
 from splitbrain.harness.report.page.groups import Group, group_anomalies
+from splitbrain.harness.report.page.log import PackedLog, pack_log
 from splitbrain.harness.report.panel import RunData, collect_panels
 from splitbrain.harness.report.pictures import read_picture_css
 from splitbrain.harness.report.summary import choose_headline_anomaly
@@ -38,7 +40,7 @@ if TYPE_CHECKING:
     import jinja2
 
 PAGE_FILE = "report.html"
-PAGE_MARK = '<meta name="generator" content="Splitbrain report 4">'  # a stored page with another number is written again
+PAGE_MARK = '<meta name="generator" content="Splitbrain report 5">'  # a stored page with another number is written again
 MAX_NARROW_PICTURE_PX = 470  # a picture up to this width leaves room for the cause and the next steps beside it
 STALE_MTIME = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
 
@@ -114,12 +116,14 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
     if not commands and results.valid is False:
         commands = [("explain", explain), ("minimize", f"{explain} --minimize")]
     drawn_lead = next((example for _, examples in groups for example in examples if example["is_lead"]), None)
+    log = _prepare_log(case, results, [example["number"] for _, examples in groups for example in examples], failures)
     values = {
         **arrange_summary(results, commands, failures, drawn_lead is not None)._asdict(),
         "lead": drawn_lead,
         "groups": [(Group(**_make_printable(group._asdict())), examples) for group, examples in groups],
         "faults": faults,
         "costs": costs,
+        "log": log,
         "details": strip_prefix("\n".join(format_details(run)).strip("\n"), find_run_prefix(results)),
         "sections": [(panel.title, "\n".join(map(escape_line, panel.full))) for panel in collect_panels(run) if panel.full],
         "schedule": read_masked(path / "schedule.toml") if case.context.is_run else "",
@@ -128,6 +132,16 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
     }
     html: str = file_html(layout, INLINE, template=load_template("page.html.jinja", path), template_variables=values)
     return html.lstrip()
+
+
+def _prepare_log(case: Case, results: Results, shown: Sequence[int], failures: list[str]) -> PackedLog | None:
+    """Return a run's log for the template, or None for a history file. If it cannot be merged, add that to `failures`."""
+    if not case.context.is_run:
+        return None
+    with isolate_failure("merging the logs", results.path) as failed:
+        return pack_log(MergedLog(case, results), shown)
+    failures += failed
+    return None
 
 
 def _prepare_examples(group: Group, lead: Anomaly | None, case: Case, results: Results, failures: list[str]) -> list[dict[str, Any]]:
@@ -152,6 +166,7 @@ def _prepare_finding(anomaly: Anomaly, case: Case, results: Results) -> dict[str
     texts = {name: strip_prefix(getattr(finding, name), prefix) for name in ("title", "means", "message", "told")}
     return {
         **_make_printable(label_nodes_in_data({**texts, "faults": finding.faults}, results.names)),
+        "number": next(number for number, stored in enumerate(results.anomalies, 1) if stored is anomaly),
         "picture": finding.picture,
         "is_narrow": _is_narrow(finding.picture),
         "allowed": anomaly.allowed,
