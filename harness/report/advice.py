@@ -67,13 +67,13 @@ def _advise_where_to_look(results: Results, example: Anomaly) -> str:
     # The violations began with a fault, so the verdict names a time.
     earliest = results.example
     if earliest is not None and earliest.happened.faults and not earliest.before:
-        return "read the merged log (`splitbrain open` shows it) around that time, fix the configuration or the code, and run again"
+        return "read the merged log (merged.log, or in the report) around that time, fix the configuration or the code, and run again"
     # A history file may have been recorded wrongly.
     if not results.coverage:
         return "look up the example's operations (#N is an index in the history); if they were recorded correctly, fix the system"
     if example.rules_out:
         return "review the system's consistency or isolation settings and its code against the example, fix them, and run again"
-    return "trace the example in the nodes' logs (logs/ in the run folder), fix the configuration or the code, and run again"
+    return "trace the example in the merged log (merged.log, or in the report), fix the configuration or the code, and run again"
 
 
 def _has_same_change(known: Known, fixes: Sequence[Fix]) -> bool:

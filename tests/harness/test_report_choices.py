@@ -36,7 +36,7 @@ def make_results(valid=False, **fields):
             [],
             "review the consistency or isolation settings of the server",
         ),
-        ({"example": EARLIEST, "coverage": RUN}, ["serializable"], "read the nodes' logs"),
+        ({"example": EARLIEST, "coverage": RUN}, ["serializable"], "read the merged log"),
         ({"example": replace(EARLIEST, before=1), "coverage": RUN}, ["serializable"], "review the system's consistency"),
         ({"coverage": RUN}, [], "trace the example"),
         ({}, ["serializable"], "look up the example's operations"),
