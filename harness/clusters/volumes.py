@@ -17,16 +17,22 @@ HINT = "splitbrain doctor"
 
 
 def make_arguments(
-    run_id: str, nodes: Mapping[str, Mapping[str, str]], autoclear: bool, alone: bool = False, needs: Collection[str] = ()
+    run_id: str,
+    nodes: Mapping[str, Mapping[str, str]],
+    autoclear: bool,
+    alone: bool = False,
+    needs: Collection[str] = (),
+    whole: bool = False,
 ) -> list[str]:
     """Return the agent's arguments for creating the file systems.
 
     `nodes` maps each node to {"image": path of the image file, "mount": mount point, or "" if the cluster mounts it}. With `autoclear`, a
     device is freed as soon as it is unused, so nothing remains if all processes are killed; some process must then keep it open. With
-    `alone`, the file systems are mounted in a new mount namespace of the run. `needs` are the effects of the run's faults.
+    `alone`, the file systems are mounted in a new mount namespace of the run. `needs` are the effects of the run's faults. With `whole`,
+    they are large and empty, to stand in for the volumes of a user's containers.
     """
     plan = {"run": run_id, "nodes": nodes, "autoclear": autoclear, "alone": alone, "noauto_da_alloc": NO_AUTO_FLUSH in needs}
-    return ["volume", "make", json.dumps(plan)]
+    return ["volume", "make", json.dumps({**plan, "whole": whole})]
 
 
 def drop_arguments(run_id: str) -> list[str]:

@@ -248,6 +248,8 @@ class AgentBackend(AgentSession):
             parts.append(LOST_EVIDENCE.copy())
         if why := self._lapsed.pop(token, ""):
             parts.append({"exercised": False, "in_place": True, "unverified": why})
+        if why := self._disks.uncovered.pop(token, ""):
+            parts.append({"exercised": False, "in_place": True, "unverified": why})
         if token in self._down:
             parts.append(await self._undo_kill(token))
         # Last, with the causes removed, restart the services that exited on their own under this fault.

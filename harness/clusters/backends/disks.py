@@ -84,12 +84,15 @@ class DiskFaults:
         self.locks = NodeLocks()  # held while a node's disk or files are worked on; always taken before the process locks
         self.dead: dict[str, dict[str, Any]] = {}  # fault id -> node -> its location when its disk was shut down
         self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # fault id -> (nodes that may exit on their own, the effect)
+        self.uncovered: dict[str, str] = {}  # fault id -> why it missed the data of a copy's node, and so does not count
         self.damaged: dict[str, list[str]] = {}  # node -> its files
         self._damaged_nodes: set[str] = set()  # nodes that count against the minority limit
         self._helix = False  # whether any damage so far used the helix layout
 
     async def inject(self, token: str, nodes: Sequence[str], name: str, settings: Mapping[str, Any]) -> Evidence:
         """Inject the disk effect `name` (power, eio, full, slow or damage). Effects that need a process skip nodes without one."""
+        if name == "power":  # a container cannot outlive the one whose network or processes it shares
+            nodes = [*nodes, *dependent_nodes(self._backend.host, nodes)]
         async with self.locks.hold(nodes):
             # Nothing can be done to a dead disk, and the attempt would make the fault fail halfway on the other nodes.
             dead = sorted(self.dead_nodes().intersection(nodes))
@@ -113,6 +116,9 @@ class DiskFaults:
                 "nodes": {node: {"pids": []} for node in down},
                 "why": f"no running process on {', '.join(down)}: already down",
             }
+        await self._note_uncovered_data(token, up)
+        if name != "power":
+            up = self._select_nodes_with_disks(token, up)
         if name in EXIT_REASONS:
             self._allow_exits(token, list(up), name)
         if name in ("power", "eio"):
@@ -128,7 +134,26 @@ class DiskFaults:
                 del self.dead[token]
         if name == "power" and evidence["in_place"]:
             evidence = await self._cut_power(token, up, evidence)
-        return {**evidence, "left_out": down} if down else evidence
+        left_out = sorted(set(places) - set(up))
+        return {**evidence, "left_out": left_out} if left_out else evidence
+
+    async def _note_uncovered_data(self, token: str, places: Mapping[str, Any]) -> None:
+        """Record whether a node of a copy keeps data outside its disks. Created nodes are told where to keep theirs."""
+        if not any("disks" in place for place in places.values()):
+            return
+        try:
+            why = (await self._backend.ask("disk_uncovered", nodes=places))["why"]
+        except AgentError as error:
+            why = f"it is not known where the nodes keep their data: {error}"
+        if why:
+            self.uncovered[token] = why
+
+    def _select_nodes_with_disks(self, token: str, places: Mapping[str, Any]) -> dict[str, Any]:
+        """Leave out a copy's nodes that have no disk. Raise Unsupported if none remains."""
+        selected = {node: place for node, place in places.items() if place.get("disks") != {}}
+        if not selected:
+            raise Unsupported(self.uncovered.pop(token, f"{', '.join(places)} has no volume of its own"))
+        return selected
 
     async def _cut_power(self, token: str, up: dict[str, Any], evidence: Evidence) -> Evidence:
         """Finish a power fault: kill the stopped processes and remount the disks. The nodes stay down until it is undone."""
@@ -297,7 +322,8 @@ class DiskFaults:
     async def flush(self) -> None:
         """Sync the data written during set-up; call this before the first fault."""
         nodes = [node.name for node in self._backend.host.nodes]
-        await self._backend.ask("disk_flush", nodes=await self._backend.places(nodes))
+        async with self.locks.hold(nodes):  # a fault that is due meanwhile must wait
+            await self._backend.ask("disk_flush", nodes=await self._backend.places(nodes))
 
     async def drop(self, token: str, node: str, path: str) -> dict[str, Any]:
         """Mark a file's unsynced data as written although it is not. Return {"dropped_bytes"}, or {"in_place": False, "why"}."""

@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.docker import images, traced
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.attach import attach_to
+from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
 from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
@@ -77,6 +78,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._engine: Engine | None = None
         self._started = self._ending = self._ended = False
         self.volumes = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
+        self._copy_disks: CopyDisks | None = None
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -94,6 +96,9 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         engine.on_stall = self._on_engine_stall
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
+        if (copy := self.spec.attach.copy) and copy.disks:
+            self.volumes = copy.disks
+            self._copy_disks = CopyDisks(engine, copy) if copy.disks["works"] else None
         if self.spec.attach:
             selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
             self.together = self._shared_namespaces.groups
@@ -176,7 +181,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         shared_reason = self._containers.explain_shared_links(snapshot)
         netns, root = "" if shared_reason else snapshot.netns, snapshot.root or "/proc/0"
         neighbour_nodes, neighbour_containers = self._shared_namespaces.neighbours(node) if not shared_reason else ([], [])
-        return NodeLocation(
+        location = NodeLocation(
             pids,
             netns,
             list(snapshot.addresses),
@@ -191,6 +196,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             neighbour_containers,
             snapshot.host_endpoints,
         )
+        return await self._in_thread(self._copy_disks.add_disks, location, snapshot.container) if self._copy_disks else location
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the other nodes and containers that stop working with these nodes, with reasons. Refuse if one would be deleted."""
@@ -295,6 +301,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         """Return the command that runs the fault agent in a helper container."""
         keep_running = [node.label for node in self.nodes] if self.spec.attach.is_borrowed else []
         host_config = self._created.make_agent_config() if self._created is not None else {}
+        if self._copy_disks is not None:
+            host_config = docker_volumes.LOOP_DEVICE_ACCESS
         return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep_running, host_config)
 
     @property

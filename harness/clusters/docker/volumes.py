@@ -28,18 +28,20 @@ UNAVAILABLE_WHEN_ATTACHED = {
     "works": False,
     "attached": True,
     "why": "attached containers use your own disks, which also hold other data",
-    "mend": "let the run create its nodes (without --compose, --label, --containers)",
+    "mend": "test a disposable copy, with --compose FILE",
 }
 
 
-def create_disks(engine: Engine, run_id: str, owner_pid: int, nodes: Sequence[str], needs: Collection[str] = ()) -> dict[str, Any]:
+def create_disks(
+    engine: Engine, run_id: str, owner_pid: int, nodes: Sequence[str], needs: Collection[str] = (), whole: bool = False
+) -> dict[str, Any]:
     """Create a device with a file system for each node, and return the fault agent's report. Docker's exceptions propagate."""
     if engine.is_rootless:
         return {"works": False, "why": "a rootless Engine cannot create loop devices", "mend": "use an Engine that runs as root"}
     name = f"sb-{run_id}-{ROLE_DISKS}"
     engine.api.create_volume(name, labels=run_labels(run_id, owner_pid, ROLE_DISKS))
     disk_specs = {node: {"image": f"{DISKS_FOLDER}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
-    command = ["python3", "-I", AGENT, *volumes.make_arguments(run_id, disk_specs, autoclear=False, needs=needs)]
+    command = ["python3", "-I", AGENT, *volumes.make_arguments(run_id, disk_specs, autoclear=False, needs=needs, whole=whole)]
     host_config = {**LOOP_DEVICE_ACCESS, "binds": [*LOOP_DEVICE_ACCESS["binds"], f"{name}:{DISKS_FOLDER}"]}
     result = run_once(engine, command, run_labels(run_id, owner_pid, "once"), host_config)
     return volumes.parse_volume_report(result.code, result.out, result.err)

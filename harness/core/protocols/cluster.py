@@ -318,6 +318,8 @@ class NodeLocation(NamedTuple):
     mates      nodes that share its network and addresses, so that faults on its links affect them too
     besides    other containers that share its network, by their owner's names
     published  (address, protocol, port) of the host that lead to it; the address is "" if the agent cannot know it (Docker Desktop)
+    disks      in a Compose copy, instead of `disk` and `device`: mount point -> device for each disk that is the node's alone
+    no_disk    mount point -> why that writable mount is not among `disks`
     """
 
     pids: Sequence[int]
@@ -333,6 +335,8 @@ class NodeLocation(NamedTuple):
     mates: Sequence[str] = ()
     besides: Sequence[str] = ()
     published: Sequence[tuple[str, str, int]] = ()
+    disks: Mapping[str, str] | None = None
+    no_disk: Mapping[str, str] = {}
 
 
 class LinkDefaults(Defaults, Protocol):

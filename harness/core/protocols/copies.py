@@ -7,6 +7,19 @@ from typing import Any
 import msgspec
 
 
+class DiskRequest(msgspec.Struct, frozen=True):
+    """What a run needs from the disks of its copy.
+
+    folders   the data directories that its system file names
+    services  those that have these folders; all, if it is empty
+    effects   those of its faults that must be known when a disk is formatted
+    """
+
+    folders: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
+    effects: tuple[str, ...] = ()
+
+
 class CopySource(msgspec.Struct, frozen=True):
     """What to copy. It is false without files.
 

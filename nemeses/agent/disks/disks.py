@@ -23,11 +23,13 @@ from .dropped import drop_dirty_pages
 from .files import FileSnapshot, compare_snapshots, opened_folder, snapshot_files
 from .full import BLOCK_SIZE, DiskFiller
 from .ownership import NotPermitted, open_damageable_files
+from .several import Places, get_node, merge_by_node, split_by_disk
 from .shutdown import Finish, remount_disk, require_own_device, shut_down
 from .slow import DiskThrottler
+from .uncovered import explain_uncovered_data
 from .unsynced import CachedFile, Choice, restore_part
 
-Places = dict[str, dict[str, Any]]
+SEARCH_TIMEOUT_S = 2.0  # time limit for finding where one node keeps its data
 SCAN_TIMEOUT_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
 NO_VOLUMES_REASON = "the nodes have no dedicated file systems, because no fault that needs them was requested at the start of the run"
 
@@ -37,6 +39,8 @@ class Disks:
 
     def __init__(self, ledger: Ledger, pauses: Pauses) -> None:
         self._ledger, self._pauses = ledger, pauses
+        self._copy_id = ""  # set if the disks are those of a Compose copy, which is older than the run
+        self._started = time.time()
         self._groups = slow.io_groups(ledger)
         self._full: dict[str, dict[str, DiskFiller]] = {}  # fault id -> node -> the file that fills its disk
         self._slow: dict[str, dict[str, DiskThrottler]] = {}  # fault id -> node -> the throttle on its disk
@@ -50,14 +54,21 @@ class Disks:
             "disk_close": lambda ask: self.close(ask["token"]),
             "disk_revive": lambda ask: self.remount(ask["token"], ask["nodes"]),
             "disk_flush": lambda ask: self.flush(ask["nodes"]),
+            "disk_uncovered": lambda ask: self.find_uncovered(ask["nodes"]),
             "disk_drop": lambda ask: self.drop(ask["token"], ask["nodes"], ask["path"]),
         }
+
+    @property
+    def _owner(self) -> str:
+        """The id in the names of the only devices that may be shut down or filled."""
+        return self._copy_id or self._ledger.run
 
     def mechanisms(self, volume_report: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
         """Return the mechanism for each disk effect. `volume_report` is the result of creating the run's volumes, or None without any."""
         if volume_report is None:
             why, hint = volumes.unavailable_reason()
             volume_report = {"works": False, "why": why or NO_VOLUMES_REASON, "mend": hint}
+        self._copy_id = volume_report.get("owner", "")
         fs = f"{volume_report.get('fs', volumes.FS)} on a loop device"
         failure: dict[str, Any] = {
             key: volume_report[key] for key in ("works", "why", "mend") if key in volume_report and not volume_report["works"]
@@ -82,11 +93,19 @@ class Disks:
         handler = {"power": self._cut_power, "eio": self._fail_disks, "full": self._fill, "slow": self._throttle, "damage": self._damage}[
             name
         ]
-        results = handler(ask["token"], ask["nodes"], parameters)
+        results = merge_by_node(handler(ask["token"], ask["nodes"], parameters))
         reasons = [each["why"] for each in results.values() if each.get("why") and not each["in_place"]]
         in_place = bool(results) and all(each["in_place"] for each in results.values())
         evidence = {"in_place": in_place, "nodes": results, "took_ms": round((time.monotonic() - start) * 1e3, 2)}
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
+
+    def find_uncovered(self, places: Places) -> dict[str, Any]:
+        """Return {"why": why a fault of these nodes' disks would miss the data of one of them, or ""}."""
+        for node, place in places.items():
+            self._ledger.send_heartbeat()
+            if why := explain_uncovered_data(node, place, self._started, SEARCH_TIMEOUT_S):
+                return {"why": why}
+        return {"why": ""}
 
     def _cut_power(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
         """Freeze all nodes, then shut down all disks. The fault backend kills the frozen processes, so they never see an I/O error."""
@@ -96,8 +115,12 @@ class Disks:
             # A call in progress can acknowledge nothing, but it may still change the data of which a part is to survive.
             if unsynced != "lost" and frozen[node]["in_place"]:
                 frozen[node].update(in_place=False, why=f"{node} is still waiting for its disk, so its unsynced data cannot be saved")
-        results = shut_down(self._ledger.run, places, parameters["journal"], seen=True, unsynced=unsynced)
-        for node, each in results.items():
+        results = shut_down(self._owner, split_by_disk(places), parameters["journal"], seen=True, unsynced=unsynced)
+        for node, place in places.items():
+            if place.get("disks") == {}:  # without a disk, a node loses only its processes
+                results[node] = {"in_place": True, "returned": 0}
+        for disk, each in results.items():
+            node = get_node(disk)
             state = {"unsynced": unsynced, volumes.NO_AUTO_FLUSH: each.pop(volumes.NO_AUTO_FLUSH, False)}
             before, saved = each.pop("before", {}), each.pop("saved", {})
             if each.get("returned") == 0:
@@ -105,7 +128,7 @@ class Disks:
                 saved = saved if frozen[node]["in_place"] else {}
                 writes = parameters.get("writes", {}).get(node, ())
                 choice = Choice(f"{parameters.get('seed')} {node}", parameters.get("part", ""), writes, parameters.get("focus", ""))
-                self._finishes[node] = partial(_finish_power_loss, before, saved, state, choice)
+                self._finishes[disk] = partial(_finish_power_loss, before, saved, state, choice)
             each["pids"] = frozen[node]["pids"]
             if not frozen[node]["in_place"]:
                 each.update(in_place=False, why=frozen[node].get("why", f"{node} was not frozen"))
@@ -114,32 +137,35 @@ class Disks:
         return results
 
     def _fail_disks(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
-        results = shut_down(self._ledger.run, places, parameters["journal"], seen=False)
+        places = split_by_disk(places)
+        results = shut_down(self._owner, places, parameters["journal"], seen=False)
         return {node: {**each, "pids": places[node]["pids"]} for node, each in results.items()}
 
     def remount(self, token: str, places: Places) -> dict[str, Any]:
         """Remount disks that were shut down, once the nodes' processes are gone. Return {"nodes": {node: {"replayed", "lost"?, ...}}}."""
         if token in self._pauses.fault_ids:
             self._pauses.undo(token)
-        results: dict[str, Any] = {}
-        for node, place in places.items():
+        results: dict[str, Any] = {node: {"in_place": True} for node, place in places.items() if place.get("disks") == {}}
+        for node, place in split_by_disk(places).items():
+            self._ledger.send_heartbeat()
             # An open filler would keep the disk from being unmounted. `reapply` fills it again after the restart.
             for fillers in self._full.values():
                 if node in fillers:
                     fillers[node].close()
             try:
-                results[node] = remount_disk(self._ledger.run, node, place, self._finishes.get(node))
+                results[node] = remount_disk(self._owner, node, place, self._finishes.get(node))
                 self._finishes.pop(node, None)
             except OSError as error:
                 results[node] = {"in_place": False, "why": str(error), "busy": error.errno == errno.EBUSY}
                 if results[node]["busy"]:
                     break  # the fault backend retries, for the remaining nodes too
                 self._finishes.pop(node, None)  # saved data must never be written over that of a later start
-        return {"nodes": results}
+        return {"nodes": merge_by_node(results)}
 
     def flush(self, places: Places) -> dict[str, Any]:
         """Sync the nodes' volumes, so that a later power loss does not lose their current content."""
-        for place in places.values():
+        for place in split_by_disk(places).values():
+            self._ledger.send_heartbeat()
             if place.get("device"):
                 with contextlib.suppress(FileNotFoundError), opened_folder(place, "disk") as fd:
                     volumes.flush([f"/proc/self/fd/{fd}"])
@@ -154,7 +180,7 @@ class Disks:
             if self._pauses.wait_for_calls(token):
                 return {"in_place": False, "why": f"{node} is still waiting for its disk, so its unsynced data cannot be dropped"}
             with opened_folder(place) as fd:
-                return {"dropped_bytes": drop_dirty_pages(fd, path, require_own_device(self._ledger.run, place, fd))}
+                return {"dropped_bytes": drop_dirty_pages(fd, path, require_own_device(self._owner, place, fd))}
         except OSError as error:
             return {"in_place": False, "why": f"{node}: the unsynced data of {path} could not be dropped: {error.strerror}"}
         finally:
@@ -163,9 +189,9 @@ class Disks:
     def _fill(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
         fillers = self._full.setdefault(token, {})
         results: dict[str, Any] = {}
-        for node, place in places.items():
+        for node, place in split_by_disk(places).items():
             try:
-                filler = fillers[node] = DiskFiller(self._ledger.run, place, int(parameters["left"]))
+                filler = fillers[node] = DiskFiller(self._owner, place, int(parameters["left"]))
                 full = filler.is_full()
                 results[node] = {"in_place": full, "free_bytes": filler.free_at_first, "pids": place["pids"]}
                 if not full:
@@ -178,7 +204,7 @@ class Disks:
         """Slow the nodes' disks, and verify it by timing writes of our own. Return the evidence for each node."""
         by_node = self._slow.setdefault(token, {})
         results: dict[str, Any] = {}
-        for node, place in places.items():
+        for node, place in split_by_disk(places).items():
             try:
                 assert self._groups is not None, "a slow disk was requested without an I/O controller"
                 throttle = by_node[node] = DiskThrottler(
@@ -305,6 +331,7 @@ class Disks:
             for throttle in by_node.values():
                 with contextlib.suppress(OSError):
                     throttle.reapply(throttle.place, self._throttles_of(throttle.node))
+        results = merge_by_node(results)
         reasons = [each["why"] for each in results.values() if each.get("why")]
         exercised = any(each["exercised"] for each in results.values())
         evidence = {"exercised": exercised, "in_place": all(each["in_place"] for each in results.values()), "nodes": results}
@@ -322,12 +349,13 @@ class Disks:
 
     def reapply(self, places: Places) -> None:
         """Fill or throttle the disks of restarted nodes again."""
+        places = split_by_disk(places)
         for fillers in self._full.values():
             for node in fillers.keys() & places.keys():
                 # The filler was closed for a remount, and the node is running again.
                 if fillers[node].folder < 0 and places[node]["pids"]:
                     with contextlib.suppress(OSError):
-                        fillers[node] = DiskFiller(self._ledger.run, places[node], fillers[node].bytes_to_leave)
+                        fillers[node] = DiskFiller(self._owner, places[node], fillers[node].bytes_to_leave)
         for by_node in self._slow.values():
             for node in by_node.keys() & places.keys():
                 if places[node]["pids"]:

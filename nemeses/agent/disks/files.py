@@ -59,10 +59,12 @@ def opened_folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
 
 
 def list_files(fd: int) -> list[str]:
-    """Return the sorted relative paths of the regular files below a folder."""
+    """Return the sorted relative paths of the regular files below a folder, without those of other mounts."""
     paths = []
-    for path, _ in walk(fd):
-        paths.append(path)
+    device = os.fstat(fd).st_dev
+    for path, status in walk(fd):
+        if status.st_dev == device:
+            paths.append(path)
         check_file_count(paths)
     return sorted(paths)
 

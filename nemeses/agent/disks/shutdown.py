@@ -126,7 +126,7 @@ def remount_disk(run: str, node: str, place: dict[str, Any], finish: Finish | No
             took_ms = (time.monotonic() - start) * 1e3
             evidence = _finish(run, {**place, "root": ""}, finish)
         else:
-            took_ms, evidence = _mount_briefly(run, device, finish)
+            took_ms, evidence = _mount_briefly(run, device, "/" if place.get("whole") else volumes.DATA, finish)
     finally:
         os.close(device_fd)
     return {"replayed": replayed, "in_place": True, "mount_ms": round(took_ms, 1), **evidence}
@@ -140,7 +140,7 @@ def _finish(run: str, place: dict[str, Any], finish: Finish | None) -> dict[str,
         return finish(fd)
 
 
-def _mount_briefly(run: str, device: str, finish: Finish | None) -> tuple[float, dict[str, Any]]:
+def _mount_briefly(run: str, device: str, data: str, finish: Finish | None) -> tuple[float, dict[str, Any]]:
     """Mount a disk briefly, which replays its journal, and return (mount time in ms, the result of `finish`).
 
     If we may not mount it, the cluster's own mount replays the journal later.
@@ -153,6 +153,6 @@ def _mount_briefly(run: str, device: str, finish: Finish | None) -> tuple[float,
             return 0.0, {}
         took_ms = (time.monotonic() - start) * 1e3
         try:
-            return took_ms, _finish(run, {"root": mount_point, "data": volumes.DATA, "device": device}, finish)
+            return took_ms, _finish(run, {"root": mount_point, "data": data, "device": device}, finish)
         finally:
             volumes.unmount(mount_point)

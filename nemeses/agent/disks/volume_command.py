@@ -2,7 +2,7 @@
 
 A volume lives as long as the run, not as long as a fault, so clusters create and remove volumes with separate commands. PLAN is JSON:
 {"run", "nodes": {node: {"image": path, "mount": path or ""}}, "autoclear", "alone", "noauto_da_alloc"}. "alone" says that nobody else sees
-the mounts of this namespace.
+the mounts of this namespace. With "whole", each file system is large and empty, to stand in for a volume of a user's container.
 """
 
 from __future__ import annotations

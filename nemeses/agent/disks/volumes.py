@@ -28,6 +28,10 @@ NO_AUTO_FLUSH = "noauto_da_alloc"  # without this option, ext4 writes a file's d
 SIZE = 1 << 30  # the image is sparse, so only written blocks take up space
 DATA = "data"  # the node's folder on its volume, beside lost+found
 MKFS = ("-q", "-F", "-m", "0", "-b", "4096", "-N", "32768", "-J", "size=16")  # -m 0: no space is reserved for root
+# A user's server may preallocate gigabytes, or refuse to start without them. A sparse image reads as zeros, so nothing is initialised.
+WHOLE_SIZE = 32 << 30
+WHOLE_MKFS = ("-q", "-F", "-m", "0", "-b", "4096", "-J", "size=64", "-O", "^resize_inode,sparse_super2")
+WHOLE_EXTENDED = "lazy_itable_init=1,lazy_journal_init=1,num_backup_sb=0"
 MNT_DETACH = 2
 UNMOUNT_TIMEOUT_S = 3.0
 NEEDS_RECOVERY = 4  # ext4's incompatible feature "needs journal recovery"
@@ -49,7 +53,8 @@ def unavailable_reason() -> tuple[str, str]:
 def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     """Create volumes for a run's nodes, as described by `plan` (see `volume_command.py` for its keys).
 
-    Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why", "mend"}.
+    Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why", "mend"}. If the plan is "whole", those
+    that were created before a failure are kept, and "why" says why the others are missing.
     """
     if plan.get("alone"):
         unmount_copies()
@@ -60,7 +65,12 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     open_devices: list[int] = []
     try:
         for node, paths in plan["nodes"].items():
-            _format(paths["image"], int(plan.get("size", SIZE)), bool(plan.get(NO_AUTO_FLUSH)))
+            if plan.get("whole"):
+                _format_whole(paths["image"])
+            else:
+                _format(paths["image"], int(plan.get("size", SIZE)))
+            if plan.get(NO_AUTO_FLUSH):  # stored in the superblock, so that it also applies when Docker mounts the volume
+                _run_on_image(["tune2fs", "-E", f"mount_opts={NO_AUTO_FLUSH}"], paths["image"])
             try:
                 devices[node], loop = loops.attach(paths["image"], bool(plan["autoclear"]))
                 open_devices.append(loop)
@@ -70,6 +80,8 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
                 os.makedirs(paths["mount"], exist_ok=True)
                 mount(devices[node], paths["mount"])
     except OSError as error:
+        if plan.get("whole") and devices:
+            return {"works": True, "fs": FS, "devices": devices, "why": error.strerror or str(error)}
         remove_volumes(plan["run"])
         return {
             "works": False,
@@ -82,7 +94,7 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     return {"works": True, "fs": FS, "devices": devices}
 
 
-def _format(image: str, size: int, no_auto_flush: bool) -> None:
+def _format(image: str, size: int) -> None:
     os.makedirs(os.path.dirname(image), exist_ok=True)
     with tempfile.TemporaryDirectory() as tree:
         os.chmod(tree, 0o755)
@@ -91,8 +103,15 @@ def _format(image: str, size: int, no_auto_flush: bool) -> None:
         with open(image, "wb") as file:
             file.truncate(size)
         _run_on_image(["mkfs.ext4", *MKFS, "-d", tree], image)
-    if no_auto_flush:  # stored in the superblock, so that it also applies when Docker mounts the volume
-        _run_on_image(["tune2fs", "-E", f"mount_opts={NO_AUTO_FLUSH}"], image)
+
+
+def _format_whole(image: str) -> None:
+    """Create a file system that looks like a new Docker volume. With lost+found, Docker would not fill it, and initdb would refuse it."""
+    with open(image, "wb") as file:
+        file.truncate(WHOLE_SIZE)
+    volume = os.stat(os.path.dirname(image))  # it belongs to the containers' root, also if the Engine remaps users
+    _run_on_image(["mkfs.ext4", *WHOLE_MKFS, "-E", f"{WHOLE_EXTENDED},root_owner={volume.st_uid}:{volume.st_gid}"], image)
+    _run_on_image(["debugfs", "-w", "-R", "rmdir lost+found"], image)
 
 
 def _run_on_image(argv: list[str], image: str) -> None:

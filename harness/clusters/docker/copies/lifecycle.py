@@ -11,7 +11,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 from docker.errors import APIError
@@ -19,6 +19,7 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.disks import provide_disks
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
 from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply
@@ -37,7 +38,7 @@ from splitbrain.harness.clusters.docker.images import ensure_images
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.copies import Copy, CopySource
+from splitbrain.harness.core.protocols.copies import Copy, CopySource, DiskRequest
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 
 MAX_REMOVAL_ROUNDS = 3
@@ -56,6 +57,7 @@ class CopySettings(NamedTuple):
     keep: bool = False
     offline: bool = False
     reuse_images: bool = False
+    disks: DiskRequest = DiskRequest()
 
 
 DEFAULT_SETTINGS = CopySettings()
@@ -74,7 +76,8 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             folder = mark_copy(engine, blueprint.id, source.files[0])
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             ImageSupply(engine, compose, folder, say).provide(blueprint.model, settings.offline, settings.reuse_images)
-            copy = _prepare_copy(engine, blueprint, folder)
+            disks = provide_disks(engine, blueprint, compose.is_legacy, settings.disks)
+            copy = _prepare_copy(engine, blueprint, folder, disks)
         if settings.keep:
             removal.pop_all()
             removal.callback(say, _describe_kept(compose, copy))
@@ -110,12 +113,12 @@ def _list_published_ports(model: Model) -> list[str]:
     return [str(port.get("published")) for service in model["services"].values() for port in service.get("ports", ())]
 
 
-def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path) -> Copy:
+def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, disks: dict[str, Any]) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file."""
     fill_private_copies(engine, blueprint)
     file = folder / "compose.json"
     file.write_text(json.dumps(blueprint.model, indent=2, ensure_ascii=False), encoding="utf-8")
-    return Copy(blueprint.id, blueprint.project, str(file), blueprint.original, {}, tuple(blueprint.notes))
+    return Copy(blueprint.id, blueprint.project, str(file), blueprint.original, disks, tuple(blueprint.notes))
 
 
 def _start_copy(engine: Engine, compose: Compose, copy: Copy, set_up: str, limit_s: float | None, say: Say) -> list[str]:

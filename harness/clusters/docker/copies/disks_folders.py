@@ -1,0 +1,113 @@
+"""Finds the data directories of a service that its Compose file mounts nothing on, and gives each an anonymous volume.
+
+They are the image's VOLUMEs, the folders that a system file, a well-known option or a variable names, and a server's default. A wrong or
+missing guess cannot make a run valid: at each fault, the agent looks at where the node really writes (`uncovered.py`).
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import Any
+
+from docker.utils import decode_json_header
+
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.helper import remove_container
+
+PLAIN_PATH = r"/[\w./@+-]+"
+DATA_VARIABLE = re.compile(r"PGDATA|\w*(DATA_?DIR|DATA_LOG_DIR|WAL_?DIR|MNESIA_BASE|MNESIA_DIR)|KAFKA_(CFG_)?LOG_DIRS")
+DATA_OPTION = re.compile(
+    rf"(?<!\S)(?:--?(?:(?:data|wal|store)[-_]?dir|dir|dbpath|pgdata|store|sd)|-D)[= ]['\"]?({PLAIN_PATH})(?![^\s'\";])"
+)
+DEFAULT_FOLDERS = {  # a word of the command -> where that server keeps its data unless it is told otherwise
+    "nats-server": "/tmp/nats",
+    "pg_ctlcluster": "/var/lib/postgresql",
+    "patroni": "/var/lib/postgresql",
+    "mysqld": "/var/lib/mysql",
+    "mysqld_safe": "/var/lib/mysql",
+    "mariadbd": "/var/lib/mysql",
+    "mongod": "/data/db",
+    "rabbitmq-server": "/var/lib/rabbitmq",
+    "eswrapper": "/usr/share/elasticsearch/data",
+    "opensearch": "/usr/share/opensearch/data",
+}
+# Too much to copy into a volume. Only root can create a folder in these, so a new mount point there has the right owner.
+SYSTEM_FOLDERS = ("/", "/etc", "/home", "/opt", "/usr", "/usr/local", "/usr/share", "/var", "/var/lib")
+KERNEL_FOLDERS = ("/dev", "/proc", "/sys")
+DIRECTORY_BIT = 1 << 31  # of Go's file modes
+
+
+def get_target(mount: Mapping[str, Any]) -> str:
+    """Return the path in the container of a mount in the Compose file."""
+    return posixpath.normpath(str(mount["target"]).replace("$$", "$"))
+
+
+def add_data_volumes(engine: Engine, blueprint: Blueprint, name: str, image: Mapping[str, Any], data: Sequence[str]) -> None:
+    """Add the missing volumes to a service. `image` is its image's configuration, and `data` are a system file's folders."""
+    service = blueprint.model["services"][name]
+    if service.get("volumes_from"):  # a volume of its own would hide the one that it borrows
+        return
+    for path in map(posixpath.normpath, image.get("Volumes") or ()):
+        if path not in _list_mount_points(service):
+            _add_volume(service, path)
+    if service.get("read_only"):
+        return
+    for folder in [*data, *guess_data_folders(service, image)]:
+        if any(PurePosixPath(folder).is_relative_to(point) for point in [*_list_mount_points(service), *KERNEL_FOLDERS]):
+            continue
+        if point := _choose_mount_point(engine, blueprint, service["image"], folder):
+            _add_volume(service, point)
+            blueprint.notes.append(f"{name} has a volume at {point}, so that disk faults reach its data")
+
+
+def guess_data_folders(service: Mapping[str, Any], image: Mapping[str, Any]) -> list[str]:
+    """Return the folders that a service's variables and command name for data, or else its server's default."""
+    variables = dict(text.partition("=")[::2] for text in image.get("Env") or ()) | dict(service.get("environment") or {})
+    values = [str(value) for key, value in variables.items() if DATA_VARIABLE.fullmatch(key)]
+    folders = [path for value in values for path in value.split(",") if re.fullmatch(PLAIN_PATH, path)]
+    command = _join_command(service, image)
+    folders += DATA_OPTION.findall(command)
+    has_volume = any(mount["type"] == "volume" for mount in service.get("volumes", ()))
+    if not folders and not has_volume:
+        folders = [DEFAULT_FOLDERS[word] for word in map(posixpath.basename, command.split()) if word in DEFAULT_FOLDERS]
+    return sorted(set(map(posixpath.normpath, folders)))
+
+
+def _join_command(service: Mapping[str, Any], image: Mapping[str, Any]) -> str:
+    if service.get("entrypoint") is None:
+        parts = [image.get("Entrypoint"), service.get("command") or image.get("Cmd")]
+    else:
+        parts = [service["entrypoint"], service.get("command")]
+    return " ".join(part if isinstance(part, str) else " ".join(map(str, part)) for part in parts if part)
+
+
+def _list_mount_points(service: Mapping[str, Any]) -> list[str]:
+    tmpfs = service.get("tmpfs") or []
+    in_memory = [posixpath.normpath(entry.partition(":")[0]) for entry in ([tmpfs] if isinstance(tmpfs, str) else tmpfs)]
+    return [*map(get_target, service.get("volumes", ())), *in_memory]
+
+
+def _add_volume(service: dict[str, Any], path: str) -> None:
+    service["volumes"] = [*service.get("volumes", ()), {"type": "volume", "target": path.replace("$", "$$")}]
+
+
+def _choose_mount_point(engine: Engine, blueprint: Blueprint, image: str, folder: str) -> str:
+    """Return the folder, or its nearest parent that the image has, so that the server can still create it. Return "" if none is fit."""
+    api = engine.api
+    container = api.create_container(image, entrypoint=["/never-started"], labels=blueprint.make_labels("once"))["Id"]
+    try:
+        missing = ""
+        while folder not in SYSTEM_FOLDERS and folder != missing:
+            url = f"{api.base_url}/v{api.api_version}/containers/{container}/archive"  # the SDK could only download the folder
+            answer = api.head(url, params={"path": folder}, timeout=api.timeout)
+            if answer.ok:
+                status = decode_json_header(answer.headers["X-Docker-Container-Path-Stat"])
+                return folder if status["mode"] & DIRECTORY_BIT else ""
+            missing, folder = folder, posixpath.dirname(folder)
+        return missing
+    finally:
+        remove_container(engine, container)

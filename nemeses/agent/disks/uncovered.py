@@ -1,0 +1,125 @@
+"""Finds data that a node of a Compose copy keeps outside its disks, where a disk fault cannot reach it.
+
+Such a fault proves nothing about durability, so it must not count. Nothing says which files are a server's data, so the evidence is what
+the node has written during the run. Settings, locks, /var/log and files in memory never count. Of the other files outside the disks:
+
+- If the node has written no data to its disks, each one counts.
+- Otherwise a file counts if its path suggests data, or if it is open for writing and is no log of messages.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import stat
+import time
+from collections import deque
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from .files import open_file, opened_folder
+from .mounts import is_under, mount_at
+from .several import read_device_number, read_mounts
+
+# A restart of the container empties these file systems, as a power cut would.
+VOLATILE_KINDS = ("tmpfs", "ramfs", "proc", "sysfs", "devpts", "devtmpfs", "mqueue", "cgroup", "cgroup2")
+NEVER_DATA = re.compile(
+    r"/(run|var/run|var/log|var/cache)/.*|/etc/(hosts|hostname|passwd|group)|.*/hsperfdata_[^/]*/.*"
+    r"|.*(\.(pid|lock|conf|cnf|cfg|ini|ya?ml|toml|properties|pem|crt|pyc|so|jar)|pgpass\d*|_history)"
+)
+PROGRAM_FOLDER = re.compile(r"(?!/var/lib$).*/(s?bin|lib|lib64|libexec|include|doc|man|locale|zoneinfo|perl5?|node_modules|dpkg)")
+MESSAGE_LOG = re.compile(r".*/logs?/.*|.*[._](log|out|err)(\.[\d.-]+)?")
+DATA_WORD = re.compile(r"(?<![a-z])(data|db|x?wal|aof|raft|store|storage|journal|(bin|commit|data|tx|txn|x)log)(?![a-z])", re.IGNORECASE)
+SAMPLE_BYTES = 512
+
+
+def explain_uncovered_data(node: str, place: dict[str, Any], since: float, limit_s: float) -> str:
+    """Return why a fault of the node's disks misses its data, or "". `since` is the Unix time at which the run began."""
+    try:
+        path = _find_uncovered_file(place, since, time.monotonic() + limit_s)
+    except OSError as error:
+        return f"it is not known where {node} keeps its data: {error.strerror or error}"
+    if not path:
+        return ""
+    for folder, why in place["no_disk"].items():
+        if is_under(path, folder):
+            return f"{node} writes {path}, which disk faults do not reach: {why}"
+    return f"{node} writes {path}, which disk faults do not reach: it is in no volume, so add one for that folder to the service"
+
+
+def _find_uncovered_file(place: dict[str, Any], since: float, deadline: float) -> str:
+    root, mounts = place["root"], read_mounts(place)
+    devices = {read_device_number(device) for device in place["disks"].values()}
+    disks = {mount.point for mount in mounts if mount.device in devices}
+    others = {mount.point for mount in mounts if not mount.read_only and mount.kind not in VOLATILE_KINDS} - disks
+    boundaries = {mount.point for mount in mounts}
+    open_files = _list_files_open_for_writing(root, place["pids"])
+
+    def list_written_files(points: Collection[str]) -> Iterator[str]:
+        yield from (path for path in open_files if mount_at(mounts, path).point in points)
+        yield from _list_changed_files(root, points, boundaries, since, deadline)
+
+    uses_disks = any(not _is_message_log(root, path) for path in list_written_files(disks))
+    try:
+        for path in list_written_files(others):
+            if not uses_disks or DATA_WORD.search(path):
+                return path
+            if path in open_files and not _is_message_log(root, path):
+                return path
+    except TimeoutError:
+        if not uses_disks:  # otherwise its open files, and the folders nearest to the root, have agreed with its disks
+            raise
+    return ""
+
+
+def _list_files_open_for_writing(root: str, pids: Collection[int]) -> dict[str, None]:
+    """Return, as an ordered set, the files that may be data and that these processes can write through a descriptor or a mapping."""
+    paths = set()
+    for pid in pids:
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # such as a health check that has ended
+            for number in set(os.listdir(f"/proc/{pid}/fd")) - {"1", "2"}:
+                link = f"/proc/{pid}/fd/{number}"
+                with contextlib.suppress(FileNotFoundError):
+                    if os.lstat(link).st_mode & stat.S_IWUSR:  # the link's mode shows how the file was opened
+                        paths.add(os.readlink(link))
+            with open(f"/proc/{pid}/maps", errors="surrogateescape") as maps:
+                paths.update(line.rstrip("\n").split(None, 5)[-1] for line in maps if " rw-s " in line)
+    return dict.fromkeys(path for path in sorted(paths) if path.startswith("/") and _may_be_data(root, path, 0))
+
+
+def _list_changed_files(root: str, points: Collection[str], boundaries: Collection[str], since: float, deadline: float) -> Iterator[str]:
+    """Yield the files of these mounts that have changed and may be data, breadth first. Raise TimeoutError at the deadline."""
+    yield from (point for point in points if _may_be_data(root, point, since))  # a single file can be mounted too
+    folders = deque(sorted(points))
+    while folders:
+        if time.monotonic() > deadline:
+            raise TimeoutError("it has too many files to search")
+        folder = folders.popleft()
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError), os.scandir(root + folder) as entries:
+            for entry in entries:
+                path = os.path.join(folder, entry.name)
+                if path in boundaries or PROGRAM_FOLDER.fullmatch(path):
+                    continue
+                if entry.is_dir(follow_symlinks=False):
+                    folders.append(path)
+                elif _may_be_data(root, path, since):
+                    yield path
+
+
+def _may_be_data(root: str, path: str, since: float) -> bool:
+    if NEVER_DATA.fullmatch(path):
+        return False
+    try:
+        status = os.lstat(root + path)
+    except (FileNotFoundError, NotADirectoryError):  # it has been deleted
+        return False
+    return stat.S_ISREG(status.st_mode) and status.st_size > 0 and status.st_mtime >= since
+
+
+def _is_message_log(root: str, path: str) -> bool:
+    """Return True for text with the name of a log. Write-ahead logs have such names too, but are mostly binary."""
+    if not MESSAGE_LOG.fullmatch(path):
+        return False
+    with opened_folder({"root": root, "data": "/"}) as folder, open(open_file(folder, path[1:], os.O_RDONLY), "rb") as file:
+        return b"\0" not in file.read(SAMPLE_BYTES)
