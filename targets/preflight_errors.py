@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import AccessError as AccessError
-from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, SplitbrainError, UsageError, is_denied
+from splitbrain.harness.core.errors import Definite, Indefinite, ProtectionError, SetupError, SplitbrainError, UsageError, is_denied
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.urls import is_by_url
@@ -76,5 +76,6 @@ async def run_preflight(inspection: Awaitable[Survey]) -> Sequence[str]:
         except UsageError:
             return ()
     if survey.unsafe:
-        raise UsageError(survey.unsafe, NOTHING_TOUCHED, survey.way_out)
+        error_class = ProtectionError if survey.safe_on_copy else UsageError
+        raise error_class(survey.unsafe, NOTHING_TOUCHED, survey.way_out)
     return survey.warnings

@@ -57,7 +57,10 @@ def apply_file_defaults(plan: Plan, explicit: Collection[str]) -> None:
     cls = load_target_class(plan.target)
     assert issubclass(cls, FileTarget)
     if not plan.attach or plan.urls:
-        raise UsageError(f"{escape_line(cls.path.name)} describes a system in running containers", way_out="add --compose PROJECT")
+        raise UsageError(
+            f"{escape_line(cls.path.name)} describes a system in running containers",
+            way_out="add --compose PROJECT, or --compose FILE for a copy",
+        )
     if "rate" not in explicit:
         plan.rate = cls.rate
     make_target(plan)  # a missing variable is reported before any container is inspected

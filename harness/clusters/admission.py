@@ -24,6 +24,7 @@ from splitbrain.harness.core.util.user_code import call_hook, to_user_error
 
 NOTHING_WRITTEN = "nothing was written"
 CONSENT_HINT = "if you agree to the above, add --yes"
+CHANGE_FILES_HINT = "change that in the Compose file, or with --set-up COMMAND"
 APPLICATION_SHARE, MIN_APPLICATION_CONNECTIONS = 1 / 3, 2  # of the connections that are free before a run
 STATUS_CLIENTS = 1  # on each server, beside the load's: set-up, readiness, roles and clean-up
 MIN_FITTED_CLIENTS = 2  # a single client conflicts with nobody
@@ -46,6 +47,14 @@ def note_missing_survey(target: type[Target], survey: Survey) -> Survey:
     if target.survey is not Target.survey or target.preflight is not Target.preflight:
         return survey
     return survey._replace(hidden=(f"the target {target.name} has no `survey`, so nothing checks what else its writes reach",))
+
+
+def fit_survey_to_copy(survey: Survey) -> Survey:
+    """Return the survey without what only protects data and other users. What keeps a run from working stays."""
+    if survey.safe_on_copy:
+        survey = survey._replace(unsafe="", way_out="")
+    about_timing = tuple(text for text in survey.hidden if "-o T=" in text)
+    return survey._replace(risk="", reaches=(), hidden=about_timing)
 
 
 def describe_reach(survey: Survey) -> list[str]:
@@ -131,7 +140,9 @@ def fit_clients(survey: Survey, clients: int, may_reduce: bool) -> int:
     raise UsageError(f"{needed}, but {describe_free_connections(free)}", NOTHING_WRITTEN, hint)
 
 
-async def admit_ready_system(target: Target, site: Site, clients: int, confirmed: bool, accepted: Collection[str] = ()) -> Hazards:
+async def admit_ready_system(
+    target: Target, site: Site, clients: int, confirmed: bool, accepted: Collection[str] = (), is_copy: bool = False
+) -> Hazards:
     """Inspect a system from a run's process, which cannot ask the user. Raise UsageError if the run must not write to it.
 
     Return what faults could destroy. `confirmed` accepts any risk, and `accepted` has those that the user has agreed to at the terminal.
@@ -147,10 +158,13 @@ async def admit_ready_system(target: Target, site: Site, clients: int, confirmed
         known = error if isinstance(error, SplitbrainError) else to_user_error(error)
         survey = Survey(risk=format_unchecked_risk(known.seen if known else summarize_error(error)), way_out=known.way_out if known else "")
         hazards = assess_survey(type(target), None)
+    survey = note_missing_survey(type(target), survey)
+    if is_copy:
+        survey, hazards = fit_survey_to_copy(survey), Hazards()
     if survey.unsafe:
-        raise UsageError(survey.unsafe, NOTHING_WRITTEN, survey.way_out or "test a copy of it")
+        raise UsageError(survey.unsafe, NOTHING_WRITTEN, survey.way_out or (CHANGE_FILES_HINT if is_copy else "test a copy of it"))
     fit_clients(survey, clients, may_reduce=False)
-    print_notices(describe_reach(note_missing_survey(type(target), survey)))
+    print_notices(describe_reach(survey))
     if survey.risk and not confirmed and survey.risk not in accepted:
         hint = "; or, ".join(filter(None, [survey.way_out, CONSENT_HINT]))
         raise UsageError(f"{survey.risk}, and this was not confirmed", NOTHING_WRITTEN, hint)

@@ -50,6 +50,10 @@ class AccessError(UsageError):
     """The system works, but refuses these options: login, permissions or TLS. Waiting does not help."""
 
 
+class ProtectionError(UsageError):
+    """A run would work, but would harm others who depend on the system. Nobody depends on a disposable copy."""
+
+
 class StartingError(SetupError):
     """The system is not ready, but has only just been started. Waiting may help."""
 

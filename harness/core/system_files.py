@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import ClassVar
 
+from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.protocols.target import Target
 
 LOADER = "splitbrain.targets.system_file:build_target_class"  # by name, since the harness imports no target
@@ -20,11 +21,15 @@ class FileTarget(Target):
 
     rate          its default for --rate
     role_pause_s  the shortest pause between two polls for the primary, which must leave time for the load
+    disks         where its nodes keep their data
+    is_on_copy    the system is removed after the run, so nothing is left in it
     """
 
     path: ClassVar[Path]
     rate: ClassVar[float]
     role_pause_s: ClassVar[float]
+    disks: ClassVar[DiskRequest]
+    is_on_copy = False
 
     def accept_run(self, workload: str, uses_entry_point: bool) -> None:
         """Take note of what the run will ask of the file. Raise UsageError if the file cannot do that."""

@@ -11,10 +11,11 @@ from splitbrain.harness.clusters.admission import confirm_dangerous_faults, prin
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.fault_gate import Clearance, format_warnings
+from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 
-EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership"}  # no attached cluster has these
+EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership"}  # no borrowed system has these
 
 
 def confirm_named_faults(setup: Setup, confirmed: bool) -> None:
@@ -33,10 +34,12 @@ def announce_series(setup: Setup) -> None:
     driver = setup.schedule(setup.nodes, elections=False)
     left_out = {}
     for name in driver.asked:
-        if driver.faults[name].effect not in EFFECTS_NEEDING_OWN_NODES:
+        if not setup.plan.is_borrowed or driver.faults[name].effect not in EFFECTS_NEEDING_OWN_NODES:
             left_out[name] = driver.left_out.get(name, "")
         elif name in driver.clearance.named:
             left_out[name] = "it needs nodes that Splitbrain starts"
+            if setup.plan.compose and driver.faults[name].effect != FAILED_CALL_EFFECT:
+                left_out[name] += ", as it does with --compose FILE"
     _print_left_out({name: why for name, why in left_out.items() if why})
 
 

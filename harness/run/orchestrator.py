@@ -22,7 +22,7 @@ import msgspec
 
 from splitbrain.harness.clusters.admission import admit_ready_system
 from splitbrain.harness.core.aliases import format_exclusions
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, SetupError, format_error
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
 from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
@@ -279,13 +279,19 @@ class _Orchestrator:
     async def _preflight(self) -> None:
         """Let the target refuse an attached system, or warn, before anything is written."""
         checking = call_hook(self.target.preflight, make_target_site(self.cluster))
-        for warning in await self._run_with_deadline(UP_LIMIT_S, checking, "the system did not answer"):
-            self.events.emit("warning", {"says": warning})
+        try:
+            for warning in await self._run_with_deadline(UP_LIMIT_S, checking, "the system did not answer"):
+                self.events.emit("warning", {"says": warning})
+        except ProtectionError:
+            if self.plan.is_borrowed:
+                raise
 
     async def _admit(self) -> None:
         """Apply the preflight check that the command could not: the system was not ready then, or only this cluster reaches it."""
         clients, admission = self.plan.threads(len(serving_nodes(self.target, self.cluster))), self.plan.admission
-        hazards = await admit_ready_system(self.target, make_target_site(self.cluster), clients, admission.confirmed, admission.warned)
+        hazards = await admit_ready_system(
+            self.target, make_target_site(self.cluster), clients, admission.confirmed, admission.warned, is_copy=not self.plan.is_borrowed
+        )
         hazards = msgspec.structs.replace(hazards, no_restart=self.setup.hazards.no_restart)  # a survey does not see the containers
         self.plan.admission = msgspec.structs.replace(admission, hazards=hazards)
 

@@ -16,6 +16,7 @@ from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.primary_support import explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.copies import UNTRACED_COPY
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
@@ -103,7 +104,7 @@ class Setup(NamedTuple):
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
             known["unpromised"] = self.target.unpromised()
         known.setdefault("hazards", self.hazards)
-        return find("schedules", "driver")(request, ScheduleCluster(nodes, **known))
+        return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 
     def list_possible_schedules(self) -> list[Any]:
         """Return a driver for each form that the schedule may take. Only the running cluster decides between episodes and `otherwise`."""
@@ -128,6 +129,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     workload = load_workload_class(plan, target)
     plan.workload = plan.workload or workload.name
     if isinstance(target, FileTarget):
+        target.is_on_copy = bool(plan.compose_files)
         target.accept_run(workload.name, bool(plan.via))
     if plan.consistency in ("", workload.model):  # the checkers of weaker models may not take the operations that these options add
         plan.workload_options = {**choose_default_options(plan, target, workload, sweep), **plan.workload_options}
@@ -210,7 +212,7 @@ def _resolve_effects(setup: Setup) -> frozenset[str]:
         if not is_registered("faults", name) and not name.partition(":")[0].endswith(".py"):
             raise UsageError(f"unknown nemesis {name!r}", way_out=f"available: default, {', '.join(list_registered('faults'))}")
         find("faults", name)
-    if plan.attach and not plan.schedule and not isinstance(setup.target, FileTarget):
+    if plan.is_borrowed and not plan.schedule and not isinstance(setup.target, FileTarget):
         return frozenset()
     if not plan.attach:
         return _check_schedule(setup, setup.schedule(setup.nodes))
@@ -226,7 +228,8 @@ def _check_schedule(setup: Setup, driver: Any) -> frozenset[str]:
         _check_primary(setup.target, driver.primary_need)
     for name in driver.asked:
         if name not in driver.loose and (why := setup.target.unpromised().get(driver.faults[name].effect)):
-            raise UsageError(f"{setup.target.name} cannot be tested with the fault {name}: {why}", way_out="use --nemesis kill")
+            other = "pause" if "process" in setup.target.unpromised() else "kill"
+            raise UsageError(f"{setup.target.name} cannot be tested with the fault {name}: {why}", way_out=f"use --nemesis {other}")
     effects: frozenset[str] = driver.effects
     if POINT_EFFECT in effects:
         check_points_supported(plan, setup.cluster)
@@ -256,6 +259,11 @@ def _resolve_crash_effects(setup: Setup, sweep: SweepSettings | None) -> frozens
 
 def check_points_supported(plan: Plan, cluster: type[Cluster]) -> None:
     """Raise UsageError unless the system calls of the plan's nodes can be traced, which crash points need."""
+    if plan.compose_files:
+        raise UsageError(
+            f"io_error and crash points do not work on a copy: {UNTRACED_COPY}",
+            way_out='use disk_eio or disk_full for a disk that fails, and place faults by time: at = "5s"',
+        )
     if plan.attach:
         raise UsageError(
             "crash points need nodes that the run starts: a running system could never remove their seccomp filter, and would break",

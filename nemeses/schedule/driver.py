@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanis
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.protocols.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.store.named_faults import list_named_faults, list_withheld_faults
+from splitbrain.nemeses.schedule import blackout
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
@@ -96,6 +97,8 @@ class ScheduleDriver:
         self._is_written = path is not None and not self.is_shipped
         self.recorded_calls = read_recorded_calls(path) if path else ()
         needed_s = min_time_limit(request.failover_s)
+        if cluster.is_copy and blackout.make_blackout(fault_names, self._context):
+            needed_s += blackout.estimate_blackout_time(request.failover_s)
         too_short = not path and not request.lines and self.time_limit_s < needed_s
         self.failover_hint = f"--time-limit {math.ceil(needed_s)} leaves time for one" if too_short else ""
         active = [line for line in self.lines if not line.is_left_out]
@@ -174,8 +177,20 @@ class ScheduleDriver:
         if request.schedule:
             return self._read_file(schedule_path(request.schedule), cluster)
         if any(name in DEFAULT_MIX_NAMES for name in request.nemesis):
-            return self._read_file(SHIPPED_FOLDER / "default.toml", cluster)
+            return self._read_default(cluster)
         return read_lines(request.lines, "", self._context), []
+
+    def _read_default(self, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
+        """Return the lines and episodes of `--nemesis default`. On a copy, a blackout comes early."""
+        lines, episodes = self._read_file(SHIPPED_FOLDER / "default.toml", cluster)
+        if not cluster.is_copy:
+            return lines, episodes
+        if episodes:
+            return lines, blackout.advance_blackout(episodes)
+        if line := blackout.make_blackout(self.faults, self._context):
+            # It falls into the mix's quiet start, but is listed last: the mix's lines refer to each other by number.
+            lines.append(msgspec.structs.replace(line, loose=True))
+        return lines, []
 
     def _read_file(self, path: Path, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return a file's lines and its playable episodes. If it has none of those, the file that it names in `otherwise` replaces it."""
@@ -217,9 +232,7 @@ class ScheduleDriver:
         # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
         permitted = [name for name in fault_names if name not in impossible]
         if permitted and not request.schedule:
-            opens_with = permitted if cluster.elections and not (lines or episode_lines) else []
-            generated = generate_schedule(permitted, faults, *timing, self.nodes, opens_with)
-            generated = serialize_faults(generated, faults, self.time_limit_s) if members == 1 else generated
+            generated = self._generate_lines(request, cluster, permitted, is_alone=not (lines or episode_lines))
             lines += [_ensure_selection(line, members) for line in generated]
         lines = [_ensure_selection(line, members) if line.loose and uses_default_mix else line for line in lines]
         if not request.schedule and not request.lines:
@@ -227,6 +240,17 @@ class ScheduleDriver:
             kinds = [faults[kind] for kind in used if kind not in impossible]
             lines += generate_service_lines(cluster.services, kinds, *timing)
         return lines
+
+    def _generate_lines(self, request: ScheduleRequest, cluster: ScheduleCluster, names: Sequence[str], is_alone: bool) -> list[Line]:
+        """Return random lines for these faults. `is_alone` says that the schedule has no others."""
+        first = blackout.make_blackout(names, self._context) if cluster.is_copy and is_alone else None
+        delay_s = blackout.compute_blackout_time(self._context) if first else 0.0
+        limit_s = self.time_limit_s - delay_s
+        opens_with = names if cluster.elections and is_alone else []
+        lines = generate_schedule(names, self.faults, request.interval_s, self.seed, request.failover_s, limit_s, self.nodes, opens_with)
+        if (cluster.members or len(self.nodes)) == 1:
+            lines = serialize_faults(lines, self.faults, limit_s)
+        return [first, *blackout.postpone_lines(lines, delay_s)] if first else lines
 
     @property
     def effects(self) -> frozenset[str]:

@@ -113,7 +113,9 @@ async def inspect_etcd(site: Site, options: Mapping[str, Any]) -> Survey:
     if any(member.serves_kubernetes for member in members):
         message = "it holds the state of a Kubernetes cluster, whose control plane would suffer a run's load and faults"
         return report._replace(
-            unsafe=message, way_out="test a copy (etcdctl snapshot restore) after deleting /registry/ and compact_rev_key"
+            unsafe=message,
+            safe_on_copy=True,
+            way_out="test a copy (etcdctl snapshot restore) after deleting /registry/ and compact_rev_key",
         )
     return _add_quota(_add_reach(report, members), {display_name(node): member for node, member in zip(site.nodes, members, strict=True)})
 

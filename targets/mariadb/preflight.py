@@ -145,6 +145,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         # such a server loses acknowledged writes when it is killed
         workload="set" if any(states[node.name].flush == 0 for node in primaries) else "",
         faults=candidate_faults,
+        unsuitable=dict.fromkeys(("kill", "power"), "a group whose members have all stopped may need an operator") if is_group else {},
         way_out="" if primaries or is_group else _explain_followers(nodes, states),
     )
     return reach.add_to(survey)

@@ -95,6 +95,7 @@ class Inspection:
             if names:
                 cause = f"the publication {names} ({scope}) would include the run's tables, and stop every subscriber, which lacks them"
                 self._reach.unsafe[cause] = UNPUBLISHED_HINT
+                self._reach.protective.add(cause)
 
     async def check_slots(self, on_standby: bool = False) -> None:
         """Note what the server's slots do with the run's WAL. A standby can decode it too, but its idle slots are often only copies."""
@@ -127,6 +128,7 @@ class Inspection:
             if ADDS_TO_SET.search(source) and "splitbrain" not in source:
                 cause = f"the event trigger {name} adds new tables to a replication set, which would stop subscribers that lack them"
                 self._reach.unsafe[cause] = "let it skip schemas and tables whose names begin with splitbrain_, or use another database"
+                self._reach.protective.add(cause)
             elif MAY_WRITE.search(COMMENT_OR_STRING.sub("", source)) if is_sql else not in_extension:
                 self._reach.risks.append(f"the event trigger {name} fires on the run's DDL, and what it writes is not removed")
             else:

@@ -35,7 +35,11 @@ async def inspect_store(site: Site, options: Mapping[str, Any]) -> Survey:
     if len(filers) > 1 and all(node.instance is not None and node.instance.system == "SeaweedFS" for node in filers):
         warnings += (f"{display_names(filers)} are filers: unless they share one metadata store, stale reads between them are by design",)
     versions = {name: version for survey in surveys for name, version in survey.versions.items()}
-    return surveys[0]._replace(versions=versions, faults=DEFAULT_FAULTS, warnings=warnings, hidden=(*surveys[0].hidden, UNSHOWN))
+    is_seaweedfs = any(node.instance is not None and node.instance.system == "SeaweedFS" for node in nodes)
+    unsuitable = {"power": "by default, SeaweedFS does not sync a write before acknowledging it"} if is_seaweedfs else {}
+    return surveys[0]._replace(
+        unsuitable=unsuitable, versions=versions, faults=DEFAULT_FAULTS, warnings=warnings, hidden=(*surveys[0].hidden, UNSHOWN)
+    )
 
 
 async def _inspect_node(access: Access) -> Survey:

@@ -67,6 +67,7 @@ def inspect_reach(bucket: Bucket, may_propagate: bool) -> Survey:
     unsafe, way_out = problems[0] if problems else ("", "")
     return Survey(
         unsafe=unsafe,
+        safe_on_copy=unsafe in passed_on,
         way_out=way_out,
         reaches=(*reaches, *passed_on),
         hidden=(f"the bucket's {', '.join(f'{name} ({why})' for name, why in hidden.items())}",) if hidden else (),

@@ -12,6 +12,7 @@ class Reach:
     """The findings about the servers, each one sentence. The fields are those of `Survey`; `unsafe` maps a cause to its hint."""
 
     unsafe: dict[str, str] = field(default_factory=dict)
+    protective: set[str] = field(default_factory=set)  # the causes in `unsafe` that would harm only others
     risks: list[str] = field(default_factory=list)
     reaches: list[str] = field(default_factory=list)
     hidden: list[str] = field(default_factory=list)
@@ -22,6 +23,7 @@ class Reach:
         """Return the survey with these findings. What several servers report is said once."""
         return survey._replace(
             unsafe="; ".join(self.unsafe),
+            safe_on_copy=bool(self.unsafe) and self.protective.issuperset(self.unsafe),
             way_out="; ".join(dict.fromkeys(self.unsafe.values())) or survey.way_out,
             risk="; ".join(dict.fromkeys(self.risks)),
             reaches=tuple(dict.fromkeys(self.reaches)),

@@ -24,10 +24,13 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENT_FAULTS
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import assume_data
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.primary_support import NoPrimary
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
+from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
@@ -79,7 +82,12 @@ class DescribedSystem(FileTarget):
         return self.client_class()(access, self._runner)
 
     def unpromised(self) -> Mapping[str, str]:
-        return {CLIENT_FAULTS: "its commands run inside the nodes, so clients have no link to cut"} if self.file.loads_by_command else {}
+        reasons = {}
+        for name in self.file.unpromised:
+            reasons |= dict.fromkeys(_list_covered_effects(name), f"{self.path.name} lists {name} as unpromised")
+        if self.file.loads_by_command:
+            reasons[CLIENT_FAULTS] = "its commands run inside the nodes, so clients have no link to cut"
+        return reasons
 
     def list_writes(self, prefix: str) -> Sequence[str]:
         return [f"keys that begin with {prefix}"] if self.file.cleanup else []
@@ -101,7 +109,7 @@ class DescribedSystem(FileTarget):
     async def preflight(self, site: Site) -> Sequence[str]:
         """Check the nodes, and warn if the run's data will stay."""
         await check_nodes(self.file, self._list_accesses(site))
-        if self.file.cleanup:
+        if self.file.cleanup or self.is_on_copy:
             return []
         also = ", and what `setup` creates" if self.file.setup else ""
         return [f"{self.path.name} has no `cleanup`, so the run leaves its keys, which begin with {site.run_id or 'RUN_ID'}-{also}"]
@@ -174,12 +182,20 @@ def build_target_class(path: Path) -> type[DescribedSystem]:
         "role_pause_s": COMMAND_ROLE_PAUSE_S if file.primary and isinstance(file.primary.action, Command) else 0.0,
         "failover_s": file.failover_s,
         "majority_outage_s": file.majority_outage_s,
+        "disks": DiskRequest(tuple(file.data), tuple(file.services)),
         "elections": file.primary is not None,
         "promises": (_build_promise(file),),
     }
     if not file.cleanup:
         members["tidy"] = Target.tidy  # the harness recognises a target that removes nothing by this default method
     return type("DescribedSystem", (DescribedSystem,), members)
+
+
+def _list_covered_effects(name: str) -> set[str]:
+    """Return a fault's effect. What need not survive a kill or a power cut need not survive the faults that include one, either."""
+    faults = load_faults()
+    included = {"kill": Consequence.ENDS_PROCESS, "power": Consequence.DROPS_UNSYNCED}.get(name)
+    return {faults[name].effect, *(fault.effect for fault in faults.values() if included in fault.consequences)}
 
 
 def _build_promise(file: SystemFile) -> Promise:

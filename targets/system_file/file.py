@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import posixpath
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.durations import AssumedSeconds, parse_seconds
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.scenarios.bodies import check_files
 from splitbrain.harness.scenarios.file import MAX_FILE_BYTES
@@ -20,7 +21,7 @@ from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_port, read_step, read_texts
 
 DOCS_PAGE = "docs/reference/system-files.md"
-SETTINGS = ("services", "port", "tls", "headers", "env", "consistency", "failover_s", "majority_outage_s")
+SETTINGS = ("services", "port", "tls", "headers", "env", "consistency", "failover_s", "majority_outage_s", "data", "unpromised")
 TLS_FILES = ("ca", "cert", "key")
 DEFAULT_FAILOVER_S = 5.0
 
@@ -42,6 +43,8 @@ class SystemFile(NamedTuple):
     ready: Step | None
     setup: Sequence[Step]
     cleanup: Sequence[Step]
+    data: Sequence[str] = ()  # the folders in which the nodes keep their data
+    unpromised: Sequence[str] = ()  # the faults that the system need not survive
 
     @property
     def steps(self) -> list[Step]:
@@ -86,6 +89,8 @@ def read_system_file(path: Path) -> SystemFile:
             ready=next(iter(steps["ready"]), None),
             setup=steps["setup"],
             cleanup=steps["cleanup"],
+            data=_read_data_folders(table),
+            unpromised=_read_unpromised(table),
         )
     for step in file.steps:
         with _report_at(f"{path.name}: `{step.name}`"):
@@ -128,6 +133,30 @@ def _read_services(table: Mapping[str, Any]) -> list[str]:
     if not isinstance(services, list) or not all(isinstance(each, str) and each.strip() for each in services):
         raise StepError("needs names for `services`", 'write services = ["db1", "db2", "db3"], or services = "db*"')
     return [each.strip() for each in services]
+
+
+def _read_list(table: Mapping[str, Any], key: str, example: str) -> list[str]:
+    given = table.get(key, [])
+    texts = [given] if isinstance(given, str) else given
+    if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
+        raise StepError(f"needs a list of texts for `{key}`", f'write {key} = ["{example}"]')
+    return texts
+
+
+def _read_data_folders(table: Mapping[str, Any]) -> list[str]:
+    folders = [posixpath.normpath(path) for path in _read_list(table, "data", "/data")]
+    for folder in folders:
+        if not folder.startswith("/") or not folder.strip("/") or not folder.isprintable():
+            raise StepError(f"has {folder!r} in `data`, which is no absolute path of a data directory", 'write data = ["/data"]')
+    return ["/" + folder.lstrip("/") for folder in folders]
+
+
+def _read_unpromised(table: Mapping[str, Any]) -> list[str]:
+    names = _read_list(table, "unpromised", "power")
+    for name in names:
+        if name not in list_registered("faults"):
+            raise StepError(f"has {name!r} in `unpromised`, which is no fault", f"available: {', '.join(list_registered('faults'))}")
+    return names
 
 
 def _read_tls(table: Mapping[str, Any], folder: Path) -> dict[str, Path] | None:

@@ -23,12 +23,13 @@ def provide_copy(plan: Plan) -> Iterator[None]:
     from splitbrain.harness.cli.commands.attached_runs import read_ready_timeout
     from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
     from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
+    from splitbrain.harness.run.disk_needs import build_disk_request
 
     _check_source(plan)
     commands = [str(line.get("run")) for line in read_command_lines(plan.schedule) if line.get("where") == "beside"]
     if commands or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
-    settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images)
+    settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images, disks=build_disk_request(plan))
     with open_copy(plan.copy_source, _say, settings) as copy, export_variables(copy.environment):
         plan.copy = copy
         try:

@@ -23,6 +23,8 @@ from splitbrain.harness.cli.commands.url_commands import look_at_urls
 from splitbrain.harness.cli.diagnostics.application import Api, format_application, read_openapi_option
 from splitbrain.harness.cli.diagnostics.draft import write_draft, write_new_file
 from splitbrain.harness.cli.diagnostics.look import (
+    COPY_SCHEDULE,
+    FAILOVER_SCHEDULE,
     ProjectReport,
     SystemReport,
     can_name_in_nemesis,
@@ -49,7 +51,7 @@ from splitbrain.harness.core.target_loading import format_target_options, load_t
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
 
-FAILOVER_SCHEDULE, FAILOVER_MARGIN = "abandoned-primary", 1.5  # it needs a time limit of this many failover times
+FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 
 
@@ -84,6 +86,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
 
     with provide_copy(plan):
         detection = await_startup(plan, inspect, needs_system=False)
+        copy = plan.copy
     if wants_scenarios:
         if openapi and not (api and api.document):
             problem = f"{openapi} is no file, and {api.service} serves no OpenAPI document as JSON there without a login" if api else ""
@@ -102,7 +105,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
     if plan.namespace:
         detection.not_tried = f"that takes an agent pod: {shlex.join(['splitbrain', 'doctor', *_list_project_options(plan)])}"
     elif detection.systems and not plan.ssh:
-        probe_possible_faults(detection)
+        probe_possible_faults(detection, copy)
     if as_json:
         sys.stdout.buffer.write(msgspec.json.encode(detection) + b"\n")
     else:
@@ -131,9 +134,10 @@ def _add_system_commands(plan: Plan, system: SystemReport) -> None:
 
 def _fit_time_limit(plan: Plan, system: SystemReport) -> float:
     """Return the plan's time limit, or a longer one if its schedule waits for a failover that would come too late."""
-    if plan.nemesis or (plan.schedule or system.schedule) != FAILOVER_SCHEDULE or "T" in plan.target_options:
+    margin = FAILOVER_MARGINS.get(plan.schedule or system.schedule)
+    if plan.nemesis or margin is None or "T" in plan.target_options:
         return plan.time_limit
-    return max(plan.time_limit, float(math.ceil(FAILOVER_MARGIN * (system.failover_s or 0))))
+    return max(plan.time_limit, float(math.ceil(margin * (system.failover_s or 0))))
 
 
 def _write_scenarios(plan: Plan, path: Path, api: Api | None, file: str) -> None:
@@ -196,15 +200,23 @@ def choose_target(plan: Plan, may_extend_time: bool = False) -> SystemReport:
     if may_extend_time:
         plan.time_limit = _fit_time_limit(plan, system)
     print(f"{_format_headline(system)}\nequivalent command: {format_run_command(plan, system)}", file=sys.stderr)
+    if system.not_default and not plan.nemesis and not plan.schedule:
+        _print_notice(f"note: {_describe_omitted(system)}")
     _complete_plan(plan, system)
     plan.admission = Admission(hazards=system.hazards)
     _print_survey_warnings(plan, system)
     return system
 
 
+def _describe_omitted(system: SystemReport) -> str:
+    return f"not among the default faults: {format_exclusions(system.not_default.items())}"
+
+
 def _print_survey_warnings(plan: Plan, system: SystemReport) -> None:
     """Print the warnings of the target's `survey`, unless the run will."""
     for text in [] if _has_preflight(plan) else system.warnings:
+        _print_notice(f"warning: {text}")
+    for text in system.on_restart if plan.compose_files else ():
         _print_notice(f"warning: {text}")
 
 
@@ -244,7 +256,8 @@ def apply_detected_settings(plan: Plan) -> SystemReport | None:
     if system.unsafe:
         raise SetupError(f"{system.system}: {system.wrong}", "nothing was touched", system.way_out)
     if not system.answered and (plan.nemesis or plan.schedule):
-        _print_notice(f"warning: the preflight check failed, so the failover time T and risks to existing data are unknown: {system.wrong}")
+        unknown = "the failover time T and risks to existing data are" if plan.is_borrowed else "the failover time T is"
+        _print_notice(f"warning: the preflight check failed, so {unknown} unknown: {system.wrong}")
     _print_survey_warnings(plan, system)
     if system.failover_s is not None and "T" not in plan.target_options:
         plan.target_options["T"] = system.failover_s
@@ -409,11 +422,18 @@ def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectRe
         is_assumed = any("-o T=" in text for text in system.hidden)
         yield f"failover time: about {system.failover_s:g} s{'' if is_assumed else ', according to its settings'}"
     yield f"default faults: {system.schedule or ', '.join(system.faults) or 'none'}"
+    if system.not_default:
+        yield escape_line(_describe_omitted(system))
     if detection.not_tried:
         yield f"other faults were not probed: {detection.not_tried}"
-    elif harmless := [kind for kind in detection.possible if kind not in {*system.losing, *system.avoided, *system.faults}]:
+    elif harmless := [
+        kind for kind in detection.possible if kind not in {*system.losing, *system.avoided, *system.faults, *system.unpromised}
+    ]:
         yield f"also available with --nemesis: {', '.join(harmless)}"
-    yield from map(escape_line, system.describe_writes())
+    if plan.compose_files:
+        yield "each run starts a fresh copy and removes it, so no fault is left out to protect data"
+    else:
+        yield from map(escape_line, system.describe_writes())
     yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
     if system.avoided:
         yield (

@@ -14,7 +14,13 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.cli.diagnostics.application import Api, ApplicationReport, OpenApi, inspect_application
-from splitbrain.harness.clusters.admission import describe_free_connections, describe_reach, note_missing_survey
+from splitbrain.harness.clusters.admission import (
+    CHANGE_FILES_HINT,
+    describe_free_connections,
+    describe_reach,
+    fit_survey_to_copy,
+    note_missing_survey,
+)
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.detection import DetectedSystem, adopt_instance_options, describe_undetected, detect_systems, find_system
 from splitbrain.harness.clusters.docker.project import Project, open_project
@@ -29,6 +35,8 @@ from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Survey
+from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
@@ -40,6 +48,8 @@ from splitbrain.harness.run.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.store.resolve import supports_workload
 
 BROKEN_PREFIX, REPAIR_HINT = "it is already unhealthy: ", "repair it first, or name a target to test it as it is"
+FAILOVER_SCHEDULE, COPY_SCHEDULE = "abandoned-primary", "crash-and-failover"  # the second is the first after a power cut and a kill
+COPY_FAULTS = ("kill", "power")  # what the default adds on a copy
 INSPECT_TIMEOUT_S = 20.0
 EXAMPLE_PREFIX = "RUN_ID-"
 NO_ANSWER = re.compile(r"answer|refused|reset|closed")  # in the errors of targets about a node that is down
@@ -73,6 +83,8 @@ class SystemReport(msgspec.Struct):
     serving     the number of nodes that get clients
     started     when the last of its containers was started, as Unix time; 0 if that is unknown
     entry_points  the proxies and routers that may be in front of it
+    not_default  fault -> why the default on a copy does not add it
+    unpromised  the faults that the system need not survive
 
     `reaches`, `hidden`, `risk`, `free_connections` and `connections_per_client` are those of the `Survey`.
     """
@@ -109,6 +121,8 @@ class SystemReport(msgspec.Struct):
     entry_points: list[EntryPointRow] = []
     suggested: list[str] = []
     hazards: Hazards = msgspec.field(default_factory=Hazards)
+    not_default: dict[str, str] = {}
+    unpromised: list[str] = []
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
@@ -171,13 +185,18 @@ def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> Pro
         return asyncio.run(_inspect_systems(environment, options, target))
 
 
-def probe_possible_faults(project: ProjectReport) -> None:
+def probe_possible_faults(project: ProjectReport, copy: Copy | None = None) -> None:
     """Find out which faults this Docker Engine supports by trying them on a node of our own, and add the result to the report."""
     from splitbrain.harness.cli.diagnostics.probing import build_support_rows, probe_clusters
 
     probed = probe_clusters(["docker"])
     project.not_tried = probed["docker"].why
     possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
+    if copy is not None:
+        lacking = {FAILED_CALL_EFFECT} if copy.disks.get("works") else EFFECTS_NEEDING_VOLUME
+        needing_schedule = {"command", "version", "membership"}
+        project.possible = [name for name in possible if find("faults", name).effect not in lacking | needing_schedule]
+        return
     # The probe's node has a disk of its own, so it shows nothing about the user's disks.
     project.possible = [
         name for name in possible if can_name_in_nemesis(name) and find("faults", name).effect not in EFFECTS_NEEDING_VOLUME
@@ -189,7 +208,7 @@ async def _inspect_attached(
 ) -> tuple[ProjectReport, Api | None]:
     opening = open_pods(attach, target=load_target_class(target) if target else None) if attach.namespace else open_project(attach)
     async with opening as environment:
-        report, api = await _inspect_systems(environment, options, target), None
+        report, api = await _inspect_systems(environment, options, target, attach.copy), None
         if not target:
             report.application, api = await inspect_application(environment, send_requests, openapi)
         if isinstance(environment, PodProject):
@@ -202,14 +221,20 @@ async def _inspect_attached(
         return report, api
 
 
-async def _inspect_systems(environment: Environment, options: Mapping[str, Any], target: str = "") -> ProjectReport:
+async def _inspect_systems(
+    environment: Environment, options: Mapping[str, Any], target: str = "", copy: Copy | None = None
+) -> ProjectReport:
     """Detect the systems among the containers or hosts, and inspect each one."""
     # Client libraries may leave failed tasks behind after a refused connection. Their errors have already been reported.
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)
     systems = list(filter(None, [find_system(target, environment.seen)])) if target else detect_systems(environment.seen)
-    reports = [await _inspect_system(environment, system, options) for system in systems]
+    reports = [await _inspect_system(environment, system, options, copy is not None) for system in systems]
     for system, each in zip(systems, reports, strict=True):
-        _judge_system(each, [environment.seen[node] for node in system.instances])
+        containers = [environment.seen[node] for node in system.instances]
+        if copy is None:
+            _judge_system(each, containers)
+        else:
+            _judge_copy(each, containers)
         each.started = max(environment.seen[node].started for node in system.instances)
         if isinstance(environment, Project):  # --via needs Docker
             each.entry_points = list_entry_points(system, environment.seen, load_target_class(system.target).ports.get("client", 0))
@@ -224,7 +249,9 @@ async def _inspect_systems(environment: Environment, options: Mapping[str, Any],
     )
 
 
-async def _inspect_system(environment: Environment, system: DetectedSystem, options: Mapping[str, Any]) -> SystemReport:
+async def _inspect_system(
+    environment: Environment, system: DetectedSystem, options: Mapping[str, Any], is_copy: bool = False
+) -> SystemReport:
     """Describe one system from its containers and from its own answers. Failures are recorded in the report, not raised."""
     cls = load_target_class(system.target)
     nodes = [node for node in environment.nodes if node.name in system.instances]
@@ -237,8 +264,9 @@ async def _inspect_system(environment: Environment, system: DetectedSystem, opti
         target = cls(read_target_options(cls, {name: value for name, value in options.items() if name in declared}))
         adopt_instance_options(target, system.instances)
         report.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
-        if issubclass(cls, FileTarget):  # it refuses all workloads but its own
-            report.workloads = list(cls.workloads)
+        if isinstance(target, FileTarget):
+            report.workloads = list(cls.workloads)  # it refuses all others
+            target.is_on_copy = is_copy
         report.workload = next(iter(target.workloads), "")
         site = await environment.site(system.instances, cls.ports, target.opt)
         deadline = Deadline(INSPECT_TIMEOUT_S)
@@ -251,8 +279,13 @@ async def _inspect_system(environment: Environment, system: DetectedSystem, opti
         if not survey.faults and not survey.schedule and system.target not in list_registered("targets"):
             survey = survey._replace(faults=DEFAULT_FAULTS)
         report.hazards = assess_survey(cls, survey)
-        report.set_writes(target, note_missing_survey(cls, survey))
+        survey = note_missing_survey(cls, survey)
+        if is_copy:
+            survey = fit_survey_to_copy(survey)
+            survey = survey._replace(way_out=survey.way_out or CHANGE_FILES_HINT)
+        report.set_writes(target, survey)
         _apply_survey(report, survey)
+        _apply_promises(report, target, survey, is_copy)
     except SplitbrainError as error:
         report.wrong, report.way_out, report.refused = error.seen, error.way_out, isinstance(error, AccessError)
         report.silent = isinstance(error, SetupError) and NO_ANSWER.search(error.seen) is not None
@@ -292,6 +325,31 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 
 
+def _apply_promises(report: SystemReport, target: Target, survey: Survey, is_copy: bool) -> None:
+    """Suggest no fault that the system need not survive, and on a copy the crashes that it must."""
+    reasons = target.unpromised()
+    unpromised = {name: reasons[fault.effect] for name, fault in load_faults().items() if fault.effect in reasons}
+    report.unpromised = list(unpromised)
+    report.suggested = [kind for kind in report.suggested if kind not in unpromised]
+    if not is_copy:
+        return
+    report.not_default = {kind: why for kind, why in {**survey.unsuitable, **unpromised}.items() if kind in COPY_FAULTS}
+    added = [kind for kind in COPY_FAULTS if kind not in report.not_default]
+    if report.schedule == FAILOVER_SCHEDULE and not report.not_default:
+        report.schedule = COPY_SCHEDULE
+    elif report.schedule and not set(added) <= set(scheduled := list_schedule_faults(report.schedule)):
+        # Nothing can be added to a schedule, so its faults are injected at random instead.
+        report.suggested += filter(can_name_in_nemesis, scheduled)
+        report.schedule = ""
+    report.suggested = list(dict.fromkeys([*report.suggested, *added]))
+
+
+def _judge_copy(report: SystemReport, containers: Sequence[Container]) -> None:
+    """Withhold nothing, since a copy has nothing to protect. What would not survive a restart explains a verdict, so it is kept."""
+    report.hazards, report.faults = Hazards(), list(report.suggested)
+    report.on_restart = [container.no_restart for container in containers if container.no_restart]
+
+
 def _judge_system(report: SystemReport, containers: Sequence[Container]) -> None:
     """Ask the gate which faults a run may choose for this system, and record why it withholds the others."""
     report.on_restart = [text for each in containers for text in each.on_restart]
@@ -313,7 +371,7 @@ def list_schedule_faults(schedule: str) -> list[str]:
 
 
 def can_name_in_nemesis(kind: str) -> bool:
-    """Return whether `--nemesis` with this fault can work on an attached system. A command needs a schedule, which has its text."""
+    """Return whether `--nemesis` with this fault can work on a borrowed system. A command needs a schedule, which has its text."""
     return find("faults", kind).effect not in EFFECTS_NEEDING_OWN_NODES | {"command"}
 
 

@@ -53,7 +53,9 @@ from splitbrain.harness.core.protocols.cluster import (
     SdkOutput,
     Status,
 )
+from splitbrain.harness.core.protocols.copies import UNTRACED_COPY
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
 from splitbrain.harness.core.util.deadlines import finish_all, scale_limit
 
@@ -97,7 +99,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if (copy := self.spec.attach.copy) and copy.disks:
-            self.volumes = copy.disks
+            self.volumes, self.lacks = copy.disks, {FAILED_CALL_EFFECT: UNTRACED_COPY}
             self._copy_disks = CopyDisks(engine, copy) if copy.disks["works"] else None
         if self.spec.attach:
             selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)

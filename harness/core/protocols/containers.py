@@ -140,6 +140,8 @@ class Survey(NamedTuple):
     connections_per_client  how many connections one client, or one status query, keeps to one server
     endangered_by  `Consequence` of a fault -> the data that it might destroy; such faults must be requested by name. If there is data,
                 damaged files, replaced nodes and skewed clocks count without being listed; "" rules a consequence out
+    safe_on_copy  `unsafe` only protects others, and the run itself would work; a disposable copy is then tested all the same
+    unsuitable  "kill" or "power" -> why the default on a copy must not add that fault to `faults`; it can still be named
     """
 
     roles: Mapping[str, str] = {}
@@ -160,6 +162,8 @@ class Survey(NamedTuple):
     free_connections: int | None = None
     connections_per_client: int = 1
     endangered_by: Mapping[str, str] = {}
+    safe_on_copy: bool = False
+    unsuitable: Mapping[str, str] = {}
 
 
 def parse_start_time(text: object) -> float:

@@ -6,12 +6,14 @@ from typing import Any
 
 import msgspec
 
+UNTRACED_COPY = "system calls are traced only if Splitbrain's launcher starts the server, and a copy keeps your entry points"
+
 
 class DiskRequest(msgspec.Struct, frozen=True):
     """What a run needs from the disks of its copy.
 
     folders   the data directories that its system file names
-    services  those that have these folders; all, if it is empty
+    services  patterns for those that have these folders; all, if it is empty
     effects   those of its faults that must be known when a disk is formatted
     """
 

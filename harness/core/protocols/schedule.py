@@ -49,6 +49,7 @@ class ScheduleCluster(NamedTuple):
     services    services that do not run the target, but that random faults should hit too -> whether they may be stopped
     hazards     what faults could destroy there
     unpromised  effect -> why the system need not survive it; such faults are injected only if they are named
+    is_copy     it is a disposable copy of a Compose project; random faults then begin with a blackout
     """
 
     nodes: Sequence[str] = ()
@@ -59,6 +60,7 @@ class ScheduleCluster(NamedTuple):
     services: Mapping[str, bool] = {}
     hazards: Hazards = Hazards()
     unpromised: Mapping[str, str] = {}
+    is_copy: bool = False
 
 
 class EpisodeStage(NamedTuple):

@@ -13,12 +13,13 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from fnmatch import fnmatchcase
 from functools import partial
 from typing import Any, NamedTuple
 
 from docker.types import Mount
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import add_data_volumes, get_target
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
@@ -50,7 +51,7 @@ def provide_disks(engine: Engine, blueprint: Blueprint, is_legacy: bool, request
     with engine.translate_errors("creating the copy's disks"):
         for name, service in blueprint.model["services"].items():
             image = engine.api.inspect_image(service["image"])
-            data = request.folders if name in request.services or not request.services else ()
+            data = request.folders if any(fnmatchcase(name, pattern) for pattern in request.services or ["*"]) else ()
             add_data_volumes(engine, blueprint, name, image.get("Config") or {}, data)
             if is_legacy and "ContainerConfig" not in image:  # Compose 1 fails to replace a container then, as on Engine 26 and later
                 _name_anonymous_volumes(blueprint, name)
@@ -67,6 +68,14 @@ def provide_disks(engine: Engine, blueprint: Blueprint, is_legacy: bool, request
             blueprint.notes.append(f"only {len(devices)} of its {len(volumes)} volumes are on disks that can fail: {report['why']}")
         _create_volumes(engine, blueprint, devices, is_legacy)
     return {"works": True, "owner": blueprint.id, "devices": {volume.name: device for volume, device in devices.items()}}
+
+
+def shorten_anonymous_volumes(model: Model) -> None:
+    """Write anonymous volumes in the short syntax, for Compose 1. With the long one, it may hand one replica's volume to the others."""
+    for service in model["services"].values():
+        for index, mount in enumerate(service.get("volumes", ())):
+            if mount["type"] == "volume" and not mount.get("source") and not mount.get("read_only"):
+                service["volumes"][index] = posixpath.normpath(mount["target"])
 
 
 def _go_without(blueprint: Blueprint, why: str, mend: str) -> dict[str, Any]:
@@ -147,6 +156,7 @@ def _create_placeholder(engine: Engine, blueprint: Blueprint, is_legacy: bool, r
         "container-number": str(replica.number),
         "oneoff": "False",
         "config-hash": "placeholder",
+        "version": "1.29.0",  # Compose 1 fails without one
     }
     separator = "_" if is_legacy else "-"
     mounts = [Mount(volume.path, volume.name, no_copy=True) for volume in volumes]

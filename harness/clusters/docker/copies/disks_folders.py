@@ -14,7 +14,7 @@ from typing import Any
 
 from docker.utils import decode_json_header
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
 
@@ -43,7 +43,7 @@ DIRECTORY_BIT = 1 << 31  # of Go's file modes
 
 def get_target(mount: Mapping[str, Any]) -> str:
     """Return the path in the container of a mount in the Compose file."""
-    return posixpath.normpath(str(mount["target"]).replace("$$", "$"))
+    return posixpath.normpath(unescape_dollars(mount["target"]))
 
 
 def add_data_volumes(engine: Engine, blueprint: Blueprint, name: str, image: Mapping[str, Any], data: Sequence[str]) -> None:
@@ -92,7 +92,7 @@ def _list_mount_points(service: Mapping[str, Any]) -> list[str]:
 
 
 def _add_volume(service: dict[str, Any], path: str) -> None:
-    service["volumes"] = [*service.get("volumes", ()), {"type": "volume", "target": path.replace("$", "$$")}]
+    service["volumes"] = [*service.get("volumes", ()), {"type": "volume", "target": escape_dollars(path)}]
 
 
 def _choose_mount_point(engine: Engine, blueprint: Blueprint, image: str, folder: str) -> str:

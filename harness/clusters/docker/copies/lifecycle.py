@@ -19,7 +19,7 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
-from splitbrain.harness.clusters.docker.copies.disks import provide_disks
+from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
 from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply
@@ -77,7 +77,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             ImageSupply(engine, compose, folder, say).provide(blueprint.model, settings.offline, settings.reuse_images)
             disks = provide_disks(engine, blueprint, compose.is_legacy, settings.disks)
-            copy = _prepare_copy(engine, blueprint, folder, disks)
+            copy = _prepare_copy(engine, blueprint, folder, disks, compose.is_legacy)
         if settings.keep:
             removal.pop_all()
             removal.callback(say, _describe_kept(compose, copy))
@@ -113,9 +113,11 @@ def _list_published_ports(model: Model) -> list[str]:
     return [str(port.get("published")) for service in model["services"].values() for port in service.get("ports", ())]
 
 
-def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, disks: dict[str, Any]) -> Copy:
+def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, disks: dict[str, Any], is_legacy: bool) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file."""
     fill_private_copies(engine, blueprint)
+    if is_legacy:
+        shorten_anonymous_volumes(blueprint.model)
     file = folder / "compose.json"
     file.write_text(json.dumps(blueprint.model, indent=2, ensure_ascii=False), encoding="utf-8")
     return Copy(blueprint.id, blueprint.project, str(file), blueprint.original, disks, tuple(blueprint.notes))
