@@ -90,9 +90,11 @@ def _add_names(cost: FaultCost, run: Run, group: Group) -> None:
     if unnamed := len(group.faults) - len(named):
         cost.fault += f" + {unnamed} more"
         cost.occasion = f"{format_count(len(group.faults), 'fault')} overlapped"
+        cost.steps = [name_fault(fault, run.node_count) for fault in group.faults]
         episodes = set(map(get_episode, group.faults))
         if len(episodes) == 1 and (episode := episodes.pop()):  # its name says more than one of its faults
-            cost.fault, cost.occasion = f"episode {episode}", f"the episode {episode} was played"
+            kinds = ", ".join(dict.fromkeys(fault.kind for fault in group.faults))
+            cost.fault, cost.occasion = f"episode {episode}", f"the episode {episode} ({kinds}) ran"
     hit = (find_victims(fault, run.context.nodes).intersection(run.list_primaries(fault.start)) for fault in group.faults)
     cost.primaries = sorted(set[str]().union(*hit))
 

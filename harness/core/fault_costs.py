@@ -34,6 +34,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
 
     fault           what happened, such as `n2 isolated`
     occasion        the same as a clause: `n2, the primary, was isolated`
+    steps           what each fault did, in order, if there were too many for `fault` to say it
     ops             the indices of the injections; none for the time before the first fault
     from_s, to_s    when the first was injected, and when the last was lifted (null if it never was)
     primaries       those of the affected nodes that were primary then
@@ -66,6 +67,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     max_outage_s: float | None = None
     too_long: bool = False
     majority_down_s: float | None = None
+    steps: list[str] = []
 
 
 class Burst(msgspec.Struct):

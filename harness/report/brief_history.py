@@ -26,7 +26,6 @@ from splitbrain.harness.report.violations import (
     illustrates_headline,
     is_data_missing,
     name_type,
-    name_types,
     rank_violations,
 )
 from splitbrain.harness.store.results import Results
@@ -78,7 +77,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
         is_fault_named = row is not None and len(row.ops) == 1  # the table does not say which of several faults is the likeliest cause
         yield from describe_brief_cause(results, example, is_fault_named)
     types = violations.other_types
-    others = describe_types(results, types) if len(types) == 1 else [name_types(results, types)]
+    others = describe_types(results, types, most=1 if len(types) == 1 else 0)
     yield OTHERS_LABEL, [*violations.sentences[1:], *others]
     yield from summary.advise_on_violations(results, violations, example)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import textwrap
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -15,6 +16,7 @@ NOTHING = "-"
 COLUMN_GAP = "   "
 MAX_TABLE_CHARS = 116
 MIN_FAULT_CHARS = 24
+MAX_STEPS = 12
 MAX_UNSTATED_PRECISION_S = 1.0  # the terminal's table states only a worse one
 
 
@@ -81,7 +83,7 @@ def format_cost_table(results: Results, most: int | None = None) -> list[str]:
     """Return the heading and the `most` worst rows, aligned and with the user's node names. They must not be wrapped."""
     rows = results.availability
     if most is None:
-        return _align(list_cost_rows(results))
+        return _format_whole_table(results)
     if not any(any(_rank(row)[:-1]) for row in rows):  # the line about the longest outage says it all
         return []
     worst = sorted(rows, key=_rank, reverse=True)[:most]
@@ -89,9 +91,35 @@ def format_cost_table(results: Results, most: int | None = None) -> list[str]:
     if len(rows) > most:
         cells[0][0] = f"fault (worst {most} of {len(rows)})"
     others_width = max(map(len, _align([row[1:] for row in cells])), default=0)
-    for row in cells:
-        row[0] = shorten(row[0], max(MIN_FAULT_CHARS, MAX_TABLE_CHARS - others_width - len(COLUMN_GAP)), tail_chars=8)
-    return _align(cells)
+    return _align_within(cells, max(MIN_FAULT_CHARS, MAX_TABLE_CHARS - others_width - len(COLUMN_GAP)))
+
+
+def describe_steps(row: FaultCost, results: Results) -> str:
+    """Say what the faults of a row did, with the user's node names; "" if its name says so already."""
+    steps = row.steps[:MAX_STEPS]
+    if len(row.steps) > MAX_STEPS:
+        steps.append(format_count(len(row.steps) - MAX_STEPS, "more fault"))
+    return escape_line(label_nodes(", then ".join(steps), results.names))
+
+
+def _format_whole_table(results: Results) -> list[str]:
+    """Return all rows, each followed by what its faults did."""
+    aligned = _align(list_cost_rows(results))
+    lines = aligned[:1]
+    for line, row in zip(aligned[1:], results.availability, strict=True):
+        lines += [line, *textwrap.wrap(describe_steps(row, results), MAX_TABLE_CHARS, initial_indent="  ", subsequent_indent="  ")]
+    return lines
+
+
+def _align_within(cells: list[list[str]], max_name_chars: int) -> list[str]:
+    """Align the rows. A name that is too long for the first column gets a line of its own, above its figures."""
+    aligned = _align([[name if len(name) <= max_name_chars else "", *figures] for name, *figures in cells])
+    lines = []
+    for (name, *_), line in zip(cells, aligned, strict=True):
+        if len(name) > max_name_chars:
+            lines.append(shorten(escape_line(name), MAX_TABLE_CHARS, tail_chars=8))
+        lines.append(line)
+    return lines
 
 
 def _rank(row: FaultCost) -> tuple[float, ...]:

@@ -73,10 +73,21 @@ def rank_violations(results: Results) -> Violations:
     return Violations(sentences, others, leading_reason, names_cause=bool(leading_reason))
 
 
-def describe_types(results: Results, types: list[str]) -> list[str]:
-    """Return a line that explains each of the first types, and one that counts the rest."""
-    described = [_describe_type(results, type_) for type_ in types[:MAX_DESCRIBED_TYPES]]
-    return [*described, name_types(results, types[MAX_DESCRIBED_TYPES:])]
+def describe_types(results: Results, types: list[str], most: int = MAX_DESCRIBED_TYPES) -> list[str]:
+    """Return a line that explains each of the first `most` types and each type found inside the nodes, and one that counts the rest."""
+    quoted = _quote_inside_findings(results, types)
+    others = [type_ for type_ in types if type_ not in quoted]
+    described = [_describe_type(results, type_) for type_ in others[:most]]
+    return [*described, *quoted.values(), name_types(results, others[most:])]
+
+
+def _quote_inside_findings(results: Results, types: list[str]) -> dict[str, str]:
+    """Return type -> its first finding, for those inside the nodes. Their values often are the whole diagnosis."""
+    quoted: dict[str, str] = {}
+    for anomaly in results.anomalies:
+        if anomaly.type in INSIDE_TYPES and anomaly.type in types:
+            quoted.setdefault(anomaly.type, f"{anomaly.message} ({_format_name(results, anomaly.type)})")
+    return quoted
 
 
 def name_types(results: Results, types: list[str]) -> str:

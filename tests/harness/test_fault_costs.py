@@ -8,6 +8,10 @@ import sys
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.fault_costs import MAX_TABLE_CHARS, format_cost_table
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.report.page.costs import build_cost_table
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
 
 
@@ -158,3 +162,27 @@ def test_the_verdict_on_thirty_faults_is_short_and_names_the_episode(tmp_path):
     text = " ".join(str(verdict).split())
     assert "the episode third (7.0 to 8.2 s): n2 paused, then n2 on a skewed clock, then n2 short of CPU" in text
     assert len(str(verdict).splitlines()) <= 20
+
+
+def test_the_whole_table_says_what_an_episode_did(tmp_path):
+    results = sb.check(store_dense_run(tmp_path, 8.05, 8.15)).results
+    steps = "n2 paused, then n2 on a skewed clock, then n2 short of CPU"
+    assert steps in "".join(format_cost_table(results)) and steps in build_cost_table(results).steps
+    assert "pause, clock, slow_cpu" in next(row.occasion for row in results.availability if row.lost)
+
+
+def test_a_long_name_of_a_fault_is_not_cut(tmp_path):
+    results = sb.check(store(tmp_path, (5, 9, REFUSE))).results
+    name = results.availability[0].fault = f"{'very-' * 17}long isolated"
+    lines = format_cost_table(results, 3)
+    assert name in "".join(lines) and max(map(len, lines)) <= MAX_TABLE_CHARS
+
+
+@pytest.mark.parametrize("others", [[], ["duplicate", "unexpected", "stale-read", "dirty-read"]])
+def test_a_broken_invariant_is_quoted_beside_worse_findings(tmp_path, others):
+    results = sb.check(store(tmp_path, (5, 6, LOSE))).results
+    results.anomalies.append(Anomaly("broken-invariant", "n1 reported term=4, and term=0", witness={"headline": "n1 broke it"}))
+    results.broken += [*others, "broken-invariant"]
+    results.counts |= dict.fromkeys([*others, "broken-invariant"], 4)
+    report = make_report(results)
+    assert all("term=4, and term=0" in str(parts) for parts in (report.list_brief_parts(), report.list_parts()))

@@ -7,18 +7,19 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.fault_costs import FaultCost, Outage
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.report.fault_costs import describe_precision, list_cost_rows
+from splitbrain.harness.report.fault_costs import describe_precision, describe_steps, list_cost_rows
 from splitbrain.harness.store.results import Results
 
 WRITES_DOWN, READS_DOWN, REJOINING = LANES = ("writes down", "reads down", "rejoining")
 
 
 class CostTable(NamedTuple):
-    """The cells of the table, and a sentence on how precise its times are."""
+    """The cells of the table, a sentence on how precise its times are, and for each row what its faults did."""
 
     heading: list[str]
     rows: list[list[str]]
     precision: str
+    steps: Sequence[str] = ()
 
 
 class CostBar(NamedTuple):
@@ -34,7 +35,8 @@ class CostBar(NamedTuple):
 def build_cost_table(results: Results) -> CostTable | None:
     """Return the table, or None if it has no rows."""
     rows = [[escape_line(cell) for cell in row] for row in list_cost_rows(results)]
-    return CostTable(rows[0], rows[1:], escape_line(describe_precision(results))) if len(rows) > 1 else None
+    steps = [describe_steps(row, results) for row in results.availability]
+    return CostTable(rows[0], rows[1:], escape_line(describe_precision(results)), steps) if len(rows) > 1 else None
 
 
 def list_cost_bars(costs: Sequence[FaultCost], stop_s: float) -> Iterator[CostBar]:
