@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from splitbrain.checkers.availability.costs import make_cost
+from splitbrain.checkers.availability.files import HistoryFile, explain_unusable_times
 from splitbrain.checkers.availability.findings import Findings
 from splitbrain.checkers.availability.groups import assign_outages, group_overlapping
 from splitbrain.checkers.availability.limits import Limits, judge_majority
@@ -40,6 +41,8 @@ class Availability:
         costs         the rows of the table, which the harness moves to `availability` in results.json
         resolution_s  the length below which no outage is reported
         """
+        if not context.is_run:
+            return _check_file(history, context) if context.max_outage else Verdict(True)
         run = Run(history, context)
         default_limit_s = parse_max_outage(context.max_outage, run.failover_s)
         promised_s = run.get_field("failover", "promised_s")
@@ -63,6 +66,14 @@ class Availability:
                 costs.append(cost)
         resolution_s = to_seconds(max(service.resolution for service in services.values()))
         return findings.make_verdict({"costs": msgspec.to_builtins(costs), "resolution_s": resolution_s})
+
+
+def _check_file(history: History, context: CheckContext) -> Verdict:
+    limit_s = parse_max_outage(context.max_outage) or 0.0
+    if obstacle := explain_unusable_times(history, limit_s):
+        return Verdict("unknown", reasons=[obstacle])
+    file = HistoryFile(history)
+    return file.judge(find_all_outages(file.requests, list(file.services.values())), limit_s)
 
 
 def find_all_outages(requests: Requests, services: list[Service]) -> list[Measured]:

@@ -29,8 +29,8 @@ def make_cost(run: Run, services: Mapping[str, Service], group: Group) -> FaultC
         ops=[fault.invoked for fault in group.faults],
         from_s=to_seconds(group.window.start),
         to_s=None if lifted == NEVER else to_seconds(lifted),
-        writes=_summarize_outages(services["writes"], group),
-        reads=_summarize_outages(services["reads"], group),
+        writes=summarize_outages(services["writes"], group),
+        reads=summarize_outages(services["reads"], group),
     )
     if group.faults:
         _add_names(cost, run, group)
@@ -52,12 +52,15 @@ def has_ended(service: Service, outage: Measured) -> bool:
 
 def measure_longest_gap(service: Service, group: Group) -> int:
     """Return the longest time without a success in a group's window. No outage there was longer, seen or not."""
-    window = group.window if group.faults else Span(int(service.served_at[0]), group.window.end)
+    window = group.window
+    if not group.faults:  # until the first success, the clients may have been connecting
+        window = Span(max(window.start, int(service.served_at[0])), window.end)
     lifted = max((fault.certain[1] or 0 for fault in group.faults), default=0)
     return service.measure_longest_gap(window, lifted)
 
 
-def _summarize_outages(service: Service, group: Group) -> Outage | None:
+def summarize_outages(service: Service, group: Group) -> Outage | None:
+    """Return a group's longest outage of one kind, or None if that was not measured."""
     if not len(service.served) or not len(service.select_pending(group.window)):
         return None
     outages = [outage for outage in group.outages if outage.kind == service.kind]
@@ -70,7 +73,7 @@ def _summarize_outages(service: Service, group: Group) -> Outage | None:
         from_s=to_seconds(longest.gap.start),
         to_s=to_seconds(longest.gap.end),
         down_s=to_seconds(longest.length),
-        precision_s=to_seconds(max(longest.excess, longest.at_most - longest.length)),
+        precision_s=to_seconds(max(longest.length - longest.at_least, longest.at_most - longest.length)),
         ended=has_ended(service, longest),
         keys=[service.requests.name_key(key) for key in longest.keys[:MAX_NAMED_KEYS]],
         error=service.requests.find_commonest_error(longest.unserved),

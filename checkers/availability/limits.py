@@ -37,10 +37,14 @@ class Limits:
         cost.max_outage_s = self._find_largest_limit(group.faults)
         if cost.max_outage_s is None:
             return
-        for outage in sorted(group.outages, key=lambda outage: outage.length):
-            self._judge_outage(outage, self._list_suspects(group, outage), cost)
+        self.judge_outages(group, cost)
         if not cost.too_long:
             self._check_observed(group, cost, cost.max_outage_s)
+
+    def judge_outages(self, group: Group, cost: FaultCost) -> None:
+        """Judge only the outages that were seen."""
+        for outage in sorted(group.outages, key=lambda outage: outage.length):
+            self._judge_outage(outage, self._list_suspects(group, outage), cost)
 
     def _get_limit(self, fault: FaultInterval) -> float | None:
         value = self._run.history.ops[fault.invoked].value
@@ -97,7 +101,7 @@ class Limits:
             self._findings.doubts.append(Reason(UNDECIDED, headline, hint=PRECISION_HINT))
         elif unseen > max(limit_s * SECOND, MIN_OUTAGE_NS, *judged):
             headline = f"writes were not observed for {unseen / SECOND:.1f} s, which is more than the limit of {limit_s:g} s"
-            detail = f"too few clients asked, or the harness stalled, when {cost.occasion}"
+            detail = f"too few clients asked, they got only negative answers, or the harness stalled, when {cost.occasion}"
             self._findings.doubts.append(Reason(UNDECIDED, headline, detail, PRECISION_HINT))
 
 

@@ -58,7 +58,8 @@ class Majority:
                 continue
             length = measure_within(outage.down, start, end)
             excess = max(0, outage.excess - measure_within(outage.down, start=end))  # it lies at the end of the outage
-            longest = max(longest, MajorityOutage(length, max(0, length - excess)))
+            unproven = max(0, outage.unproven - measure_within(outage.down, end=start))
+            longest = max(longest, MajorityOutage(length, max(0, length - excess - unproven)))
         return longest
 
     def _is_majority_left(self, impaired: set[str]) -> bool:

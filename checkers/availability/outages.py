@@ -1,10 +1,12 @@
 """Finds the outages of one kind of request, writes or reads.
 
-A *gap* is the time between two consecutive successes. It is not an outage yet: perhaps nobody asked, or only the clients of a replica
-or of a dead node did. Of a gap, only this time counts as down:
+A *gap* is the time between two consecutive answers: successes, or negative answers such as "the old value differed". It is not an outage
+yet: perhaps nobody asked, or only the clients of a replica or of a dead node did. Of a gap, only this time counts as down:
 
-- It follows the next request to the node that served last. Until then, that node may have been serving.
-- A request was pending, or it lies in a pause of at most a second between two requests.
+- The node that answered last has been asked again, or a fault has silenced it. Until then, it may have been serving. For writes, a read
+  that it leaves unanswered counts too, but proves nothing.
+- A request was pending, or it lies in a pause of at most a second between two requests. While all nodes are silenced, it may be a request
+  of the other kind.
 - The harness was running, and had not disconnected its clients.
 
 Example: n1 serves a write at 1.0 s. Its next write, at 1.1 s, and all others fail, the last one on n2 at 4.8 s. n2 serves a write at
@@ -13,13 +15,16 @@ Example: n1 serves a write at 1.0 s. Its next write, at 1.1 s, and all others fa
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
 
 from splitbrain.checkers.availability.requests import Ints, Requests
-from splitbrain.checkers.availability.spans import SECOND, Span, join_spans, measure_within, subtract_spans
+from splitbrain.checkers.availability.silences import confirm_silences
+from splitbrain.checkers.availability.spans import SECOND, Span, intersect_spans, join_spans, measure_within, subtract_spans
 
 MIN_OUTAGE_NS = SECOND // 4
 USUAL_LATENCIES = 3  # an outage must also be this many times as long as a usual request, which matters for slow clients
@@ -33,6 +38,7 @@ class Observation(NamedTuple):
     blind                  when the harness or its Docker Engine stalled, or it had disconnected its clients
     max_backoff            how long a request may have waited in the harness after a refused connection
     sparse_prefix          if not empty, the keys that begin with it were asked for only now and then
+    silences               node -> when it was certainly paused or dead
     """
 
     first_fault: int
@@ -40,17 +46,19 @@ class Observation(NamedTuple):
     blind: Sequence[Span]
     max_backoff: int
     sparse_prefix: str = ""
+    silences: Mapping[str, Sequence[Span]] = {}
 
 
 class Measured(NamedTuple):
     """An outage of writes or reads (`kind`).
 
-    gap            from the last success to the next one, or to the end of the last request
+    gap            from the last answer to the next one, or to the end of the last request
     down           the parts of the gap that count
     excess         by how much their sum may be too large, since the system may have been back before a client found out
     unserved       the requests that were not served
-    before, after  the successful requests at the ends of the gap, if there are any
+    before, after  the answered requests at the ends of the gap, if there are any
     keys           if other keys were served meanwhile: those that were not
+    unproven       like `excess`, but at its beginning
     """
 
     kind: str
@@ -61,6 +69,7 @@ class Measured(NamedTuple):
     before: int | None
     after: int | None
     keys: tuple[int, ...] = ()
+    unproven: int = 0
 
     @property
     def length(self) -> int:
@@ -70,7 +79,7 @@ class Measured(NamedTuple):
     @property
     def at_least(self) -> int:
         """The shortest that it can have been."""
-        return self.length - self.excess
+        return max(0, self.length - self.excess - self.unproven)
 
     @property
     def at_most(self) -> int:
@@ -108,48 +117,112 @@ class Service:
         if not len(self.served):
             return []
         edges = np.concatenate((self._starts[:1], self.served_at, self._latest_ends[-1:]))
-        outages = []
+        outages: list[Measured] = []
         for position in np.flatnonzero(np.diff(edges) >= self.resolution).tolist():
             gap = Span(int(edges[position]), int(edges[position + 1]))
             before = int(self.served[position - 1]) if position > 0 else None
             after = int(self.served[position]) if position < len(self.served) else None
             if before is None and gap.end <= self.observation.first_fault:  # the clients were still connecting
                 continue
-            asked = self.select_pending(gap)
-            pending = self.requests.drop_answered(asked)
-            if len(pending) < len(asked) and self._has_answering_node(asked, pending):
-                continue
-            outage = self.measure(gap, self._find_beginning(gap, before, pending), pending, before, after)
-            if outage.length >= self.resolution:
-                outages.append(outage)
+            outages += self._measure_between_answers(gap, before, after)
         return outages
 
-    def _has_answering_node(self, asked: Ints, unanswered: Ints) -> bool:
-        """Return whether a node gave answers such as "the queue is empty", and refused nothing."""
-        requests = self.requests
-        answering = requests.node[np.setdiff1d(asked, unanswered)]
-        refusing = requests.node[unanswered[~requests.is_served[unanswered]]]
-        return not np.isin(answering, refusing).all()
+    def _measure_between_answers(self, whole: Span, first: int | None, last: int | None) -> Iterator[Measured]:
+        """Yield the outages between two successes."""
+        answers = self._list_answers(whole, is_last=last is None)
+        edges = [whole.start, *self.requests.end[answers].tolist(), whole.end]
+        for (start, end), (before, after) in zip(pairwise(edges), pairwise([first, *answers.tolist(), last]), strict=True):
+            if end - start < self.resolution:
+                continue
+            outage = self._measure_gap(Span(start, end), before, after)
+            if outage.length >= self.resolution:
+                yield outage
 
-    def _find_beginning(self, gap: Span, before: int | None, pending: Ints) -> int:
-        """Return when the node that served last was asked again, or the end of the gap if it was not."""
-        if before is None:
-            return gap.start
-        later = pending[(pending > before) & (self.requests.node[pending] == self.requests.node[before])]
-        return max(gap.start, int(self.requests.start[later[0]])) if len(later) else gap.end
+    def _list_answers(self, span: Span, is_last: bool) -> Ints:
+        """Return the negative answers within the span that show a working node, in order of their ends.
+
+        A node without a quorum may answer a compare-and-set from its own copy. So its answers do not count between its refusals of an
+        operation that never gets such answers.
+        """
+        requests = self.requests
+        asked = self.select_pending(span)
+        unanswered = requests.drop_answered(asked)
+        answers = np.setdiff1d(asked, unanswered)
+        refused = unanswered[~requests.is_served[unanswered] & ~np.isin(requests.f[unanswered], requests.f[answers])]
+        answered_at = requests.end[answers]
+        counts = answered_at <= span.end
+        for node in np.unique(requests.node[refused]).tolist():
+            own = refused[requests.node[refused] == node]
+            until = requests.end[own].max() + (MAX_PAUSE_NS if is_last else 0)  # the load ended before the next refusal
+            counts &= ~((requests.node[answers] == node) & (answers > own[0]) & (answered_at <= until))
+        in_order: Ints = answers[counts][np.argsort(requests.done[answers[counts]])]
+        return in_order
+
+    def _measure_gap(self, gap: Span, before: int | None, after: int | None) -> Measured:
+        requests = self.requests
+        asked = self.select_pending(gap)
+        # A request that hangs until the end of the gap was kept waiting, even if its answer is then negative.
+        pending = np.union1d(requests.drop_answered(asked), asked[requests.end[asked] >= gap.end])
+        beginning = proven_from = gap.start
+        if before is not None:
+            node = int(requests.node[before])
+            proven_from = self._find_first_failure(gap, node, pending[pending > before])
+            beginning = min(proven_from, self._find_unanswered_read(gap, node))
+        outage = self.measure(gap, beginning, pending, before, after)
+        if after is not None:  # another node than the one that answered first may have been back sooner
+            nodes = np.unique(requests.node[np.append(requests.select_pending(gap), after)]).tolist()
+            back = min(self._find_node_return(gap, node, pending, outage.unserved) for node in nodes)
+            outage = outage._replace(excess=measure_within(outage.down, start=back))
+        return outage._replace(unproven=measure_within(outage.down, end=proven_from))
+
+    def _find_first_failure(self, gap: Span, node: int, pending: Ints) -> int:
+        """Return when a node was first asked in vain or silenced, or the end of the gap."""
+        asked_at = self.requests.start[pending[self.requests.node[pending] == node][:1]].tolist()
+        silenced_at = [span.start for span in intersect_spans([gap], self._silences[node])]
+        return max(gap.start, int(min([gap.end, *asked_at, *silenced_at])))
+
+    def _find_unanswered_read(self, gap: Span, node: int) -> int:
+        """Return from when on a node answered none of the reads that it got in a gap of writes, or the end of the gap.
+
+        Its clients hang in those reads, and so send no write. The converse says nothing: many systems serve reads while writes hang.
+        """
+        if self.kind == "reads":
+            return gap.end
+        requests = self.requests
+        asked = requests.select_pending(gap)
+        reads = asked[(requests.node[asked] == node) & requests.is_read[asked] & (requests.start[asked] >= gap.start)]
+        reads = requests.drop_answered(reads)
+        # Reads that waited for the end of the outage may be served just before the first write.
+        late = gap.end - self.resolution
+        served = reads[requests.is_served[reads] & (requests.end[reads] < late)]
+        unanswered = reads[(reads > served.max(initial=-1)) & (requests.start[reads] < late)]
+        return int(requests.start[unanswered[0]]) if len(unanswered) else gap.end
+
+    @cached_property
+    def _silences(self) -> dict[int, Sequence[Span]]:
+        return confirm_silences(self.observation.silences, self.requests)
 
     def measure(self, gap: Span, beginning: int, pending: Ints, before: int | None, after: int | None) -> Measured:
         """Return the outage that these pending requests show between `beginning` and the end of the gap."""
-        requests = self.requests
-        asked = join_spans(zip(requests.start[pending].tolist(), requests.end[pending].tolist(), strict=True), MAX_PAUSE_NS)
+        asked = join_spans([*self._join_requests(pending), *self._list_blackouts(gap)])
         within_gap = (Span(max(span.start, beginning), min(span.end, gap.end)) for span in asked)
         down = subtract_spans(within_gap, self.observation.blind)
-        unserved = pending[~requests.is_served[pending]]
+        unserved = self.requests.drop_answered(pending[~self.requests.is_served[pending]])
         excess = measure_within(down, start=self._find_earliest_return(gap, unserved, after))
         return Measured(self.kind, gap, down, excess, unserved, before, after)
 
+    def _join_requests(self, pending: Ints) -> list[Span]:
+        return join_spans(zip(self.requests.start[pending].tolist(), self.requests.end[pending].tolist(), strict=True), MAX_PAUSE_NS)
+
+    def _list_blackouts(self, gap: Span) -> list[Span]:
+        """Return the parts of a gap in which all nodes were silenced, and clients asked for anything."""
+        blackouts = [gap]
+        for silences in self._silences.values():
+            blackouts = intersect_spans(blackouts, silences)
+        return intersect_spans(blackouts, self._join_requests(self.requests.select_pending(gap))) if blackouts else []
+
     def _find_earliest_return(self, gap: Span, unserved: Ints, after: int | None) -> int:
-        """Return the earliest time at which a new request might have been served."""
+        """Return the earliest time at which a new request might have been served, judging by the node that served first."""
         requests = self.requests
         if after is not None:
             own_delay = self.observation.max_backoff if len(unserved) else 0
@@ -158,6 +231,33 @@ class Service:
             unserved = unserved[(unserved < after) & (requests.node[unserved] == requests.node[after])]
         # A request that times out shows only that the system was down when it was sent.
         return int(requests.start[unserved[-1]]) if len(unserved) else gap.start
+
+    def _find_node_return(self, gap: Span, node: int, pending: Ints, unserved: Ints) -> int:
+        """Return the earliest time at which a node might have served a new request, or else the end of the gap."""
+        requests = self.requests
+        failed = unserved[requests.node[unserved] == node]
+        answered = np.setdiff1d(pending[requests.node[pending] == node], failed)
+        if not len(answered) and not self._answers_next(node, gap.end):  # such as a replica, or a node that is still isolated
+            return gap.end
+        down_at = [gap.start, *(span.end for span in intersect_spans([gap], self._silences[node]))]
+        if len(answered):
+            own_delay = self.observation.max_backoff if len(unserved) else 0
+            if gap.end - requests.start[answered[0]] >= own_delay + self.resolution:  # the node kept this request waiting
+                down_at.append(gap.end - own_delay)
+            failed = failed[failed < answered[0]]
+        # A request that times out shows only that the node was down when it was sent.
+        return int(max(down_at + requests.start[failed[-1:]].tolist()))
+
+    def _answers_next(self, node: int, time: int) -> bool:
+        """Return whether a node answered the first request that it got after this time."""
+        own = self._members_by_node[node]
+        following = own[np.searchsorted(own, np.searchsorted(self.requests.start, time, side="right")) :][:1]
+        return len(following) > 0 and bool(self.requests.is_served[self.requests.drop_answered(following)].all())
+
+    @cached_property
+    def _members_by_node(self) -> dict[int, Ints]:
+        nodes = self.requests.node[self.members]
+        return {node: self.members[nodes == node] for node in self._silences}
 
     def measure_longest_gap(self, span: Span, lifted: int) -> int:
         """Return the longest time without a success within the span, until both the load and the faults (`lifted`) have ended."""

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.availability.spans import Span
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.service import READ_MICRO_OPS, is_answer, is_read_only_txn
 from splitbrain.harness.history.arrays.outline import KINDS, Mask
@@ -61,12 +63,26 @@ class Requests:
             txns = np.flatnonzero(self.f == self.names.index("txn"))
             self.is_read[txns] |= self._mark_read_only_txns(txns)
 
+    @cached_property
+    def _latest_ends(self) -> Ints:
+        return np.maximum.accumulate(self.end)
+
+    def select_pending(self, span: Span) -> Ints:
+        """Return the requests of any kind that were pending at some time within the span."""
+        first = np.searchsorted(self._latest_ends, span.start, side="right")
+        candidates = np.arange(first, np.searchsorted(self.start, span.end, side="right"))
+        pending: Ints = candidates[self.end[candidates] > span.start]
+        return pending
+
     def drop_answered(self, requests: Ints) -> Ints:
         """Return the requests without those that failed by design, such as a compare-and-set that found another value."""
         failed = np.flatnonzero(self._has_failed[requests])
-        errors = self._list_errors(requests[failed])
+        return np.delete(requests, failed[self._mark_answers(requests[failed])])
+
+    def _mark_answers(self, failed: Ints) -> Mask:
+        errors = self._list_errors(failed)
         answers = {error for error in set(errors) if is_answer(error)}
-        return np.delete(requests, failed[np.array([error in answers for error in errors], np.bool_)])
+        return np.array([error in answers for error in errors], np.bool_)
 
     def find_commonest_error(self, requests: Ints) -> str:
         """Return the commonest error of these requests, or "" if none has one."""

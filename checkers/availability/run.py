@@ -6,6 +6,7 @@ from collections import defaultdict
 from typing import Any
 
 from splitbrain.checkers.availability.outages import Observation
+from splitbrain.checkers.availability.silences import list_silences
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.check.primary_terms import find_primary_terms, list_primaries_at
@@ -39,6 +40,7 @@ class Run:
             blind=self._list_blind_spans(),
             max_backoff=round(self.get_field("backoff", "max_s", DEFAULT_BACKOFF_S) * SECOND),
             sparse_prefix=str(self.get_field("sparse-keys", "prefix", "")),
+            silences=list_silences(self.faults),
         )
 
     def get_field(self, event: str, name: str, default: Any = None) -> Any:

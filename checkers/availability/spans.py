@@ -41,6 +41,11 @@ def subtract_spans(spans: Iterable[Span], holes: Sequence[Span]) -> list[Span]:
     return [span for span in left if span.start < span.end]
 
 
+def intersect_spans(spans: Sequence[Span], others: Sequence[Span]) -> list[Span]:
+    """Return the time that lies in both."""
+    return subtract_spans(spans, subtract_spans(spans, others))
+
+
 def measure_within(spans: Iterable[Span], start: int = 0, end: int = NEVER) -> int:
     """Return how much of the spans lies between two times."""
     return sum(max(0, min(end, span.end) - max(start, span.start)) for span in spans)

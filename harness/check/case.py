@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, NoReturn
 from splitbrain.harness.check.inside import read_inside
 from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.target import node_names
@@ -48,7 +49,7 @@ class CheckRequest(NamedTuple):
     order           what shows real time in a file: its "lines", its "times", or "both", which must then give the same verdict
     renamed         the operations to check under another name, each as OLD=NEW
     skipped         the names of the operations to leave out
-    max_outage      for a run: the option --max-outage, which replaces the run's own
+    max_outage      the option --max-outage, which replaces a run's own
     """
 
     as_model: str = ""
@@ -107,10 +108,23 @@ def read_case(path: Path, request: CheckRequest) -> Case:
         # Only the plan says what the system promised. If it cannot be used, the verdict says that it is about the operations alone.
         with suppress(UsageError):
             return _read_run_case(path.parent, request)
-    if request.max_outage:
-        problem = f"--max-outage needs a run's record of its faults and stalls, and {path} is checked as a plain history"
-        raise UsageError(problem, way_out="give a run's folder without --as, or leave --max-outage out")
-    return _read_file_case(path, request)
+    case = _read_file_case(path, request)
+    return _add_outage_limit(case, request.max_outage) if request.max_outage else case
+
+
+def _add_outage_limit(case: Case, max_outage: str) -> Case:
+    """Return a history file's case with the availability checker. Raise UsageError if the limit cannot apply."""
+    history = case.history
+    if "run" in history.header:
+        problem = f"--max-outage needs this run's record of its stalls, and {case.path} is checked as a plain history"
+        raise UsageError(problem, way_out="give the run's folder without --as, or leave --max-outage out")
+    if parse_max_outage(max_outage, 1.0) != parse_max_outage(max_outage, 2.0):
+        raise UsageError(f"{case.path} has no failover time T", way_out="give the limit in seconds, such as --max-outage 10s")
+    if history.by_sessions or not any(op.time for op in history.ops):
+        raise UsageError(f"{case.path} has no times to measure outages by", way_out="check Jepsen's history.edn, or leave --max-outage out")
+    history.note_interpretation("outages are as the clients saw them: a history file does not show whether the test itself stalled")
+    case.context.max_outage = max_outage
+    return case._replace(specs=[*case.specs, CheckerSpec(AVAILABILITY)])
 
 
 def _read_file(path: Path, request: CheckRequest) -> History:

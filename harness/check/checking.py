@@ -159,6 +159,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     elif results.valid is True:
         with _note_if_fails("the search for overlapping operations", results.incomplete):
             results.notes += note_missing_overlap(history)
+    if context.max_outage and not context.is_run:
+        _describe_outages(case, results)
     if results.valid is False:  # its summary shows no notes
         results.warnings += history.interpretations
     results.notes += results.incomplete
@@ -210,7 +212,6 @@ def _fit_history(checker: Checker, case: Case) -> Verdict | None:
 
 def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     """Add what the run tested, and what happened when its anomalies arose."""
-    from splitbrain.harness.check.fault_costs import add_fault_costs
     from splitbrain.harness.check.fixes import select_fixes
     from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
     from splitbrain.harness.store.plan import read_plan
@@ -254,8 +255,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     with _note_if_fails("the summary of the events", results.incomplete):
         add_run_facts(results, context.events, folder)  # reads `example`, and extends `tested`
         add_inside_gaps(results)
-    with _note_if_fails("the table of fault costs", results.incomplete):
-        add_fault_costs(case, results)
+    _describe_outages(case, results)
     with _note_if_fails("the search for a fix", results.incomplete):
         results.fixes = select_fixes(case, results)
     if results.valid is False:
@@ -265,6 +265,13 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         mark_cut_short(results, results.cut_short)
     with _note_if_fails("the search for SQL statements", results.incomplete):
         annotate_statements(case.history, context.events, results)
+
+
+def _describe_outages(case: Case, results: Results) -> None:
+    from splitbrain.harness.check.fault_costs import add_fault_costs
+
+    with _note_if_fails("the table of fault costs", results.incomplete):
+        add_fault_costs(case, results)
 
 
 @contextmanager

@@ -26,6 +26,8 @@ def add_fault_costs(case: Case, results: Results) -> None:
     """Move the availability checker's rows to `results.availability`, and add the lost writes."""
     facts = results.checkers.get("availability", {}).get("facts") or {}
     results.availability = msgspec.convert(facts.pop("costs", []), list[FaultCost])
+    if not case.context.is_run:  # a file has rows only for its outages
+        return
     counted = [each for each in results.at_end if each.of != "keys"]  # a register shows only the latest write of each key
     losses = [loss for each in counted for loss in each.lost]
     if not results.availability or not counted:

@@ -106,7 +106,7 @@ class Phase(msgspec.Struct):
 
 
 class CheckContext(msgspec.Struct):
-    """What a checker knows beyond the history. For a file without a run, all fields but `expected` and `is_printed` are empty.
+    """What a checker knows beyond the history. For a file, all fields but `expected`, `is_printed` and `max_outage` are empty.
 
     expected  the promised consistency model (a name in elle_models.tsv)
     nodes     the names of the nodes that clients talk to

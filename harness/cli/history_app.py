@@ -104,6 +104,7 @@ def explain(
         float, value("SECONDS", "Time limit; the smallest history so far is written.", group=MINIMIZING)
     ] = defaults.MINIMIZE_PATIENCE,
     consistency: Consistency = "",
+    max_outage: MaxOutage = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
     order: Order = "both",
@@ -126,7 +127,7 @@ def explain(
     from splitbrain.harness.cli.options import parse_json_options
 
     request = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
-    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip))
+    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip), max_outage=max_outage)
     return explain_command(path, request, OutputOptions(minimize, out, anomaly, most, patience, dot))
 
 

@@ -60,9 +60,11 @@ class SimulatedRun:
                 self.emit(at, "rejoined", of=injection, node=node)
         return self
 
-    def add_load(self, behave, rate=50, make=lambda number: ("add", number), seed=1, nodes=NODES, is_idle=lambda at: False):
-        """Run two clients on each node. `behave(at, node, f, value)` returns one of the constants, a latency, or None for a success."""
-        rng, threads = Random(seed), 2 * len(nodes)
+    def add_load(
+        self, behave, rate=50, make=lambda number: ("add", number), seed=1, nodes=NODES, is_idle=lambda at: False, clients=2, timeout_s=2.0
+    ):
+        """Run `clients` on each node. `behave(at, node, f, value)` returns one of the constants, a latency, or None for a success."""
+        rng, threads = Random(seed), clients * len(nodes)
         free_at, processes = [0.0] * threads, list(range(threads))
         at, number = 0.0, 0
         while (at := max(at + rng.uniform(0, 2 / rate), min(free_at))) < self.seconds:
@@ -72,7 +74,7 @@ class SimulatedRun:
             node, (f, value) = nodes[thread % len(nodes)], make(number)
             number += 1
             behaviour = behave(to_ns(at) / 1e9, node, f, value)
-            latency = behaviour if isinstance(behaviour, float) else 2.0 if behaviour == HANG else 0.01
+            latency = behaviour if isinstance(behaviour, float) else timeout_s if behaviour == HANG else 0.01
             type_, error = OUTCOMES.get(behaviour, ("ok", None))
             free_at[thread] = at + latency
             self.add_call(at, at + latency, processes[thread], f, value, node, type_, error)

@@ -8,12 +8,13 @@ from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.run import Run
 from testkit.checkers.histories_availability import ANSWER_NO, HANG, NODES, OUTCOMES, REFUSE, TICK, SimulatedRun, to_ns
 
+KILL_S = (2, 5)  # of n1
+
 
 def list_outages(history, events, f):
     """Return the moments of each outage of the operation `f`."""
     every_call = [call for call in history.calls() if call.invoke.f == f]
-    calls = [call for call in every_call if call.completion.error != OUTCOMES[ANSWER_NO][1]]
-    successes = sorted((call for call in calls if call.outcome == "ok"), key=lambda call: call.completion.index)
+    successes = sorted((call for call in every_call if call.outcome == "ok"), key=lambda call: call.completion.index)
     if not successes:
         return []
     first_fault = min(op.time for op in history.ops if not op.is_client)
@@ -25,24 +26,45 @@ def list_outages(history, events, f):
         end = after.completion.time if after else max(done.time for _, done in every_call)
         if before is None and end <= first_fault:
             continue
-        around = [call for call in calls if call.completion.time > start and call.invoke.time <= end]
-        answers = [done for invoke, done in every_call if done.error == OUTCOMES[ANSWER_NO][1] and done.time > start and invoke.time <= end]
-        if any(all(done.type == "ok" for _, done in around if done.node == answer.node) for answer in answers):
-            continue
-        moments = [moment for moment in range(start, end, TICK) if is_down(moment, around, before, events)]
-        if len(moments) * TICK >= shortest:
-            outages.append(moments)
+        answers = [call for call in every_call if is_negative(call) and start < call.completion.time <= end]
+        answers.sort(key=lambda call: call.completion.index)
+        edges = [start, *(call.completion.time for call in answers), end]
+        for last_answer, since, until in zip([before, *answers], edges, edges[1:]):
+            if until - since < shortest:
+                continue
+            around = [call for call in every_call if call.completion.time > since and call.invoke.time <= until]
+            signs = list_signs_of_failure(history, last_answer, around, until - shortest) if last_answer else [since]
+            first = max(since, min(signs, default=until))
+            moments = [moment for moment in range(first, until, TICK) if is_observed(moment, around, events)]
+            if len(moments) * TICK >= shortest:
+                outages.append(moments)
     return outages
 
 
-def is_down(moment, calls, last_success, events):
+def is_negative(call):
+    return call.completion.error == OUTCOMES[ANSWER_NO][1]
+
+
+def list_signs_of_failure(history, last_answer, around, late):
+    """Return the times at which the node of the last answer showed that it had stopped serving."""
+    node, since = last_answer.invoke.node, last_answer.completion.time
+    signs = [invoke.time for invoke, _ in around if invoke.node == node and invoke.index > last_answer.invoke.index]
+    own = [call for call in history.calls() if call.invoke.node == node]
+    start, end = map(to_ns, KILL_S)
+    if node == "n1" and since < end and not any(done.type == "ok" and start < invoke.time and done.time < end for invoke, done in own):
+        signs.append(start)
+    if last_answer.invoke.f == "write":
+        reads = [call for call in own if call.invoke.f == "read" and since <= call.invoke.time < late and not is_negative(call)]
+        for position, read in enumerate(reads):
+            if not any(done.type == "ok" and done.time < late for _, done in reads[position:]):
+                signs.append(read.invoke.time)
+    return signs
+
+
+def is_observed(moment, calls, events):
     if any(event["event"] == "stalled" and event["since"] <= moment < event["time"] for event in events):
         return False
     begun = [call for call in calls if call.invoke.time <= moment]
-    if last_success and not any(
-        invoke.node == last_success.invoke.node and invoke.index > last_success.invoke.index for invoke, _ in begun
-    ):
-        return False
     if any(done.time > moment for _, done in begun):
         return True
     coming = [invoke.time for invoke, _ in calls if invoke.time > moment]
@@ -59,7 +81,7 @@ def draw_run(seed):
 
     troubles = [(draw_span(), rng.sample(NODES, rng.choice([1, 2, 3, 3])), rng.choice([REFUSE, HANG, ANSWER_NO, 0.7])) for _ in range(4)]
     idle_from, idle_to = draw_span()
-    run = SimulatedRun(12).inject("kill", 2, 5, nodes=["n1"])
+    run = SimulatedRun(12).inject("kill", *KILL_S, nodes=["n1"])
     for start, end in (draw_span() for _ in range(rng.randrange(3))):
         run.emit(end, "stalled", since=to_ns(start))
     return run.add_load(

@@ -15,6 +15,7 @@ from splitbrain.harness.history.arrays.table import parse_table
 from splitbrain.harness.history.arrays.txn_columns import parse_txn_columns
 from testkit.checkers.histories_availability import ANSWER_NO, HANG, NODES, REFUSE, SimulatedRun, isolate, to_ns
 from testkit.checkers.oracle_availability import compare_with_oracle
+from testkit.checkers.truth_availability import compare_with_truth
 
 
 def check(run, max_outage=""):
@@ -82,6 +83,53 @@ def test_a_seldom_used_key_that_fails_in_two_outages_of_all_keys_has_no_outage_o
 
 def test_it_agrees_with_the_oracle():
     assert sum(map(compare_with_oracle, range(60))) > 60
+
+
+def test_no_verdict_and_no_precision_contradicts_the_truth():
+    for seed in range(36):
+        comparisons, wrong_verdicts = compare_with_truth(seed)
+        assert not wrong_verdicts and all(each.is_covered for each in comparisons), seed
+        assert bool(comparisons[0].down_s) == bool(comparisons[0].true_s), seed
+
+
+def hang_all(fault, operations):
+    """Return a run in which n1 serves the last write, and then each node's client hangs in its operation from 5 to 11 s."""
+    run = SimulatedRun(14).inject(fault, 5, 11, nodes=NODES).add_load(down(0, 0), is_idle=lambda at: 4.9 < at < 11.1)
+    run.add_call(4.95, 4.96, 100, "add", 1, "n1")
+    for process, (node, f) in enumerate(zip(NODES, operations), 101):
+        run.add_call(5.01, 11.01, process, f, None, node)
+    return run
+
+
+def test_a_negative_answer_just_before_an_outage_does_not_cancel_it():
+    run = hang_all("pause", ["add"] * 3)
+    run.add_call(4.97, 4.98, 99, "cas", [1, 2], "n2", "fail", "the old value differed")
+    verdict, (row,) = check(run, "3s")
+    assert (verdict.valid, row.writes.down_s) == (False, near(6))
+
+
+@pytest.mark.parametrize(
+    ("fault", "operations", "precision_s"),
+    [("pause", ["read", "add", "add"], 0), ("pause", ["read"] * 3, 0), ("slow", ["read", "add", "add"], 6)],
+)
+def test_a_hanging_read_hides_no_outage_of_writes_but_only_a_pause_proves_it(fault, operations, precision_s):
+    _, (row,) = check(hang_all(fault, operations))
+    assert (row.writes.down_s, row.writes.precision_s) == (near(6), near(precision_s))
+
+
+def test_a_node_cannot_have_served_before_its_pause_ended():
+    run = SimulatedRun(14).inject("pause", 5, 10, nodes=["n3"]).add_load(down(5, 11), nodes=["n1", "n2"])
+    run.add_call(6, 10, 100, "add", 1, "n3", "info", "timeout")
+    run.add_call(10.01, 10.02, 101, "add", 2, "n3")
+    assert check(run, "4s")[0].valid is False
+
+
+def test_answers_from_a_stale_copy_do_not_hide_refused_writes():
+    def behave(at, node, f, value):
+        return (ANSWER_NO if f == "cas" else REFUSE) if 5 <= at < 11 else None
+
+    run = kill_n1(seconds=18).add_load(behave, 100, lambda n: (Random(n).choice(["cas", "write"]), n))
+    assert check(run, "5s")[0].valid is False
 
 
 @pytest.mark.parametrize("how", [REFUSE, HANG])

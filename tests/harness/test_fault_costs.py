@@ -58,7 +58,9 @@ def test_a_run_keeps_its_limit_unless_the_check_has_another(tmp_path):
     assert sb.check(folder, max_outage=7).valid
 
 
-@pytest.mark.parametrize(("limit", "problem"), [("soon", "not a valid duration"), (-1, "not a valid duration"), ("5s", "plain history")])
+@pytest.mark.parametrize(
+    ("limit", "problem"), [("soon", "not a valid duration"), (-1, "not a valid duration"), ("5s", "no times"), ("2T", "failover time")]
+)
 def test_a_limit_that_cannot_apply_is_refused(limit, problem):
     with pytest.raises(sb.UsageError, match=problem):
         sb.check("examples/write-skew.edn", max_outage=limit)
