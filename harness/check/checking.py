@@ -21,6 +21,7 @@ from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.copies import add_copy_facts
 from splitbrain.harness.check.dead_answers import check_dead_answers
 from splitbrain.harness.check.discarded_data import withdraw_after_discard
+from splitbrain.harness.check.doubtful_replies import describe_doubtful_replies, weigh_doubtful_replies
 from splitbrain.harness.check.doubts import withdraw_if_in_doubt
 from splitbrain.harness.check.failed_writes import annotate_failed_writes
 from splitbrain.harness.check.first_check import check_soonest
@@ -137,6 +138,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     incomplete: list[str] = []
     with _note_if_fails("the search for assumptions", incomplete):
         annotate_assumptions(case, request, verdicts, make_checker)
+        if context.is_run:
+            weigh_doubtful_replies(case, request, checkers, verdicts)
     informing_verdicts = run_jobs(jobs[True], min(request.budget.timeout_s, INFORM_LIMIT_S), request.budget.memory_mb)
     # Keep only the facts of informing checkers, so that even their failure cannot change the verdict.
     verdicts |= {name: Verdict(True, facts=verdict.facts, at_end=verdict.at_end) for name, verdict in informing_verdicts.items()}
@@ -253,6 +256,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         if 0 < fault_phase_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
             results.tested["seconds"] = round(fault_phase_s, 1)
     with _note_if_fails("the summary of the events", results.incomplete):
+        if doubts := describe_doubtful_replies(case.history):
+            results.tested["doubts"] = doubts
         add_run_facts(results, context.events, folder)  # reads `example`, and extends `tested`
         add_inside_gaps(results)
     _describe_outages(case, results)

@@ -32,6 +32,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
     results.warnings += _describe_engine_stalls(events)
     results.warnings += describe_overload(events)
+    results.warnings += results.tested.get("doubts", [])
     results.warnings += collect_inside_facts(results, "warnings")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads
         is_undisturbed = _is_undisturbed(results, events)  # then a warning about durability would excuse another defect

@@ -8,6 +8,7 @@ from typing import Any
 
 from splitbrain.harness.check.idle_faults import describe_idle_fault
 from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.op import DOUBTFUL_REPLY
 from splitbrain.harness.core.verdict import Anomaly, Known
 from splitbrain.harness.report.crashes import advise_on_crash
 from splitbrain.harness.report.maelstrom_terms import get_maelstrom_workload
@@ -27,6 +28,8 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
     if example is None or example.type in results.meanings:
         return ""
     # A doubt about the finding comes before any remedy.
+    if DOUBTFUL_REPLY in example.witness:
+        return "if that answer is an error, add `text` or `json` to `ok` in the system file so that it does not match, and run again"
     if example.rests_on:
         return "confirm the assumption above; if it is wrong for your system, check again with the option that it names"
     if example.failed:

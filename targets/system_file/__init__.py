@@ -8,7 +8,7 @@ Log        the containers' output
 
     file.py, steps.py, placeholders.py   reading the file
     runner.py, web.py, commands.py       carrying out a step; replies.py classifies the answer
-    client.py                            the operations of the load
+    client.py, acknowledgements.py       the operations of the load
     preflight.py, rehearsal.py           checking the file against the cluster
     housekeeping.py, key_log.py          set-up and clean-up
 """
@@ -137,6 +137,7 @@ class DescribedSystem(FileTarget):
         self._runner.begin(site.run_id)
         patience_s = min(max(MIN_PATIENCE_S, get_failover_time(self)), float(self.opt["ready_timeout"]) / 3)
         rehearsal, self._is_set_up = Rehearsal(self._runner, self._list_accesses(site), patience_s), True
+        self._runner.is_rehearsing = True
         try:
             await rehearsal.run(self._overwrites)
         except UsageError as error:
@@ -144,6 +145,8 @@ class DescribedSystem(FileTarget):
             error.left = await rehearsal.abandon()
             self._is_rejected = True
             raise
+        finally:
+            self._runner.is_rehearsing = False
         self._is_rehearsed = True
         if rehearsal.warning:
             print_notices([f"warning: {self.path.name}: {rehearsal.warning}"])

@@ -5,11 +5,13 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext
+from splitbrain.harness.core.op import DOUBTFUL_REPLY
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, Result
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.scenarios.templates import StepError
 from splitbrain.targets.system_file.replies import CONFLICT, MISSING, OK, to_number
 from splitbrain.targets.system_file.runner import Runner, StepResult
+from splitbrain.targets.system_file.steps import Step
 
 
 class UnreadableReply(Indefinite):
@@ -34,9 +36,16 @@ class FileClient:
     async def close(self) -> None:
         """Do nothing: a step that is cancelled ends its own connection or command."""
 
-    async def write(self, key: str, value: Any, ext: Ext = None) -> None:
+    async def write(self, key: str, value: Any, ext: Ext = None) -> Result | None:
         """Write the key."""
-        (await self._runner.perform(self._file.write, self.access, key=key, value=value)).require(OK)
+        result = await self._runner.perform(self._file.write, self.access, key=key, value=value)
+        result.require(OK)
+        return self._report_doubt(self._file.write, result)
+
+    def _report_doubt(self, step: Step, result: StepResult) -> Result | None:
+        """Return a success that carries its reply into the history, if that looks like an error."""
+        reply = self._runner.review_acknowledgement(step, result)
+        return Result(True, {DOUBTFUL_REPLY: reply}) if reply else None
 
     async def read(self, key: str, ext: Ext = None) -> int | None:
         """Return the key's value, or None if the reply is the one declared for a missing key."""
@@ -55,7 +64,7 @@ class FileClient:
 class CasFileClient(FileClient):
     """A register with compare-and-set, by value or by version."""
 
-    async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
+    async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool | Result:
         """Write `new` if the key has the value `old`, and return whether it had."""
         if old is None:
             raise Definite("not sent: a system file's `cas` does not create keys")
@@ -76,9 +85,9 @@ class CasFileClient(FileClient):
         except StepError as error:
             raise UnreadableReply("version", error, result) from error
 
-    async def send_cas(self, key: str, new: int, condition: dict[str, Any]) -> bool:
+    async def send_cas(self, key: str, new: int, condition: dict[str, Any]) -> bool | Result:
         """Send the conditional write, and return whether its comparison held."""
         assert self._file.cas is not None
         result = await self._runner.perform(self._file.cas, self.access, key=key, value=new, **condition)
         result.require(OK, CONFLICT)
-        return result.outcome == OK
+        return self._report_doubt(self._file.cas, result) or result.outcome == OK

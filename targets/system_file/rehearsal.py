@@ -145,6 +145,7 @@ class Rehearsal:
         self._has_data = True
         result = await self._runner.perform(self._file.write, client.access, key=written.key, value=written.value)
         result.require(OK)
+        self._runner.review_acknowledgement(self._file.write, result)
         # A healthy cluster cannot show whether errors come with the same code, as those of redis-cli and rqlite do.
         if result.reply.output.strip() and any(each.is_bare for each in self._file.write.outcomes[OK]):
             self.warning = (

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, NamedTuple
@@ -17,6 +18,7 @@ from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_ans
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.scenarios.steps import SECRET_HEADER, create_tls_context
 from splitbrain.harness.scenarios.templates import HttpTemplate
+from splitbrain.targets.system_file.acknowledgements import UsualReplies
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, run_command
 from splitbrain.targets.system_file.file import SystemFile
 from splitbrain.targets.system_file.key_log import KeyLog
@@ -62,6 +64,8 @@ class Runner:
         self._primary: Node | None = None  # where steps with on = "primary" go, until one does not succeed
         self._claimants: list[Node] = []  # the result of the latest search or poll
         self._search: asyncio.Task[list[Node]] | None = None
+        self.is_rehearsing = False
+        self._usual_replies: dict[str, UsualReplies] = defaultdict(UsualReplies)  # by step
         _register_variables(file)
         self._tls = _load_tls(file)
 
@@ -90,6 +94,15 @@ class Runner:
         finally:
             if not has_served:
                 self._primary = None
+
+    def review_acknowledgement(self, step: Step, result: StepResult) -> str:
+        """Return the reply if only its code makes it a success, and it looks like an error. Otherwise return ""."""
+        if result.outcome != OK or any(not each.is_bare and each.matches(result.reply, result.values) for each in step.outcomes[OK]):
+            return ""
+        usual = self._usual_replies[step.name]
+        if self.is_rehearsing:
+            usual.add(result.reply)
+        return result.reply.describe() if usual.is_doubtful(result.reply) else ""
 
     async def find_primaries(self, access: Access) -> list[Node]:
         """Return the nodes of the site that claim to be primary. One that does not answer in time claims nothing."""
