@@ -46,6 +46,7 @@ from splitbrain.harness.experiments.batch import (
     raise_if_refused,
     run_in_subprocess,
 )
+from splitbrain.harness.experiments.crash_names import has_finding
 from splitbrain.harness.experiments.reductions import (
     ShrinkCase,
     Variant,
@@ -115,7 +116,7 @@ class Reproduction(NamedTuple):
 class RunShrinker:
     """Shrinks one run. `jobs` is the number of parallel runs, `until` the deadline on time.monotonic(), and `say` reports each step.
 
-    `anomaly` is the type that must keep appearing, `baseline_rate` how often the original shows it, and `runs` counts the runs so far.
+    `anomaly` is the type or crash that must recur, `baseline_rate` how often the original shows it, and `runs` counts the runs so far.
     `confirmed` says that the user has agreed to the writes of runs by URL. `is_out_of_time` says that a run was left out because it
     would have ended after the deadline. The first run is always made. `attached` guards runs on existing containers or pods; with it, each
     method that makes runs may raise NotRecoveredError.
@@ -352,7 +353,7 @@ class RunShrinker:
             results = self._run_plans(plans)
             attempts = [
                 Attempt(
-                    self.anomaly in result.results.get("counts", ()) and result.exit_code == 1,
+                    has_finding(result.results, self.anomaly) and result.exit_code == 1,
                     find_first_violation_s(result),
                     _find_sql(result.results, self.anomaly),
                     result.undecided.reason if result.undecided else "",
@@ -377,7 +378,7 @@ class RunShrinker:
     def _was_stopped_by_inside_finding(self, result: ChildResult) -> bool:
         """Return whether an invariant or assertion may have ended a run before the anomaly appeared. They fail before clients notice."""
         counts = result.results.get("counts", ())
-        return self.anomaly not in counts and any(kind in counts for kind in INSIDE_TYPES)
+        return not has_finding(result.results, self.anomaly) and any(kind in counts for kind in INSIDE_TYPES)
 
 
 def _keep_folder(folder: Path, kept: Path) -> Path:

@@ -195,6 +195,26 @@ def search(tmp_path, runs, *words):
     return main(["search", *words, "--for", f"{runs * RUN_S}s", "--store", str(tmp_path)])
 
 
+def test_different_crashes_are_kept_reported_and_shrunk_apart(tmp_path, monkeypatch, capsys):
+    runs = Runs(monkeypatch, lambda plan, schedule: False)
+
+    def crash(*arguments, **options):
+        result = runs(*arguments, **options)
+        anomaly = {"type": "unexpected-exit", "kind": "panic: deep" if len(runs.plans) == 3 else "panic: shallow"}
+        result.results.update(broken=["unexpected-exit"], counts={"unexpected-exit": 1}, anomalies=[anomaly])
+        return result
+
+    for module in (loop, shrink_run):
+        monkeypatch.setattr(module, "run_in_subprocess", crash)
+    assert search(tmp_path, 3, "etcd", "--no-shrink") == 1
+    out, corpus = capsys.readouterr().out, Corpus(tmp_path / "search-etcd" / "runs.jsonl")
+    assert [bool(row.run) for row in corpus.runs] == [True, False, True]
+    assert "panic: deep" in out and "panic: shallow" in out
+    case = shrinking.ShrinkCase(Plan("etcd"), [KILL])
+    shrinkers = [shrink_run.RunShrinker(name, tmp_path, 1, 1e9, print) for name in corpus.group_by_anomaly()]
+    assert [shrinker.measure_baseline(case, 1).rate.shown for shrinker in shrinkers] == [1, 0]
+
+
 def test_a_search_plays_episodes_then_uses_their_log_lines_and_resumes(tmp_path, monkeypatch, capsys):
     runs = Runs(monkeypatch)
     assert search(tmp_path, 1, "etcd") == 0 and search(tmp_path, 11, "etcd") == 0

@@ -232,7 +232,7 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
 
 
 def _print_run(run: SearchRun, new: list[str], names_workload: bool = False) -> None:
-    verdict = f"  INVALID: {', '.join(run.broken)}" if run.valid is False else "" if run.valid is True else "  unknown"
+    verdict = f"  INVALID: {', '.join(run.findings)}" if run.valid is False else "" if run.valid is True else "  unknown"
     example = max(new, key=lambda feature: re.search(r" [A-Za-z]{2}.*:", feature) is not None, default="")  # one with words, if any
     news = f"{format_count(len(new), 'new behaviour')}, such as {describe_feature(example)}" if new else "nothing new"
     if run.valid is None:
@@ -274,6 +274,8 @@ def _print_summary(loop: SearchLoop, earlier: int, is_decided: bool) -> None:
             else f"run {first.number}"
         )
         print(f"\n{kind} in {len(runs)} of {format_count(len(corpus.runs), 'run')}, first after {first.at_s:.0f} s ({which})")
+        if kind in first.crashes:
+            print(f"  crash   {escape_line(first.crashes[kind])}")
         if first.run:
             print(f"  details splitbrain explain {folder}/runs/{first.run}")
             if (schedule := folder / "runs" / first.run / SOURCE_FILE).is_file():

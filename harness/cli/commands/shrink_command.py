@@ -13,6 +13,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
+
 from splitbrain.harness.cli.commands.url_commands import split_urls
 from splitbrain.harness.cli.options import parse_duration_option
 from splitbrain.harness.cli.replay import Replay
@@ -24,9 +26,11 @@ from splitbrain.harness.core.fault_gate import format_warnings
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.experiments.attached_series import AttachedSeries
 from splitbrain.harness.experiments.batch import forward_signals
+from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.reductions import ShrinkCase, Variant, describe_case, list_case_faults, read_node_roles, simplify_line
 from splitbrain.harness.experiments.relative_cases import list_relative_cases
 from splitbrain.harness.experiments.shrink_run import CONFIRMATION_RUNS, Reproduction, RunShrinker, write_case
+from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.run.url_runs import admit_series
 from splitbrain.harness.store.events import read_events
@@ -241,8 +245,11 @@ def _choose_anomaly(folder: Path, requested: str) -> str:
     results = read_results(folder)
     if results is None or results.valid is not False:
         raise UsageError(f"{folder} is not an invalid run", way_out="`splitbrain list runs` shows each run's verdict")
-    if requested and requested not in results.counts:
-        raise UsageError(f"{folder} has no anomaly {requested}", way_out=f"--anomaly {' or '.join(results.broken)}")
+    crashes = list(name_crashes(msgspec.to_builtins(results)))
+    if requested and requested not in (*results.counts, *crashes):
+        raise UsageError(f"{folder} has no anomaly {requested}", way_out=f"--anomaly {' or '.join([*results.broken, *crashes])}")
+    if not requested and results.broken[0] == CRASH and crashes:  # otherwise a simpler crash could take its place
+        return crashes[0]
     return requested or results.broken[0]
 
 

@@ -22,6 +22,7 @@ from splitbrain.harness.experiments.result_rows import add_row, read_rows
 from splitbrain.harness.experiments.search.behaviour import ASSERTION_PREFIX
 from splitbrain.harness.experiments.search.credit import Step, TraitScores, count_as_singletons
 from splitbrain.harness.experiments.search.election_lines import ElectionLine
+from splitbrain.harness.report.crashes import CRASH
 
 YIELD_WINDOW = 8  # runs over which the yield of mutating or composing is measured
 
@@ -44,6 +45,7 @@ class SearchRun(msgspec.Struct):
     failover_s  the failover time that it measured; 0 if it did not
     unexercised     the system's `sometimes` and `reachable` assertions that never held in it
     election_lines  the log lines that accompanied its changes of primary
+    crashes         name -> description of each different crash (`crash_names.py`)
     serving         the nodes that served its clients
     overloaded_s    for how long the machine was overloaded; measured only on copies
     """
@@ -70,6 +72,15 @@ class SearchRun(msgspec.Struct):
     failover_s: float = 0.0
     unexercised: list[str] = []
     election_lines: list[ElectionLine] = []
+    crashes: dict[str, str] = {}
+
+    @property
+    def findings(self) -> list[str]:
+        """The types of its violations, with the names of its crashes in the place of their common type."""
+        if not self.crashes:
+            return self.broken
+        return [*(kind for kind in self.broken if kind != CRASH), *self.crashes]
+
     serving: list[str] = []
     overloaded_s: float = 0.0
 
@@ -160,9 +171,9 @@ class Corpus:
         return [kept.get(run.kind, run) for run in undecided[sum(not run.is_decided for run in self.runs[:first]) :]]
 
     def group_by_anomaly(self) -> dict[str, list[SearchRun]]:
-        """Return the runs that showed each type of violation."""
+        """Return the runs that showed each type of violation, and each different crash."""
         runs_by_type: dict[str, list[SearchRun]] = {}
         for run in self.runs:
-            for kind in run.broken:
+            for kind in run.findings:
                 runs_by_type.setdefault(kind, []).append(run)
         return runs_by_type

@@ -28,6 +28,7 @@ from splitbrain.harness.experiments.batch import (
     run_in_parallel,
     run_in_subprocess,
 )
+from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.relative_cases import SOURCE_FILE
 from splitbrain.harness.experiments.repeats import SEED_LIMIT, SEED_STRIDE, derive_seed
 from splitbrain.harness.experiments.search.capacity import Capacity
@@ -262,9 +263,10 @@ class SearchLoop:
     def _record_run(
         self, number: int, next_schedule: NextSchedule, seed: int, workload: str, result: ChildResult, folder: Path, must_keep: bool = False
     ) -> None:
-        """Add a finished run to the corpus. Keep its folder only for a new type of anomaly, or a new reason to have no verdict."""
+        """Add a finished run to the corpus. Keep its folder only for a new finding, or a new reason to have no verdict."""
         row = SearchRun(number, next_schedule.parent, next_schedule.how, [], seed, [], 0, 0.0, result.results["valid"])
         row.broken, row.first_s = list(result.results["broken"]), find_first_violation_s(result)
+        row.crashes = name_crashes(result.results)
         row.reason = result.undecided.reason if result.undecided else ""
         row.workload, row.strategy, row.time_limit = workload, next_schedule.strategy, self.search.plan.time_limit
         observe_run(row, folder, next_schedule, self.chooser.moves)
@@ -272,7 +274,7 @@ class SearchLoop:
             self.say(f"warning: run {number}: {escape_line(text)}")  # its folder may be removed, so nothing else would report it
         with self.lock:
             new_features = self.corpus.find_new(row.features)
-            has_new_anomaly = any(kind not in self.corpus.group_by_anomaly() for kind in row.broken)
+            has_new_anomaly = any(kind not in self.corpus.group_by_anomaly() for kind in row.findings)
             keep_folder = must_keep or has_new_anomaly or self._needs_example(row.reason)
             row.new, row.at_s, row.run = len(new_features), round(self.spent_s, 1), folder.name if keep_folder else ""
             self.corpus.add(row)
