@@ -168,6 +168,7 @@ nav:
       - reference/availability.md
       - reference/fixes.md
       - reference/system-files.md
+      - reference/copy-disks.md
       - reference/connection-urls.md
       - reference/kubernetes.md
       - reference/ssh.md

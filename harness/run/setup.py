@@ -16,7 +16,7 @@ from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.primary_support import explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
-from splitbrain.harness.core.protocols.copies import UNTRACED_COPY
+from splitbrain.harness.core.protocols.copies import UNTRACED
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
@@ -261,7 +261,7 @@ def check_points_supported(plan: Plan, cluster: type[Cluster]) -> None:
     """Raise UsageError unless the system calls of the plan's nodes can be traced, which crash points need."""
     if plan.compose_files:
         raise UsageError(
-            f"io_error and crash points do not work on a copy: {UNTRACED_COPY}",
+            f"io_error and crash points do not work on a copy: {UNTRACED}",
             way_out='use disk_eio or disk_full for a disk that fails, and place faults by time: at = "5s"',
         )
     if plan.attach:

@@ -82,7 +82,7 @@ class DescribedSystem(FileTarget):
         return self.client_class()(access, self._runner)
 
     def unpromised(self) -> Mapping[str, str]:
-        reasons = {}
+        reasons: dict[str, str] = {}
         for name in self.file.unpromised:
             reasons |= dict.fromkeys(_list_covered_effects(name), f"{self.path.name} lists {name} as unpromised")
         if self.file.loads_by_command:

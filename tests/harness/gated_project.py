@@ -82,8 +82,9 @@ class Project:
 
     def run(self, target="etcd", yes=False, **options):
         given = {"target": target, "compose": "shop", "time_limit": 10.0, "seed": 1, "allow_commands": True, "allow_code": True, **options}
-        self.plan, _ = _build_plan(given, set(given))
-        single_run.run_plan(self.plan, confirmed=yes)
+        with contextlib.ExitStack() as resources:
+            self.plan, _ = _build_plan(given, set(given), resources)
+            single_run.run_plan(self.plan, confirmed=yes)
 
     def run_schedule(self, **tables):
         Path("given.toml").write_text(tomli_w.dumps(tables))

@@ -1,6 +1,7 @@
 """Checks what leads to the gate and what follows from it: the hazards that each command finds, the warnings, and the verdict."""
 
 import asyncio
+import contextlib
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -144,7 +145,7 @@ MIX = {"quiet": 0, "lasts": "2s", "gap": "2s", "overlap": 0}
 def test_each_later_repeat_inspects_the_system_again(project, monkeypatch):
     folder = project.store_run_from_before_the_data(by_mix, "kill")
     options = {"target": str(folder), "yes": False, "allow_commands": True, "allow_code": True}
-    *_, repeat = repeat_command._prepare(folder, None, options, set(options), _build_plan)
+    *_, repeat = repeat_command._prepare(folder, None, options, set(options), _build_plan, contextlib.ExitStack())
     monkeypatch.setattr(single_run, "complete_run", lambda run: run.setup.plan.admission.inspected)
     assert [repeat(1), repeat(2)] == [True, False]
 

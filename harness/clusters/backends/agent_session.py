@@ -21,6 +21,7 @@ from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainErro
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, HostDefaults, LinkDefaults, Say
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.core.util.deadlines import measure_slowdown
 
 
@@ -75,7 +76,8 @@ class AgentSession:
             self._mechanisms["links"] = Mechanism("links", self._relay.mechanism)
             self._mechanisms.update(relay_mechanisms(self._relay.mechanism, self._relay.lossy))
         self._mechanisms |= {offer.effect: offer for offer in self.host.offers()}
-        self._mechanisms |= restrict_call_failures(self._mechanisms, self.host.traces_calls)
+        if FAILED_CALL_EFFECT not in self.host.lacks:
+            self._mechanisms |= restrict_call_failures(self._mechanisms, self.host.traces_calls)
         self._watcher = asyncio.create_task(self._watch(self._link))
 
     async def close(self) -> None:

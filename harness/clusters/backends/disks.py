@@ -85,6 +85,7 @@ class DiskFaults:
         self.dead: dict[str, dict[str, Any]] = {}  # fault id -> node -> its location when its disk was shut down
         self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # fault id -> (nodes that may exit on their own, the effect)
         self.uncovered: dict[str, str] = {}  # fault id -> why it missed the data of a copy's node, and so does not count
+        self._uncovered_data = ""  # the first such reason
         self.damaged: dict[str, list[str]] = {}  # node -> its files
         self._damaged_nodes: set[str] = set()  # nodes that count against the minority limit
         self._helix = False  # whether any damage so far used the helix layout
@@ -141,12 +142,14 @@ class DiskFaults:
         """Record whether a node of a copy keeps data outside its disks. Created nodes are told where to keep theirs."""
         if not any("disks" in place for place in places.values()):
             return
-        try:
-            why = (await self._backend.ask("disk_uncovered", nodes=places))["why"]
-        except AgentError as error:
-            why = f"it is not known where the nodes keep their data: {error}"
-        if why:
-            self.uncovered[token] = why
+        # Once such data is found, no later fault counts. Otherwise one on a node without data, such as a sentinel, would make up for it.
+        if not self._uncovered_data:
+            try:
+                self._uncovered_data = (await self._backend.ask("disk_uncovered", nodes=places))["why"]
+            except AgentError as error:
+                self.uncovered[token] = f"it is not known where the nodes keep their data: {error}"
+        if self._uncovered_data:
+            self.uncovered[token] = self._uncovered_data
 
     def _select_nodes_with_disks(self, token: str, places: Mapping[str, Any]) -> dict[str, Any]:
         """Leave out a copy's nodes that have no disk. Raise Unsupported if none remains."""

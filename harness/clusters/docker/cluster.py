@@ -53,7 +53,7 @@ from splitbrain.harness.core.protocols.cluster import (
     SdkOutput,
     Status,
 )
-from splitbrain.harness.core.protocols.copies import UNTRACED_COPY
+from splitbrain.harness.core.protocols.copies import UNTRACED
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
@@ -80,6 +80,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._engine: Engine | None = None
         self._started = self._ending = self._ended = False
         self.volumes = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
+        self.lacks = {FAILED_CALL_EFFECT: UNTRACED} if spec.attach else {}
         self._copy_disks: CopyDisks | None = None
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
@@ -99,7 +100,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if (copy := self.spec.attach.copy) and copy.disks:
-            self.volumes, self.lacks = copy.disks, {FAILED_CALL_EFFECT: UNTRACED_COPY}
+            self.volumes = copy.disks
             self._copy_disks = CopyDisks(engine, copy) if copy.disks["works"] else None
         if self.spec.attach:
             selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)

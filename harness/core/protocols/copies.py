@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-UNTRACED_COPY = "system calls are traced only if Splitbrain's launcher starts the server, and a copy keeps your entry points"
+UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
 
 
 class DiskRequest(msgspec.Struct, frozen=True):

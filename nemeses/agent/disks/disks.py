@@ -29,7 +29,6 @@ from .slow import DiskThrottler
 from .uncovered import explain_uncovered_data
 from .unsynced import CachedFile, Choice, restore_part
 
-SEARCH_TIMEOUT_S = 2.0  # time limit for finding where one node keeps its data
 SCAN_TIMEOUT_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
 NO_VOLUMES_REASON = "the nodes have no dedicated file systems, because no fault that needs them was requested at the start of the run"
 
@@ -103,7 +102,7 @@ class Disks:
         """Return {"why": why a fault of these nodes' disks would miss the data of one of them, or ""}."""
         for node, place in places.items():
             self._ledger.send_heartbeat()
-            if why := explain_uncovered_data(node, place, self._started, SEARCH_TIMEOUT_S):
+            if why := explain_uncovered_data(node, place, self._started, SCAN_TIMEOUT_S):
                 return {"why": why}
         return {"why": ""}
 

@@ -32,14 +32,15 @@ PROGRAM_FOLDER = re.compile(r"(?!/var/lib$).*/(s?bin|lib|lib64|libexec|include|d
 MESSAGE_LOG = re.compile(r".*/logs?/.*|.*[._](log|out|err)(\.[\d.-]+)?")
 DATA_WORD = re.compile(r"(?<![a-z])(data|db|x?wal|aof|raft|store|storage|journal|(bin|commit|data|tx|txn|x)log)(?![a-z])", re.IGNORECASE)
 SAMPLE_BYTES = 512
+BRIEF_SEARCH_S = 0.5  # for a node that does use its disks; the fault waits for the search
 
 
 def explain_uncovered_data(node: str, place: dict[str, Any], since: float, limit_s: float) -> str:
-    """Return why a fault of the node's disks misses its data, or "". `since` is the Unix time at which the run began."""
-    try:
-        path = _find_uncovered_file(place, since, time.monotonic() + limit_s)
-    except OSError as error:
-        return f"it is not known where {node} keeps its data: {error.strerror or error}"
+    """Return why a fault of the node's disks misses its data, or "". `since` is the Unix time at which the run began.
+
+    Raise OSError if its files cannot be searched.
+    """
+    path = _find_uncovered_file(place, since, time.monotonic() + limit_s)
     if not path:
         return ""
     for folder, why in place["no_disk"].items():
@@ -56,13 +57,15 @@ def _find_uncovered_file(place: dict[str, Any], since: float, deadline: float) -
     boundaries = {mount.point for mount in mounts}
     open_files = _list_files_open_for_writing(root, place["pids"])
 
-    def list_written_files(points: Collection[str]) -> Iterator[str]:
+    def list_written_files(points: Collection[str], until: float) -> Iterator[str]:
         yield from (path for path in open_files if mount_at(mounts, path).point in points)
-        yield from _list_changed_files(root, points, boundaries, since, deadline)
+        yield from _list_changed_files(root, points, boundaries, since, until)
 
-    uses_disks = any(not _is_message_log(root, path) for path in list_written_files(disks))
+    uses_disks = any(not _is_message_log(root, path) for path in list_written_files(disks, deadline))
+    if uses_disks:
+        deadline = time.monotonic() + BRIEF_SEARCH_S
     try:
-        for path in list_written_files(others):
+        for path in list_written_files(others, deadline):
             if not uses_disks or DATA_WORD.search(path):
                 return path
             if path in open_files and not _is_message_log(root, path):
@@ -121,5 +124,8 @@ def _is_message_log(root: str, path: str) -> bool:
     """Return True for text with the name of a log. Write-ahead logs have such names too, but are mostly binary."""
     if not MESSAGE_LOG.fullmatch(path):
         return False
-    with opened_folder({"root": root, "data": "/"}) as folder, open(open_file(folder, path[1:], os.O_RDONLY), "rb") as file:
-        return b"\0" not in file.read(SAMPLE_BYTES)
+    try:
+        with opened_folder({"root": root, "data": "/"}) as folder, open(open_file(folder, path[1:], os.O_RDONLY), "rb") as file:
+            return b"\0" not in file.read(SAMPLE_BYTES)
+    except FileNotFoundError:  # it has just been rotated
+        return True

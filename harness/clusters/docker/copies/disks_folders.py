@@ -37,6 +37,7 @@ DEFAULT_FOLDERS = {  # a word of the command -> where that server keeps its data
 }
 # Too much to copy into a volume. Only root can create a folder in these, so a new mount point there has the right owner.
 SYSTEM_FOLDERS = ("/", "/etc", "/home", "/opt", "/usr", "/usr/local", "/usr/share", "/var", "/var/lib")
+FAILS_ON_MOUNT_POINT = re.compile(r"\b(rm -\w*r\w* [^\s*]+(\s|$)|rmdir |mv |mkdir (?!-p))")
 KERNEL_FOLDERS = ("/dev", "/proc", "/sys")
 DIRECTORY_BIT = 1 << 31  # of Go's file modes
 
@@ -59,7 +60,10 @@ def add_data_volumes(engine: Engine, blueprint: Blueprint, name: str, image: Map
     for folder in [*data, *guess_data_folders(service, image)]:
         if any(PurePosixPath(folder).is_relative_to(point) for point in [*_list_mount_points(service), *KERNEL_FOLDERS]):
             continue
-        if point := _choose_mount_point(engine, blueprint, service["image"], folder):
+        point = _choose_mount_point(engine, blueprint, service["image"], folder)
+        if point == folder and folder not in data and FAILS_ON_MOUNT_POINT.search(_join_command(service, image)):
+            continue  # a guess must not keep the service from starting
+        if point:
             _add_volume(service, point)
             blueprint.notes.append(f"{name} has a volume at {point}, so that disk faults reach its data")
 

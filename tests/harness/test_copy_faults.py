@@ -1,0 +1,129 @@
+"""Which faults a run chooses on a copy, and which of the copy's folders get disks. No container is started."""
+
+import contextlib
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+
+from splitbrain.harness.clusters.docker.copies import disks, lifecycle
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.disks_folders import guess_data_folders
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.copies import Copy, DiskRequest
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.run.disk_needs import build_disk_request
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import make_target
+from splitbrain.targets.etcd import Etcd
+from tests.harness.gated_project import IN_MEMORY, MECHANISMS, SYSTEM_FILE, imitate_project
+
+COPY = {"compose": "./compose.yaml", "time_limit": 60.0}
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    project = imitate_project(tmp_path, monkeypatch)
+    project.survey = IN_MEMORY._replace(faults=("partition",), risk="a slot passes the rows on")
+    Path("compose.yaml").touch()
+    monkeypatch.setattr(lifecycle, "open_copy", lambda *_: contextlib.nullcontext(Copy("1", "sb-1", "compose.json")))
+    for effect in ("disk:power", "disk:eio", "disk:full"):
+        monkeypatch.setitem(MECHANISMS, effect, Mechanism(effect))
+    return project
+
+
+def get_first_fault(project):
+    first = min((line for line in project.driver.lines if line.at), key=lambda line: line.at)
+    return first.fault, first.target
+
+
+@pytest.mark.parametrize("schedule", ["", "abandoned-primary", "split-in-two"])
+def test_a_bare_run_adds_kills_and_power_cuts_and_begins_with_a_blackout(project, schedule):
+    project.survey = project.survey._replace(schedule=schedule)
+    project.run("", **COPY)
+    assert project.injected == {"partition", "kill", "power"}
+    assert get_first_fault(project) == ("power", "all")
+
+
+@pytest.mark.parametrize("elections", [False, True])
+def test_the_default_has_an_early_blackout_and_damages_nothing(project, elections, monkeypatch):
+    monkeypatch.setattr(Etcd, "elections", elections)
+    project.run(nemesis=["default"], **COPY)
+    assert project.driver.episodes[1] == "uneven-blackout" if elections else get_first_fault(project) == ("power", "all")
+    assert project.injected.isdisjoint({"bit_flip", "chunks", "truncate", "disk_full", "disk_eio"})
+
+
+@pytest.mark.parametrize("reason", ["unpromised", "unsuitable", "no disks"])
+def test_without_power_cuts_the_blackout_is_a_kill(project, reason, monkeypatch):
+    if reason == "unpromised":
+        monkeypatch.setattr(Etcd, "unpromised", lambda self: {"disk:power": "it never syncs"})
+    elif reason == "unsuitable":
+        project.survey = project.survey._replace(unsuitable={"power": "it never syncs"})
+    else:
+        monkeypatch.setitem(MECHANISMS, "disk:power", Mechanism("disk:power", works=False))
+    project.run("", **COPY)
+    assert project.injected == {"partition", "kill"}
+    assert get_first_fault(project) == ("kill", "all")
+
+
+def test_a_copy_is_refused_only_if_the_run_could_not_work(project):
+    project.survey = Survey(unsafe="subscribers would stop", safe_on_copy=True)
+    project.run("", **COPY)
+    with pytest.raises(SplitbrainError, match="subscribers"):
+        project.run("")
+    project.survey = Survey(unsafe="over its quota")
+    with pytest.raises(SplitbrainError, match="quota"):
+        project.run("", **COPY)
+
+
+def test_failing_calls_are_refused(project):
+    with pytest.raises(UsageError, match="disk_eio"):
+        project.run(nemesis=["io_error"], **COPY)
+
+
+def write_system(folder, settings):
+    (folder / "db.toml").write_text(f"{settings}\n{SYSTEM_FILE}")
+    return Plan(str(folder / "db.toml"))
+
+
+@pytest.mark.parametrize("fault", ["power", "kill"])
+def test_a_system_file_names_its_data_and_what_it_need_not_survive(fault, tmp_path):
+    plan = write_system(tmp_path, f'data = "/srv/db/"\nservices = "db*"\nunpromised = ["{fault}"]')
+    effects = make_target(plan).unpromised().keys()
+    assert effects >= {"disk:power", "disk:eio"}
+    assert ("process" in effects) is (fault == "kill")
+    assert build_disk_request(plan) == DiskRequest(("/srv/db",), ("db*",))
+
+
+@pytest.mark.parametrize("setting", ['data = "db"', 'data = "/"', "data = [1]", 'unpromised = "powr"', "unpromised = true"])
+def test_a_mistake_in_those_keys_is_reported(setting, tmp_path):
+    with pytest.raises(UsageError, match=setting.split()[0]):
+        make_target(write_system(tmp_path, setting))
+
+
+@pytest.mark.parametrize(
+    ("service", "folders"),
+    [
+        ({"command": "etcd --data-dir=/a --wal-dir /b --cert-dir /c"}, ["/a", "/b"]),
+        ({"command": ["sh", "-c", "etcd --data-dir /a/$$NAME"]}, []),
+        ({"environment": {"PGDATA": "/a/", "HOME": "/b", "MY_DATA_DIR": None}}, ["/a"]),
+        ({"command": ["/bin/mongod"]}, ["/data/db"]),
+    ],
+)
+def test_data_folders_are_read_from_the_command_and_the_variables(service, folders):
+    assert guess_data_folders(service, {}) == folders
+
+
+@pytest.mark.parametrize("devices", [{}, {"0": "loop"}])
+def test_a_shortage_of_devices_is_noted_and_data_is_served_first(devices, monkeypatch):
+    report = {"works": bool(devices), "devices": devices, "why": "all are in use", "mend": "free some"}
+    monkeypatch.setattr(disks, "create_disks", lambda *_, whole: report)
+    names = ("logs", "data")
+    service = {"image": "db", "volumes": [{"type": "volume", "source": name, "target": f"/{name}"} for name in names]}
+    blueprint = Blueprint("1", {"services": {"db": service}, "volumes": {name: {"name": name} for name in names}})
+    engine = MagicMock(translate_errors=contextlib.nullcontext)
+    engine.api.inspect_image.return_value = {}
+    provided = disks.provide_disks(engine, blueprint, False, DiskRequest())
+    assert provided.get("devices") == ({"data": "loop"} if devices else None)
+    assert report["why"] in blueprint.notes[0]
