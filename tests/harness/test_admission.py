@@ -80,7 +80,7 @@ def system(tmp_path, monkeypatch):
     monkeypatch.setattr(postgres, "list_statements", lambda self, prefix: [f"create schema {prefix}x"])
     monkeypatch.setattr(look, "open_project", open_project)
     monkeypatch.setattr(look, "inspect_application", lambda *_: succeed_with((None, None)))
-    monkeypatch.setattr(look_command, "probe_possible_faults", lambda project: None)
+    monkeypatch.setattr(look_command, "probe_possible_faults", lambda project, copy: None)
     monkeypatch.setattr(single_run, "create_run_folder", begin)
     monkeypatch.setattr(session, "create_record", begin)
     monkeypatch.setattr("splitbrain.harness.clusters.docker.session.open_project_session", begin)

@@ -212,7 +212,7 @@ def detected(monkeypatch):
     report.application = ApplicationReport(list_application_services(services, links), services, links)
     monkeypatch.setattr(command, "probe_project", lambda attach, options, openapi: (report, Api("nginx:80", "/health")))
     monkeypatch.setattr(command, "inspect_project", lambda attach, options, target: report)
-    monkeypatch.setattr(command, "probe_possible_faults", lambda project: None)
+    monkeypatch.setattr(command, "probe_possible_faults", lambda project, copy: None)
     return report
 
 

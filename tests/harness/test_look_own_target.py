@@ -45,7 +45,7 @@ def plan_for(tmp_path, monkeypatch):
 
         there = SimpleNamespace(seen=seen, nodes=nodes, left_out=(), site=site)
         monkeypatch.setattr(look, "open_project", lambda attach: contextlib.nullcontext(there))
-        monkeypatch.setattr(look_command, "probe_possible_faults", lambda looked: None)
+        monkeypatch.setattr(look_command, "probe_possible_faults", lambda looked, copy: None)
         file = tmp_path / f"{tmp_path.name}.py"
         file.write_text(TARGET.format(recognise=recognise, survey=survey))
         return Plan(target=str(file), compose="bank", nemesis=list(nemesis))
