@@ -17,6 +17,7 @@ from typing import NamedTuple
 from splitbrain.harness.cli.commands.attached_runs import admit_attached_run, await_startup
 from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_target
+from splitbrain.harness.cli.commands.run_command import check_names
 from splitbrain.harness.cli.diagnostics.look import inspect_project
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet
@@ -46,6 +47,7 @@ def open_copy_series(plan: Plan, jobs: int | None, scheduler: str, confirmed: bo
     if scheduler:
         refuse_remote_copy()
     check_attach(plan)
+    check_names(plan)
     plan.keep = plan.keep_data = False  # each of the many runs would keep its copy
     with provide_copy(plan):
         assert plan.copy is not None

@@ -111,7 +111,7 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     options, explicit = _expand_stored_run(options, explicit)
     plan = plan_from_options(options, explicit)
     if plan.compose_files:
-        _check_names(plan)
+        check_names(plan)
     resources.enter_context(provide_copy(plan))
     if plan.namespace:
         from splitbrain.harness.clusters.kubernetes.guards import check_access
@@ -136,7 +136,7 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     return plan, bool(options["allow_commands"]) or not _is_replay(plan, str(options["target"]))
 
 
-def _check_names(plan: Plan) -> None:
+def check_names(plan: Plan) -> None:
     """Raise UsageError for a misspelt target, workload or fault now, and not only after a copy has been built and started."""
     from splitbrain.harness.core.target_loading import load_target_class
 
