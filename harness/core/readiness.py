@@ -7,6 +7,7 @@ the cluster tells whether its service still runs.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -27,6 +28,7 @@ LAST_TRY_S = 2.0  # the time limit of the extra probe in `find_still_down`
 PROBE_TIMEOUT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
 ANNOUNCE_AFTER_S, ANNOUNCE_EVERY_S = 2.0, 15.0  # when the user is told which nodes have not recovered yet
 EXITED, RETURNED = "its service exited with code", "`ready` returned"  # these begin replies that a longer wait would not change
+EXITED_HINT = "read that log, and check the service's command and files"
 
 
 class EventSink(Protocol):
@@ -47,17 +49,21 @@ async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], 
         problem = f"{node} was not ready within {limit_s:g} s{others}: {last_reply}, {tries} attempts"
         hint = f"read that log; on a slow machine try -o ready_timeout={2 * limit_s:g}"
         if last_reply.startswith(EXITED):
-            problem, hint = f"{node} was never ready{others}: {last_reply}", "read that log, and check the service's command and files"
+            problem, hint = f"{node} was never ready{others}: {last_reply}", EXITED_HINT
         elif last_reply.startswith(RETURNED):
             hint = "`ready` must return None once the node serves; until then it returns a string that says why not, or raises"
         raise SetupError(problem + quote_log(folder / "logs", node), f"nothing was run, the logs are in {folder / 'logs' / node}", hint)
 
 
 async def retry_hook(target: Target, name: str, cluster: Cluster, folder: Path) -> None:
-    """Call the target's `form_cluster` or `set_up` until it succeeds. After `ready_timeout`, raise SetupError with its last error."""
+    """Call the target's `form_cluster` or `set_up` until it succeeds. After `ready_timeout`, raise SetupError with its last error.
+
+    If every service has exited, raise at once.
+    """
     if getattr(type(target), name, None) in (None, getattr(Target, name)):
         return
     deadline, last_error = _start_ready_timeout(target), "it did not return"
+    had_all_exited = False
     while left_s := deadline.left():
         try:
             await asyncio.wait_for(call_hook(getattr(target, name), make_target_site(cluster)), left_s)
@@ -67,14 +73,36 @@ async def retry_hook(target: Target, name: str, cluster: Cluster, folder: Path) 
             if describe_hook_bug(name, error):
                 raise
             last_error = str(error) or last_error
+            exits = await _find_exits(cluster)
+            have_all_exited = bool(exits) and len(exits) == len(make_target_site(cluster).nodes)
+            if have_all_exited and had_all_exited:  # twice in a row, since a restart policy may bring them back
+                break
+            had_all_exited = have_all_exited
             await asyncio.sleep(RETRY_INTERVAL_S)
         else:
             return
+    if exits := await _find_exits(cluster):
+        node, *others = exits
+        also = f" ({', '.join(others)} exited too)" if others else ""
+        problem = f"{target.name}'s {name} did not succeed ({last_error}): {node} exited with code {exits[node]}{also}"
+        logs = folder / "logs"
+        raise SetupError(problem + quote_log(logs, node), f"nothing was run, the logs are in {logs / node}", EXITED_HINT)
     raise SetupError(
         f"{target.name}'s {name} did not succeed within {deadline.limit_s:g} s: {last_error}",
         f"nothing was run, the logs are in {folder / 'logs'}",
         f"read those logs; on a slow machine try -o ready_timeout={2 * deadline.limit_s:g}",
     )
+
+
+async def _find_exits(cluster: Cluster) -> dict[str, int]:
+    """Return node -> exit code, for the target's nodes whose service is known to have exited."""
+    exits = {}
+    for node in make_target_site(cluster).nodes:
+        with contextlib.suppress(SplitbrainError, OSError):  # the hook's own error says more
+            status = await cluster.status(node.name)
+            if not status.running and status.exit_code is not None:
+                exits[node.name] = status.exit_code
+    return exits
 
 
 async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: float) -> str:

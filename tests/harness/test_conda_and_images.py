@@ -97,3 +97,22 @@ async def test_a_blocking_hook_is_repeated_until_it_succeeds(tmp_path, monkeypat
 async def test_a_refusal_or_a_bug_is_not_repeated(tmp_path, monkeypatch, error):
     with pytest.raises(type(error)):
         await set_up_after([error], tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize("exited", [("n1", "n2"), ("n1",)])
+async def test_a_hook_is_given_up_once_every_node_has_exited(tmp_path, monkeypatch, exited):
+    async def status(node):
+        return SimpleNamespace(running=node not in exited, exit_code=134 if node in exited else None)
+
+    monkeypatch.setattr(readiness, "RETRY_INTERVAL_S", 0.001)
+    (tmp_path / "logs" / "n1").mkdir(parents=True)
+    (tmp_path / "logs" / "n1" / "service.log").write_text("00:00:01.000 bad setting\n")
+    cluster = SimpleNamespace(nodes=[SimpleNamespace(name="n1"), SimpleNamespace(name="n2")], apart={}, status=status)
+    target = Slow({"ready_timeout": 30.0})
+    target.errors = [ConnectionRefusedError()] * 5
+    if len(exited) == 1:
+        await readiness.retry_hook(target, "set_up", cluster, tmp_path)
+        return
+    with pytest.raises(SetupError, match=r"n1 .*134.*n2.*bad setting") as raised:
+        await readiness.retry_hook(target, "set_up", cluster, tmp_path)
+    assert "ready_timeout" not in str(raised.value)
