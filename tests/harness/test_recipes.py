@@ -222,3 +222,21 @@ def test_making_a_file_executable_changes_the_hash(tmp_path):
     before = recipe_hash(recipe)
     script.chmod(0o755)
     assert recipe_hash(recipe) != before
+
+
+@pytest.mark.parametrize("use", [recipe_hash, lambda recipe: local_programs(recipe, True, print)], ids=["docker", "local"])
+def test_a_missing_file_is_reported(tmp_path, use):
+    with pytest.raises(SetupError, match=r"absent\.py"):
+        use(Recipe(files={"node.py": tmp_path / "absent.py"}))
+
+
+@pytest.mark.slow
+def test_a_recipe_can_replace_an_obsolete_pin(index):
+    with zipfile.ZipFile(index / "sbold-1-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("sbold.py", "")
+        wheel.writestr("sbold-1.dist-info/METADATA", f"Metadata-Version: 2.1\nName: sbold\nVersion: 1\nRequires-Dist: {NAME}==0.1\n")
+        wheel.writestr("sbold-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        wheel.writestr("sbold-1.dist-info/RECORD", "")
+    said = []
+    folder = Path(python_packages(Recipe(packages=("sbold==1", WHEEL.requirement)), False, said.append)["PYTHONPATH"])
+    assert (folder / "sbold.py").exists() and (folder / NAME).is_dir() and len(said) == 2
