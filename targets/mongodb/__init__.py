@@ -51,7 +51,7 @@ class Mongodb(Database):
         ),
         "causal": Option(False, "run each client's reads and writes outside transactions in a causally consistent session"),
         "topology": Option("replica-set", "standalone: one server, without transactions", ("replica-set", "standalone")),
-        "version": Option(start.VERSIONS[-1], "MongoDB version, from conda-forge", start.VERSIONS),
+        "version": Option(start.VERSIONS[-1], f"any MongoDB version that conda-forge has, such as {start.VERSIONS[0]}"),
         "image": IMAGE_OPTION,
         "user": Option("", "user name"),
         "password": PASSWORD_OPTION,
@@ -127,6 +127,7 @@ class Mongodb(Database):
 
     def recipe(self) -> Recipe:
         """Return the recipe with conda-forge's package, or with the user's image."""
+        start.parse_release(self.opt["version"])
         return choose_recipe(self.opt, Recipe(conda=(f"mongodb={self.opt['version']}",), binaries=("mongod",)))
 
     async def form_cluster(self, site: Site) -> None:
