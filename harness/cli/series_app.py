@@ -266,10 +266,7 @@ def search(
     """
     given = {name: value for name, value in locals().items() if name != "context"}
     explicit = find_explicit_options(context, given)
-    from splitbrain.harness.store.trust import is_run_folder
-
-    if target and is_run_folder(Path(target)):
-        given["target"] = str(Path(target, "plan.toml"))
+    given["target"] = _expand_run_folder(target)
     _check_search_options(given, explicit)
     if crash_points:
         from splitbrain.harness.cli.commands.sweep_command import sweep_command
@@ -281,6 +278,13 @@ def search(
     options = SearchOptions(for_, jobs, name, random, shrink, stop_on_anomaly, allow_code, explicit, yes, scheduler)
     with use_scheduler(scheduler):
         return search_command(given, options)
+
+
+def _expand_run_folder(target: str) -> str:
+    """Return the plan of a run's folder, or any other target unchanged."""
+    from splitbrain.harness.store.trust import is_run_folder
+
+    return str(Path(target, "plan.toml")) if target and is_run_folder(Path(target)) else target
 
 
 def _check_search_options(given: dict[str, Any], explicit: set[str]) -> None:

@@ -193,7 +193,7 @@ def test_two_searches_do_not_share_a_folder(tmp_path):
 def test_an_error_in_one_job_ends_the_others(tmp_path, monkeypatch):
     runs = FakeRuns(finds=False)
 
-    def run(plan, html):
+    def run(plan, html, confirmed):
         if plan.seed == 3:
             raise SetupError("the disk is full", way_out="free some space")
         return runs(plan)
