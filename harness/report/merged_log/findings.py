@@ -105,7 +105,9 @@ def _find_call(op: Op, history: History) -> Call:
 
 
 def _describe_finding(anomaly: Anomaly, scene: Scene) -> str:
-    name = f"{anomaly.type}, {anomaly.kind}" if anomaly.kind else anomaly.type
+    name = anomaly.type
+    if anomaly.kind and anomaly.ops:  # the kind of a crash or a broken invariant only repeats its message
+        name += f", {anomaly.kind}"
     if anomaly.key is not None:
         name += f", key {anomaly.key}"
     if anomaly.allowed or is_type_allowed(anomaly.type, scene.results):
