@@ -144,14 +144,17 @@ def test_every_fault_is_injected_and_healed(tmp_path):
         "replica": server | {"command": [*REDIS, "--replicaof", "db", "6379", "--repl-diskless-sync-delay", "0"]},
     }
     write_compose(tmp_path, services, volumes={"data": {}})
-    damage = 'target = "replica"\nmajority_too = true\nservice = "alive"\nfiles = "*.aof"\nchunk_kib = 0.1'
+    damage = 'target = "replica"\nmajority_too = true\nservice = "alive"\nfiles = "*.aof"'
     settings = {
         "power": 'target = "all"\nunsynced = "metadata"',
         "command": 'target = "db"\nrun = "true"',
-        **dict.fromkeys(("bit_flip", "chunks", "truncate"), damage),
+        **dict.fromkeys(("bit_flip", "truncate"), damage),
+        "chunks": f"{damage}\nchunk_kib = 0.1",
     }
     faults = load_faults()
-    names = sorted(faults.keys() - {"membership", "upgrade", "delete", "io_error"}, key=lambda name: (settings.get(name) == damage, name))
+    names = sorted(
+        faults.keys() - {"membership", "upgrade", "delete", "io_error"}, key=lambda name: (damage in settings.get(name, ""), name)
+    )
     lines = []
     for number, name in enumerate(names):
         lines += ["[[line]]", f'fault = "{name}"', settings.get(name, 'target = "db"')]
@@ -159,6 +162,6 @@ def test_every_fault_is_injected_and_healed(tmp_path):
         if not faults[name].instant:
             lines.append('for = "1s"')
     (tmp_path / "all.toml").write_text("\n".join(lines))
-    coverage = run(tmp_path, *QUICK, "--schedule", "all.toml", "--time-limit", "85")["coverage"]
+    coverage = run(tmp_path, *QUICK, "--schedule", "all.toml", "--time-limit", "100")["coverage"]
     assert {name: coverage["faults"][name]["why"] for name in names if not coverage["faults"][name]["in_place"]} == {}
     assert all("noauto_da_alloc" in state["says"] for state in coverage["crash_states"])

@@ -27,6 +27,7 @@ from splitbrain.harness.clusters.docker.volumes import create_device_volume, cre
 from splitbrain.harness.core.protocols.copies import DiskRequest
 
 COMPOSE_LABEL = "com.docker.compose"
+PLACEHOLDER_HASH = "placeholder"  # it differs from that of any service, so Compose replaces the container
 THREADS = 8
 
 
@@ -68,6 +69,11 @@ def provide_disks(engine: Engine, blueprint: Blueprint, is_legacy: bool, request
             blueprint.notes.append(f"only {len(devices)} of its {len(volumes)} volumes are on disks that can fail: {report['why']}")
         _create_volumes(engine, blueprint, devices, is_legacy)
     return {"works": True, "owner": blueprint.id, "devices": {volume.name: device for volume, device in devices.items()}}
+
+
+def is_placeholder(container: Mapping[str, Any]) -> bool:
+    """Return whether a listed container only holds disks for its replacement. Compose may remove it at any moment."""
+    return (container.get("Labels") or {}).get(f"{COMPOSE_LABEL}.config-hash") == PLACEHOLDER_HASH
 
 
 def shorten_anonymous_volumes(model: Model) -> None:
@@ -155,7 +161,7 @@ def _create_placeholder(engine: Engine, blueprint: Blueprint, is_legacy: bool, r
         "service": replica.service,
         "container-number": str(replica.number),
         "oneoff": "False",
-        "config-hash": "placeholder",
+        "config-hash": PLACEHOLDER_HASH,
         "version": "1.29.0",  # Compose 1 fails without one
     }
     separator = "_" if is_legacy else "-"

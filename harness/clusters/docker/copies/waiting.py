@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import read_listening_ports
 from splitbrain.harness.clusters.docker.watch import read_last_line
@@ -73,7 +74,8 @@ class ReadinessWait:
     def _inspect_containers(self) -> list[Inspection]:
         """Return those that have been started. The others wait for them."""
         listed = self._engine.api.containers(all=True, filters={"label": [f"{PROJECT}={self._project}", f"{ONEOFF}=False"]})
-        return sorted((self._engine.api.inspect_container(each["Id"]) for each in listed if each["State"] != "created"), key=_get_service)
+        started = [container for container in listed if container["State"] != "created" and not is_placeholder(container)]
+        return sorted((self._engine.api.inspect_container(container["Id"]) for container in started), key=_get_service)
 
     def _explain_wait(self, container: Inspection, needs_health: bool) -> str:
         """Return why a container is not ready yet, or "". Raise SetupError if it never will be."""
