@@ -18,6 +18,7 @@ from splitbrain.harness.check.log_evidence import strip_log_prefix
 from splitbrain.harness.core.util.formatting import shorten
 
 MAX_TRACE_LINES = 200  # that are searched for the place in the source
+MAX_LINE_CHARS = 1000  # that are searched and quoted
 MAX_SIGNATURE_CHARS = 140
 
 
@@ -28,28 +29,35 @@ def _compile_any(*patterns: str) -> re.Pattern[str]:
 _ABORT = _compile_any(
     r"\b[Aa]ssertion (?:[`'\"].*)?fail(?:ed|ure)\b",  # C libraries
     r"==> \S+:\d+ '.*' is not true|Guru Meditation: ",  # Redis
-    r"\bCheck failed: |\bTRAP: |\bPANIC: |\bInvariant failure|\bFatal assertion",  # glog, PostgreSQL, MongoDB
+    r"(?<![a-z] )\bCheck failed: ",  # glog, but not "Health Check failed"
+    r"\bTRAP: |\bPANIC: ",  # PostgreSQL
+    r'"s":"F"|\bInvariant failure|\bFatal [Aa]ssertion',  # MongoDB, whose assertion may only number the fatal line before it
     r"ERROR: \w+Sanitizer: |\*\*\* .* detected \*\*\*",
     r"^(?:free|malloc|realloc|munmap_chunk)\(\): |^double free or corruption|^corrupted (?:size|double-linked)",  # glibc's heap
     r"^terminate called |^libc\+\+abi: terminating",  # C++
     r"^panic: |^fatal error: ",  # Go
     r"\bpanicked at |^fatal runtime error: |^memory allocation of \d+ bytes failed",  # Rust
     r'^Exception in thread "main" |^# +(?:SIG[A-Z]+|Internal Error) \(|^Terminating due to java\.',  # Java
+    r"^# There is insufficient memory for the Java Runtime",
     r"^Fatal Python error: ",
     r"^Kernel pid terminated |^(?:init terminating in do_boot|Runtime terminating during boot) |^\w+_alloc: Cannot ",  # Erlang
 )
 _FATAL = _compile_any(
-    r"(?<![\w-])(?:FATAL|FTL|PANIC|CRITICAL)\b|^F\d{4} \d\d:",  # the level of a log line
-    r'(?i:level"?[=:] ?"?(?:fatal|panic)\b|\[fatal\])|"s":"F"',
+    r"(?<![\w-])(?:FATAL|FTL|PANIC|CRITICAL)\b|^F\d{4,8} \d\d:",  # the level of a log line
+    r'(?i:level"?[=:] ?"?(?:fatal|panic)\b|\[fatal\])',
     r"(?i:(?<![\w-])(?:fatal|unrecoverable) (?:error|exception)\b|(?<![\w-])fatal: )",
     r"Segmentation fault|Bus error|Illegal instruction|crashed by signal|\bSIG(?:SEGV|BUS|ILL|FPE|ABRT)\b",
 )
 # PostgreSQL calls it fatal when it ends one session.
-_SURVIVED = re.compile(r"FATAL: +(?:the database system is|terminating |connection to client|could not (?:connect|receive|send)|sorry, )")
+_SURVIVED = _compile_any(
+    r"FATAL: +(?:the database system is|terminating |connection to client|could not (?:connect|receive|send|start WAL streaming)|sorry, )",
+    r'FATAL: +(?:(?:role|database) "[^"]*" does not exist|\w+ authentication failed|no pg_hba\.conf entry|remaining connection slots)',
+)
 _PYTHON_FRAME = re.compile(r'^ +File "(?:[^"]*/)?([^"/]+)", line (\d+)')
 _JAVA_FRAME = re.compile(r"^\s+at \S+\(")
 _JAVA_CAUSE = "Caused by: "
-_CONTINUED = re.compile(r"panicked at \S+:$|^terminate called after throwing")  # the message is on the next line
+# Two lines, of which the second has the message.
+_CONTINUED = _compile_any(r"panicked at \S+:\n", r"^terminate called after throwing.*\n +what\(\):", r"^# +Internal Error .*\n# +\S")
 # A crash line, and the frames of its stack trace.
 _FRAMES = (
     (re.compile(r"^panic: |^fatal error: "), re.compile(r"^\t(?:\S*/)?([^/\s]+\.go:\d+)")),
@@ -60,10 +68,12 @@ _FRAMES = (
 )
 _LIBRARY_FRAME = re.compile(r"[\t/](?:runtime|log|libsanitizer|compiler-rt)/|go\.uber\.org/zap|/logrus|\bat (?:java|jdk|sun)\.")
 # What precedes the message, and differs from one process to the next: a thread, a process id, glog's time.
-_ORIGIN = re.compile(r"""^(?:thread '[^']*' (?:\(\d+\) )?|Exception in thread "[^"]*" |==\d+==|F\d{4} \S+ +\d+ |Caused by: )""")
+_ORIGIN = re.compile(r"""^(?:thread '[^']*' (?:\(\d+\) )?|Exception in thread "[^"]*" |==\d+==|F\d{4,8} \S+ +\w+ |Caused by: )""")
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FOLDERS = re.compile(r"(?<![\w.@/-])[\w.@/-]*/(?=\w)")
-_WORD = re.compile(r"(?P<place>\w+\.(?:c|cc|cpp|cxx|h|hpp|go|rs|java|scala|kt|py|erl|ex):\d+|\{line,\d+\})|\w+")
+_SOURCE_FILE = r"\w+\.(?:c|cc|cpp|cxx|h|hpp|go|rs|java|scala|kt|py|erl|ex)"
+_SOURCE_LINE = r"(?:[: ]|\W{1,4}[Ll]ine\W{1,3})\d+"  # as in `log.c:5`, `log.c 5` and `"log.c", Line: 5`
+_WORD = re.compile(rf"(?P<place>{_SOURCE_FILE}{_SOURCE_LINE}|\{{line,\d+\}})|\w+")
 
 
 class CrashLine(NamedTuple):
@@ -110,7 +120,7 @@ def find_crash_line(output: Sequence[str], first_recent: int = 0) -> CrashLine |
 
 def _find_first(pattern: re.Pattern[str], lines: Sequence[str], positions: range) -> CrashLine | None:
     for position in positions:
-        line = lines[position]
+        line = lines[position][:MAX_LINE_CHARS]
         if not pattern.search(line) or _SURVIVED.search(line):
             continue
         is_quoted_source = position > 0 and line.startswith(" ") and _PYTHON_FRAME.match(lines[position - 1])
@@ -124,7 +134,7 @@ def _find_last_exception(lines: Sequence[str], positions: range) -> CrashLine | 
     last: tuple[int, str] | None = None
     python_frame = ""
     for position in positions:
-        line = lines[position]
+        line = lines[position][:MAX_LINE_CHARS]
         if frame := _PYTHON_FRAME.match(line):
             python_frame = f"{frame[1]}:{frame[2]}"
         elif not line[:1].strip():
@@ -138,9 +148,11 @@ def _find_last_exception(lines: Sequence[str], positions: range) -> CrashLine | 
 
 def _read_crash(lines: Sequence[str], position: int, source: str = "") -> CrashLine:
     position = _find_root_cause(lines, position)
-    line, trace = lines[position], lines[position + 1 : position + 1 + MAX_TRACE_LINES]
-    text = _ORIGIN.sub("", strip_log_prefix(line))
-    if trace and _CONTINUED.search(line) and (line.endswith(":") or "what():" in trace[0]):
+    line, *trace = (each[:MAX_LINE_CHARS] for each in lines[position : position + 1 + MAX_TRACE_LINES])
+    # If the reason begins the line, a time in it is no prefix. JSON can only be read before it is cut.
+    message = line if _ABORT.match(line) else strip_log_prefix(lines[position])
+    text = _ORIGIN.sub("", message[:MAX_LINE_CHARS])
+    if trace and _CONTINUED.search(f"{line}\n{trace[0]}"):
         text += f" {trace[0]}"
     return CrashLine(position, " ".join(text.split()), source or _find_source(line, trace))
 

@@ -19,7 +19,7 @@ from splitbrain.harness.store.logs import PlacedLine
 
 RECENT_NS, MAX_AGE_NS = 5_000_000_000, 60_000_000_000  # before the exit; see `find_crash_line`
 LOG_DELAY_NS = 20_000_000  # the last lines may arrive just after the news of the exit
-MAX_LINES, MAX_LINE_CHARS = 100_000, 1000
+MAX_LINES, MAX_CHARS = 100_000, 100_000_000  # of the last output that is searched
 SIGKILL_CODES = (-9, 137)
 
 
@@ -78,10 +78,14 @@ class CrashEvidence:
         begin = exited - MAX_AGE_NS
         if earlier_count := bisect_left(self._process_ends[node], exited):
             begin = max(begin, self._process_ends[node][earlier_count - 1])
-        lines: deque[PlacedLine] = deque(maxlen=MAX_LINES)
+        lines: deque[PlacedLine] = deque()
+        chars = 0
         with suppress(OSError):  # the finding then quotes the last output that its event has
             for line in self._logs.read_node(node, begin, exited + LOG_DELAY_NS):
-                lines.append(line._replace(text=mask(line.text)[:MAX_LINE_CHARS]))
+                lines.append(line._replace(text=mask(line.text)))
+                chars += len(lines[-1].text)
+                while len(lines) > MAX_LINES or chars > MAX_CHARS:
+                    chars -= len(lines.popleft().text)
         return list(lines)
 
     def find_last_fault(self, crash: Crash) -> FaultInterval | None:

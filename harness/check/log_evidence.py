@@ -123,6 +123,6 @@ def _extract_message(text: str) -> str:
         return text
     try:
         fields = msgspec.json.decode(text, type=dict[str, object])
-    except (msgspec.DecodeError, msgspec.ValidationError):
+    except (msgspec.DecodeError, msgspec.ValidationError, RecursionError):
         return text
     return next((message for name in ("msg", "message") if isinstance(message := fields.get(name), str)), text)

@@ -1,5 +1,6 @@
 """A crash is reported by the line that gives its reason, and different crashes are different findings."""
 
+import json
 import tomllib
 from pathlib import Path
 
@@ -47,8 +48,12 @@ def test_the_reason_is_found_between_survived_errors_and_a_dump(name):
     assert all(part in reason.quote for part in QUOTED[name]), reason
 
 
-def test_ordinary_lines_are_no_reason():
-    assert find_crash_line([*HARMLESS, *DUMP]) is None
+@pytest.mark.parametrize(
+    "line",
+    ['FATAL:  role "root" does not exist', 'FATAL:  password authentication failed for user "app"', "WARN Health Check failed: timeout"],
+)
+def test_ordinary_lines_are_no_reason(line):
+    assert find_crash_line([*HARMLESS, line, *DUMP]) is None
 
 
 def test_different_bugs_have_different_signatures():
@@ -112,3 +117,52 @@ def test_a_frequent_crash_does_not_hide_a_rare_one(tmp_path):
 def test_a_line_is_the_reason_only_if_it_can_have_ended_that_process(tmp_path, logged_at, name, exited_at, code, is_reason):
     (anomaly,) = check(tmp_path, [(logged_at, OUTPUT[name])], [exited_at], code).anomalies
     assert ("line" in anomaly.witness, anomaly.message.endswith("bye")) == (is_reason, not is_reason)
+
+
+def format_mongodb_line(message, **attributes):
+    return json.dumps({"s": "F", "ctx": "conn2", "msg": message, "attr": attributes}, separators=(",", ":"))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        format_mongodb_line("Fatal assertion", msgid=50853, file="src/mongo/db/log.cpp", line=521),
+        "2026-01-01T10:00:00.000+0000 F - [conn2] Fatal Assertion 28558 at src/mongo/db/log.cpp 521",
+        'TRAP: failed Assert("false"), File: "xlog.c", Line: 521, PID: 9379',
+        "InnoDB: Assertion failure in file /src/log0recv.cc line 521",
+        "F20260101 10:00:00.166232 9379 log.cc:521] the term went back",
+        "F0101 10:00:00.166232    9379 log.cc:521] Check failed: term > 0",
+        "#  Internal Error (safepoint.cpp:521), pid=9379, tid=9379",
+    ],
+)
+def test_the_line_in_the_source_tells_crashes_apart(line):
+    first, again, other = (find_crash_line([each]).signature for each in (line, line.replace("9379", "12"), line.replace("521", "93")))
+    assert first == again != other
+
+
+@pytest.mark.parametrize(
+    ("lines", "quoted"),
+    [
+        (["#  Internal Error (safepoint.cpp:317), pid=1", "#  guarantee(armed == 0) failed: invariant"], "armed == 0"),
+        (["#  SIGSEGV (0xb) at pc=0x7f, pid=1", "# Java VM: OpenJDK", "# Problematic frame:", "# C  [libdb.so+0x30]  put+0x15"], "libdb"),
+        (["# There is insufficient memory for the Java Runtime Environment to continue."], "insufficient memory"),
+        ([format_mongodb_line("Unable to read the metadata"), format_mongodb_line("Fatal assertion", msgid=28661)], "metadata"),
+        (["2026-01-01 10:00:00.000 UTC [82] PANIC:  could not locate a valid checkpoint record"], "checkpoint"),
+        (["panic: lease until 2026-01-01T10:00:00Z was reused"], "lease until"),
+        (["CRITICAL the disk is slow", "panic: voted twice"], "voted twice"),
+        (["panic: voted twice", "\t/go/src/runtime/panic.go:8 +0x1", "\t/src/vote.go:5 +0x2"], "vote.go:5"),
+    ],
+)
+def test_the_quote_has_what_went_wrong(lines, quoted):
+    assert quoted in find_crash_line([*HARMLESS, *lines]).quote
+
+
+def test_a_json_line_with_a_long_stack_trace_is_quoted_by_its_message(tmp_path):
+    line = json.dumps({"level": "fatal", "msg": "cannot start", "error": "torn entry", "stacktrace": "main.start\n" * 300})
+    (anomaly,) = check(tmp_path, [(7, line)], [7]).anomalies
+    assert anomaly.witness["text"] == "cannot start: torn entry"
+
+
+def test_a_long_reason_is_masked_and_cut(tmp_path):
+    (anomaly,) = check(tmp_path, [(7, "panic: cannot reach db://app:hunter2@db " + "x" * 9000)], [7]).anomalies
+    assert "hunter2" not in repr(anomaly) and len(anomaly.message) < 2000

@@ -73,6 +73,8 @@ class SearchRun(msgspec.Struct):
     unexercised: list[str] = []
     election_lines: list[ElectionLine] = []
     crashes: dict[str, str] = {}
+    serving: list[str] = []
+    overloaded_s: float = 0.0
 
     @property
     def findings(self) -> list[str]:
@@ -80,9 +82,6 @@ class SearchRun(msgspec.Struct):
         if not self.crashes:
             return self.broken
         return [*(kind for kind in self.broken if kind != CRASH), *self.crashes]
-
-    serving: list[str] = []
-    overloaded_s: float = 0.0
 
     @property
     def has_fixed_times(self) -> bool:
