@@ -33,6 +33,7 @@ PRECISION_HINT = "record a history with more frequent requests and shorter timeo
 UNCONDITIONAL_WRITES = ("write", "put", "append", "enqueue", "send")  # they have no negative answer
 _READ = re.compile(r"(?:\w+-)?read(?:-all|-init)?|get|poll|peek|contains|drain")
 _NOTHING_THERE = re.compile(r"not.?found|not.?exist|no.?such|no.?node|empty|exhausted|missing", re.IGNORECASE)
+_CONSTRAINT = re.compile(r"duplicate|constraint", re.IGNORECASE)  # its "primary" is a key, and not a node
 _REFUSAL = re.compile(
     r"time[d -]*out|deadline|refused|connect|closed|unavailable|unreachable|no.client|leader|primary|master|quorum|read.?only|down\b",
     re.IGNORECASE,
@@ -58,7 +59,9 @@ class _FileRequests(Requests):
         return np.array([self._is_answer(*pair) for pair in zip(failed.tolist(), self._list_errors(failed), strict=True)], np.bool_)
 
     def _is_answer(self, request: int, error: str | None) -> bool:
-        if self.names[self.f[request]] in UNCONDITIONAL_WRITES or _REFUSAL.search(error or ""):
+        if self.names[self.f[request]] in UNCONDITIONAL_WRITES:
+            return False
+        if _REFUSAL.search(error or "") and not _CONSTRAINT.search(error or ""):
             return False
         if self.is_read[request]:
             return _NOTHING_THERE.search(error or "") is not None
@@ -66,10 +69,17 @@ class _FileRequests(Requests):
         return True
 
 
+class _UnansweredRequests(Requests):
+    """The worst case, in which no failure is a negative answer."""
+
+    def _mark_answers(self, failed: Ints) -> Mask:
+        return np.zeros(len(failed), np.bool_)
+
+
 def _straighten_times(ops: Sequence[Op]) -> History:
     """Return the ops with times that count from the test's start, and never go back as those of Jepsen's threads do by a little."""
     first = next(op.time for op in ops if op.time)
-    origin = first if first > EPOCH_NS else 0
+    origin = 0 if 0 < first <= EPOCH_NS else first  # a monotonic clock, such as Java's, may be negative
     straightened, latest = [], 0
     for op in ops:
         time = max(latest, op.time - origin)
@@ -85,7 +95,8 @@ class HistoryFile:
     def __init__(self, history: History) -> None:
         self._history = _straighten_times(history.ops)
         self._nemesis = sorted(self._history.of_nemesis(), key=lambda op: op.time)
-        self.requests = _FileRequests(self._history, [name for name in self._history.outline.names if _READ.fullmatch(name)])
+        self._read_names = [name for name in self._history.outline.names if _READ.fullmatch(name)]
+        self.requests = _FileRequests(self._history, self._read_names)
         observation = Observation(self._nemesis[0].time if self._nemesis else NEVER, NEVER, blind=(), max_backoff=0)
         self.services = {kind: Service(kind, self.requests, observation) for kind in ("writes", "reads")}
 
@@ -101,6 +112,7 @@ class HistoryFile:
             limits.judge_outages(group, costs[-1])
         whole = Group([], Span(0, NEVER))
         findings.doubts += self._list_unobserved(whole, limit_s)
+        findings.doubts = findings.doubts or self._list_failing_reads(limit_s)
         # The usual hints name the options of a run.
         findings.doubts = [msgspec.structs.replace(doubt, hint=PRECISION_HINT) for doubt in findings.doubts]
         if not costs:
@@ -124,6 +136,16 @@ class HistoryFile:
         cost.writes = summarize_outages(self.services["writes"], group)
         cost.reads = summarize_outages(self.services["reads"], group)
         return cost
+
+    def _list_failing_reads(self, limit_s: float) -> list[Reason]:
+        """Doubt a limit that is kept only if failed reads were answers. "No such key" is one, but "no such host" is not."""
+        reads = Service("reads", _UnansweredRequests(self._history, self._read_names), self.services["reads"].observation)
+        longest = max(reads.find_outages(), key=lambda outage: outage.length, default=None)
+        if longest is None or longest.length <= limit_s * SECOND:
+            return []
+        headline = f"no read succeeded for {longest.length / SECOND:.1f} s, which is more than the limit of {limit_s:g} s"
+        error = self.requests.find_commonest_error(longest.unserved)
+        return [Reason(UNDECIDED, headline, f"their error may or may not be a negative answer: {error}")]
 
     def _list_unobserved(self, whole: Group, limit_s: float) -> list[Reason]:
         """Return the doubts that remain even if no outage was too long."""
