@@ -68,13 +68,15 @@ def _get_key(op: Op) -> Any:
 def _mark_explained(verdict: Verdict, remaining: Sequence[Anomaly], doubtful: Sequence[Op]) -> None:
     """Mark the violations on keys with a doubtful write, unless the second check has found one there too."""
     violations = _list_violations(verdict)
+    assumption = ""  # the same for all, since each answer may have its own id
     for anomaly in violations:
         on_key = [op for op in doubtful if _get_key(op) == anomaly.key]
         if not on_key or any(other.key == anomaly.key for other in remaining):
             continue
         reply = next((op for op in on_key if op.index in anomaly.ops), on_key[0]).ext[DOUBTFUL_REPLY]
         anomaly.witness = anomaly.witness | {DOUBTFUL_REPLY: reply}
-        anomaly.rests_on = [*anomaly.rests_on, f"assumes that the answer {reply} acknowledges a write"]
+        assumption = assumption or f"assumes that an answer such as {reply} acknowledges a write"
+        anomaly.rests_on = [*anomaly.rests_on, assumption]
     # A verdict keeps only some examples. If all of those are doubtful, it must still show that another is not.
     if all(anomaly.rests_on for anomaly in violations):
         verdict.anomalies = [*verdict.anomalies, *(each for each in remaining[:1] if all(each.key != other.key for other in violations))]

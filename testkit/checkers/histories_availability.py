@@ -99,10 +99,14 @@ class SimulatedRun:
         """Write the folder of a run of the workload `set`, with final reads."""
         for number, node in enumerate(NODES):
             self.add_call(self.seconds + 3.1, self.seconds + 3.2, 10**6 + number, "read", None, node, result=self.kept)
+        return self.store_as("set", folder, **plan)
+
+    def store_as(self, workload, folder, **plan):
+        """Write the folder of a run with only the operations that were added."""
         self.finish()
         folder.mkdir(parents=True)
-        write_plan(Plan("quorum_store", workload="set", seed=1, **plan), folder / "plan.toml")
-        header = {"splitbrain": 1, "run": folder.name, "workload": "set", "target": "quorum_store"}
+        write_plan(Plan("quorum_store", workload=workload, seed=1, **plan), folder / "plan.toml")
+        header = {"splitbrain": 1, "run": folder.name, "workload": workload, "target": "quorum_store"}
         (folder / "history.jsonl").write_bytes(msgspec.json.Encoder().encode_lines([header, *self.ops]))
         (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in self.events))
         return folder

@@ -52,3 +52,25 @@ def test_a_loss_is_conditional_only_if_such_replies_explain_all_of_it(tmp_path, 
     assert verdict.results.valid is (not lost)
     assert "not the leader" in str(verdict)
     assert ("a violation if" in str(verdict)) is is_conditional
+
+
+def test_answers_that_differ_in_an_id_are_one_assumption(tmp_path):
+    run = SimulatedRun().add_load(lambda at, node, f, value: LOSE if value in range(10, 60) else None, rate=5)
+    for op in run.ops:
+        if op.type == "ok" and op.value in range(10, 60):
+            op.ext = {DOUBTFUL_REPLY: f"status 200 (request {op.value} failed)"}
+    anomalies = sb.check(run.store(tmp_path / "run")).results.anomalies
+    assert len({says for anomaly in anomalies for says in anomaly.rests_on}) == 1
+
+
+@pytest.mark.parametrize(("workload", "f", "nothing"), [("write-once", "add", []), ("register", "write", None)])
+@pytest.mark.parametrize("sure_key", [None, 29])
+def test_one_sure_loss_among_many_doubtful_keys_makes_the_verdict_unconditional(tmp_path, workload, f, nothing, sure_key):
+    run = SimulatedRun()
+    for key in range(30):
+        run.add_call(key / 2, key / 2 + 0.1, key, f, {"key": f"k{key}", "value": 1}, "n1")
+        run.ops[-1].ext = None if key == sure_key else {DOUBTFUL_REPLY: "status 200 (not the leader)"}
+        run.add_call(33.1, 33.2, key, "read", {"key": f"k{key}", "value": None}, "n1", result={"key": f"k{key}", "value": nothing})
+    verdict = sb.check(run.store_as(workload, tmp_path / "run"))
+    assert verdict.results.valid is False
+    assert ("a violation if" in str(verdict)) is (sure_key is None), verdict
