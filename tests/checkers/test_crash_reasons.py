@@ -8,6 +8,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.crash_lines import find_crash_line
+from splitbrain.checkers.crashes import Crash
 from splitbrain.harness.experiments.fix_check import Symptom
 from splitbrain.harness.report.brief_history import build_brief_parts
 from testkit.checkers.histories_availability import SimulatedRun
@@ -166,3 +167,12 @@ def test_a_json_line_with_a_long_stack_trace_is_quoted_by_its_message(tmp_path):
 def test_a_long_reason_is_masked_and_cut(tmp_path):
     (anomaly,) = check(tmp_path, [(7, "panic: cannot reach db://app:hunter2@db " + "x" * 9000)], [7]).anomalies
     assert "hunter2" not in repr(anomaly) and len(anomaly.message) < 2000
+
+
+def test_a_line_that_arrives_just_after_the_exit_counts_but_a_later_fault_does_not(tmp_path):
+    (anomaly,) = check(tmp_path, [(2.01, "panic: voted twice")], [2]).anomalies
+    assert (anomaly.witness["line"], anomaly.witness["last_fault"]) == (1, "")
+
+
+def test_silent_exits_differ_by_their_code():
+    assert Crash({"code": 1}).kind != Crash({"code": 139}).kind

@@ -1,5 +1,7 @@
 """`check --max-outage` on histories in Jepsen's format."""
 
+import re
+
 import pytest
 
 import splitbrain as sb
@@ -64,3 +66,11 @@ def test_times_from_two_clocks_decide_nothing(tmp_path):
     path = write_history(tmp_path, "write", ":oops")
     path.write_text(path.read_text().replace(":time 2010000000,", ":time 9010000000,"))
     assert "go backwards" in sb.check(path, max_outage="3s").results.reason
+
+
+@pytest.mark.parametrize(("f", "times"), [("write", r"[0-3]?\d{1,9}"), ("read", r"\d+")], ids=["for the first 4 s", "throughout"])
+def test_requests_that_fail_from_the_start_do_not_pass_the_limit(tmp_path, f, times):
+    path = write_history(tmp_path, "none", "", others_work=True)
+    without_nemesis = re.sub(r".*:nemesis.*\n|:index \d+, ", "", path.read_text())
+    path.write_text(re.sub(rf"(:time {times}, :type ):ok(?=.*:{f})", r"\1:info", without_nemesis))
+    assert sb.check(path, max_outage="3s").results.checkers["availability"]["valid"] == "unknown"

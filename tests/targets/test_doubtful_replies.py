@@ -74,3 +74,16 @@ def test_one_sure_loss_among_many_doubtful_keys_makes_the_verdict_unconditional(
     verdict = sb.check(run.store_as(workload, tmp_path / "run"))
     assert verdict.results.valid is False
     assert ("a violation if" in str(verdict)) is (sure_key is None), verdict
+
+
+def test_a_command_may_complain_only_on_stderr():
+    assert UsualReplies().is_doubtful(Reply("exit", 0, "", stderr="ERROR: no quorum"))
+
+
+async def test_the_client_keeps_the_doubtful_reply_to_a_compare_and_set(tmp_path):
+    target = load_target(tmp_path, cas="{ http = 'PUT /kv/{key}?old={old} {value}', ok = [200, 204], conflict = 409 }")
+    async with open_store() as store:
+        await target.set_up(store.site)
+        client = target.client(target.access(store.site.nodes[0], store.site, 10))
+        store.override = lambda request: (200, '{"error": "no quorum"}', {})
+        assert "no quorum" in (await client.cas("k", 1, 2)).ext[DOUBTFUL_REPLY]
