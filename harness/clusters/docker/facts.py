@@ -62,6 +62,11 @@ def read_listening_ports(engine: Engine, inspections: Mapping[str, Mapping[str, 
     return _ports(engine, processes_by_node)
 
 
+def list_processes(engine: Engine, inspection: Mapping[str, Any]) -> list[str]:
+    """Return the command line of each process of a container, given its `docker inspect` output."""
+    return [" ".join(argv) for argv in _processes(engine, inspection).values()]
+
+
 def _read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
     """Return the text of a file in a container, or None if it is missing, too large or not text."""
     try:

@@ -1,6 +1,7 @@
 """Waits until the containers of a copy are ready, and says which ones it waits for.
 
     it has exited                       ready with code 0; otherwise the start has failed
+    its entry point prepares a database not ready: the server that answers now is a temporary one
     it has a health check               ready once that passes
     it listens on a port, or only idles ready
     otherwise                           a server that is starting, a one-shot service or a worker; it gets a limited time
@@ -10,15 +11,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import time
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 
+from docker.errors import NotFound
+
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.facts import list_processes, read_listening_ports
 from splitbrain.harness.clusters.docker.watch import read_last_line
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask
@@ -26,11 +30,18 @@ from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 READY_TIMEOUT_S = 300.0
-JOB_PATIENCE_S = 60.0  # for a container that may be a one-shot service
-GRACE_S = 10.0  # for a failed health check to pass again, and for a container that is always restarted to open a port
-MAX_RESTARTS = 10  # Docker's delays before so many add up to nearly a minute
+JOB_PATIENCE_S = 60.0  # for a container that may be a one-shot service, or a server that is slow to start
+GRACE_S = 10.0  # for a health check before the set-up command, and for what is probably a worker to open a port
+DEFAULT_CHECK_INTERVAL_S = 30.0  # Docker's
+MAX_RESTARTS = 9  # Docker's delays before one more add up to nearly a minute
+LOOP_RESTARTS = 5  # after so many, a container is in a loop
 POLL_INTERVAL_S, FIRST_PROGRESS_S, PROGRESS_INTERVAL_S = 0.25, 2.0, 10.0
-IDLE_COMMAND = re.compile(r"(.*[ /])?(sleep (inf\w*|\d{4,}|\d+[hd])|tail -[fF] /dev/null)")
+IDLE_COMMAND = re.compile(r"(\S*/)?(\S*coreutils .*/)?(sleep (inf\w*|\d{4,}|\d+[hd])|tail -[fF] /dev/null)")
+WRAPPER = re.compile(r"(\S*/)?((ba|da|a)?sh|docker-init|tini|dumb-init)( .*)?")
+# The official images run this script until the real server replaces it. Their temporary server listens only inside the container.
+ENTRY_SCRIPT = re.compile(r"\S*sh \S*entrypoint\.sh (\S*/)?(postgres|mysqld|mariadbd|mongod)( .*)?")
+BITNAMI_SET_UP = re.compile(r"\S*sh /opt/bitnami/scripts/[\w-]+/setup\.sh")  # its temporary server may listen on the network
+RESTARTING = "is restarting"
 Inspection = Mapping[str, Any]
 
 
@@ -39,8 +50,10 @@ class ReadinessWait:
 
     def __init__(self, engine: Engine, project: str, say: Say, limit_s: float | None = None) -> None:
         self._engine, self._project, self._say, self._limit_s = engine, project, say, limit_s
-        self._listening: set[tuple[str, int]] = set()  # (container, its count of restarts)
+        self._listening: set[tuple[str, str]] = set()  # this and the next have results of `_identify_start`
+        self._prepared: set[tuple[str, str]] = set()
         self._unhealthy_since: dict[str, float] = {}
+        self._restarts_when_alone: dict[str, int] = {}
         self.notes: dict[str, str] = {}  # by service
 
     def wait(self, is_starting: Callable[[], bool] = lambda: False, needs_health: bool = True) -> None:
@@ -53,10 +66,12 @@ class ReadinessWait:
         self._unhealthy_since.clear()
         while True:
             may_grow = is_starting()  # asked first, or the last container could be missed
+            self.notes.clear()
             reasons = [(container, self._explain_wait(container, needs_health)) for container in self._inspect_containers()]
             waiting = [(container, why) for container, why in reasons if why]
             if not waiting and not may_grow:
                 return
+            self._check_restarts([container for container, _ in waiting])
             if not deadline.left():
                 self._give_up(waiting, deadline.limit_s)
             if waiting and time.monotonic() >= report_at:
@@ -75,17 +90,24 @@ class ReadinessWait:
         """Return those that have been started. The others wait for them."""
         listed = self._engine.api.containers(all=True, filters={"label": [f"{PROJECT}={self._project}", f"{ONEOFF}=False"]})
         started = [container for container in listed if container["State"] != "created" and not is_placeholder(container)]
-        return sorted((self._engine.api.inspect_container(container["Id"]) for container in started), key=_get_service)
+        inspections = []
+        for container in started:
+            with contextlib.suppress(NotFound):  # Compose has just replaced it
+                inspections.append(self._engine.api.inspect_container(container["Id"]))
+        return sorted(inspections, key=_get_service)
 
     def _explain_wait(self, container: Inspection, needs_health: bool) -> str:
         """Return why a container is not ready yet, or "". Raise SetupError if it never will be."""
         self._check_exit(container)
-        self.notes.pop(_get_service(container), None)
         status, health = container["State"]["Status"], _get_health(container)
         if status == "exited":
             return ""
+        if status == "restarting":
+            return self._explain_restart(container, needs_health)
         if status != "running":
             return f"is {status}"
+        if self._is_preparing(container):
+            return "is still preparing its database"
         if not health:
             return self._explain_silence(container)
         if health == "healthy":
@@ -95,21 +117,54 @@ class ReadinessWait:
             return self._explain_silence(container)
         if health == "unhealthy":
             since = self._unhealthy_since.setdefault(container["Id"], time.monotonic())
-            if time.monotonic() - since > (self._limit_s or scale_limit(GRACE_S)):
+            if time.monotonic() - since > (self._limit_s or self._choose_health_grace(container)):
                 self._fail(container, "is unhealthy")
         return "has not passed its health check"
 
+    def _explain_restart(self, container: Inspection, needs_health: bool) -> str:
+        if container["RestartCount"] < LOOP_RESTARTS:
+            return RESTARTING
+        if container["State"]["ExitCode"]:
+            return RESTARTING if needs_health else ""  # it may need what the set-up command does
+        service = _get_service(container)
+        self.notes[service] = f"{service} keeps exiting with code 0 and being restarted, so it counts as a one-shot service that has ended"
+        return ""
+
+    def _is_preparing(self, container: Inspection) -> bool:
+        """Return whether a database's entry point is still at work. Its temporary server passes the usual health checks."""
+        if _identify_start(container) in self._prepared:
+            return False
+        processes = list_processes(self._engine, container)
+        if any(map(BITNAMI_SET_UP.fullmatch, processes)):
+            return True
+        if any(map(ENTRY_SCRIPT.fullmatch, processes)) and container["Config"].get("ExposedPorts"):
+            return not self._is_listening(container)
+        if _get_health(container) == "healthy" or _identify_start(container) in self._listening:
+            self._prepared.add(_identify_start(container))
+        return False
+
+    def _choose_health_grace(self, container: Inspection) -> float:
+        """Return how long a container may be unhealthy. Without a `start_period`, a slow first start often is for a while."""
+        interval_ns = (container["Config"].get("Healthcheck") or {}).get("Interval")
+        interval_s = interval_ns / 1e9 if interval_ns else DEFAULT_CHECK_INTERVAL_S
+        return interval_s + scale_limit(JOB_PATIENCE_S)
+
     def _explain_silence(self, container: Inspection) -> str:
         """Judge a running container by its ports."""
-        if IDLE_COMMAND.fullmatch(" ".join([container["Path"], *container["Args"]]).strip()) and "-c" not in container["Args"]:
-            return ""
+        host = container["HostConfig"]
+        is_permanent = host["RestartPolicy"]["Name"] in ("always", "unless-stopped")
         if self._is_listening(container):
+            # A one-shot service may share its server's network, to log in from localhost.
+            may_be_job = host["NetworkMode"].startswith("container:") and not is_permanent
+            is_early = may_be_job and self._measure_age(container) < scale_limit(GRACE_S)
+            return "has not finished, and its ports may be another container's" if is_early else ""
+        if self._is_idle(container):
             return ""
-        is_permanent = container["HostConfig"]["RestartPolicy"]["Name"] in ("always", "unless-stopped")
-        patience_s = scale_limit(GRACE_S) if is_permanent else self._limit_s or JOB_PATIENCE_S
+        is_worker = is_permanent and not container["Config"].get("ExposedPorts")
+        patience_s = scale_limit(GRACE_S) if is_worker else self._limit_s or JOB_PATIENCE_S
         if self._measure_age(container) < patience_s:
             return "has neither finished nor opened a port"
-        if not is_permanent:
+        if not is_worker:
             service = _get_service(container)
             self.notes[service] = (
                 f"{service} neither finished nor opened a port within {patience_s:g} s, so it counts as a worker; "
@@ -117,8 +172,13 @@ class ReadinessWait:
             )
         return ""
 
+    def _is_idle(self, container: Inspection) -> bool:
+        """Return whether it does nothing but stay alive, perhaps at the end of a script."""
+        programs = [line for line in list_processes(self._engine, container) if not WRAPPER.fullmatch(line)]
+        return bool(programs) and all(map(IDLE_COMMAND.fullmatch, programs))
+
     def _is_listening(self, container: Inspection) -> bool:
-        start = container["Id"], container["RestartCount"]
+        start = _identify_start(container)
         if start not in self._listening and read_listening_ports(self._engine, {"": container})[""]:
             self._listening.add(start)
         return start in self._listening
@@ -130,8 +190,16 @@ class ReadinessWait:
         state = container["State"]
         if state["Status"] in ("exited", "dead") and state["ExitCode"]:
             self._fail(container, f"exited with code {state['ExitCode']}")
-        if state["Status"] == "restarting" and container["RestartCount"] >= MAX_RESTARTS:
-            self._fail(container, f"keeps exiting with code {state['ExitCode']}")
+
+    def _check_restarts(self, waiting: list[Inspection]) -> None:
+        """Give up on a restart loop only when nothing else is starting: a client often exits until its database is there."""
+        if any(container["RestartCount"] < MAX_RESTARTS for container in waiting):
+            self._restarts_when_alone.clear()
+            return
+        for container in waiting:
+            earlier = self._restarts_when_alone.setdefault(container["Id"], container["RestartCount"])
+            if container["State"]["Status"] == "restarting" and container["RestartCount"] > earlier:
+                self._fail(container, f"keeps exiting with code {container['State']['ExitCode']}")
 
     def _give_up(self, waiting: list[tuple[Inspection, str]], limit_s: float) -> NoReturn:
         if not waiting:
@@ -153,6 +221,10 @@ class ReadinessWait:
         if container["State"]["Running"]:
             hints.append("-o ready_timeout=SECONDS waits longer")
         raise SetupError("; ".join(parts), way_out="; ".join([*hints, "note that a copy cannot reach the host or the internet"]))
+
+
+def _identify_start(container: Inspection) -> tuple[str, str]:
+    return container["Id"], container["State"]["StartedAt"]
 
 
 def _get_service(container: Inspection) -> str:

@@ -1,0 +1,164 @@
+"""When a copy counts as ready, with an imitated Engine and clock. A service is a function from the time to its state."""
+
+from typing import NamedTuple
+
+import pytest
+from docker.errors import NotFound
+
+from splitbrain.harness.clusters.docker.attach import SERVICE
+from splitbrain.harness.clusters.docker.copies import waiting
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.util import deadlines
+
+
+class State(NamedTuple):
+    status: str = "running"
+    code: int = 0
+    health: str = ""
+    listens: bool = False
+    exposes: bool = True
+    restart: str = "no"
+    restarts: int = 0
+    network: str = "default"
+    processes: tuple[str, ...] = ("server",)
+
+
+SERVING, HEALTHY, DONE = State(listens=True), State(listens=True, health="healthy"), State("exited")
+JOB_THEN_IDLE = "bash -ec form-cluster && sleep infinity"
+
+
+class World:
+    """The Engine, its API and the clock."""
+
+    def __init__(self):
+        self.api, self.now, self.services, self.said = self, 0.0, {}, []
+
+    def wait(self, limit_s=None, needs_health=True, is_starting=lambda: False, **services):
+        self.services = services
+        readiness = waiting.ReadinessWait(self, "sb-abcdef", self.said.append, limit_s)
+        readiness.wait(is_starting, needs_health)
+        return readiness.notes
+
+    def time(self):
+        return self.now
+
+    monotonic = time
+
+    def sleep(self, _):
+        self.now += 1
+        assert self.now < 1000
+
+    def to_local_time(self, _):
+        return 0.0
+
+    def get_state(self, name):
+        return self.services[name](self.now)
+
+    def containers(self, **_):
+        return [{"Id": name, "State": self.get_state(name).status} for name in self.services]
+
+    def logs(self, *_, **__):
+        return b"last words"
+
+    def inspect_container(self, name):
+        state = self.get_state(name)
+        if state.status == "removing":
+            raise NotFound(name)
+        status = {"Status": state.status, "Running": state.status != "exited", "ExitCode": state.code, "StartedAt": str(state.restarts)}
+        path, *arguments = state.processes[0].split()
+        return {
+            "Id": name,
+            "Path": path,
+            "Args": arguments,
+            "RestartCount": state.restarts,
+            "State": status | {"Health": {"Status": state.health}},
+            "Config": {"Labels": {SERVICE: name.partition("_")[0]}, "ExposedPorts": {"1/tcp": {}} if state.exposes else None},
+            "HostConfig": {"RestartPolicy": {"Name": state.restart}, "NetworkMode": state.network},
+        }
+
+
+@pytest.fixture
+def world(monkeypatch):
+    world = World()
+    monkeypatch.setenv(deadlines.SLOWDOWN_VARIABLE, "1")
+    for module in (waiting, deadlines):
+        monkeypatch.setattr(module, "time", world)
+    monkeypatch.setattr(waiting, "read_listening_ports", lambda _, found: {"": (1,) if world.get_state(found[""]["Id"]).listens else ()})
+    monkeypatch.setattr(waiting, "list_processes", lambda _, found: world.get_state(found["Id"]).processes, raising=False)
+    return world
+
+
+def change(before, at, after):
+    return lambda now: before if now < at else after
+
+
+def loop(now, code=1):
+    return State("restarting", code, restart="always", restarts=int(now / 5))
+
+
+STARTS = {
+    "job": (State(), 30, DONE),
+    "health check": (SERVING._replace(health="starting"), 100, HEALTHY),
+    "official image": (State(health="healthy", processes=("bash /usr/local/bin/docker-entrypoint.sh postgres", "postgres")), 90, HEALTHY),
+    "bitnami": (SERVING._replace(processes=("/bin/bash /opt/bitnami/scripts/mongodb/setup.sh", "mongod")), 25, SERVING),
+    "slow and always restarted": (State(restart="always"), 40, SERVING),
+    "no start period": (State(health="unhealthy"), 45, HEALTHY),
+    "job that then idles": (State(processes=(JOB_THEN_IDLE, "form-cluster")), 20, State(processes=(JOB_THEN_IDLE, "sleep infinity"))),
+    "job in its server's network": (SERVING._replace(network="container:db"), 6, DONE),
+}
+
+
+@pytest.mark.parametrize("start", STARTS)
+def test_the_wait_ends_exactly_when_the_service_is_ready(world, start):
+    assert not world.wait(db=change(*STARTS[start]))
+    assert world.now == STARTS[start][1]
+    assert "db" in world.said[0]
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        State(health="healthy"),
+        State(health="healthy", processes=("/bin/sh /entrypoint.sh worker", "worker")),
+        SERVING._replace(processes=("bash /entrypoint.sh mysqld", "mysqld")),
+        State(processes=("/sbin/docker-init -- tail -f /dev/null", "tail -f /dev/null")),
+        State("removing"),
+    ],
+)
+def test_nothing_is_waited_for_without_a_reason(world, state):
+    world.wait(db=lambda _: state)
+    assert world.now == 0
+
+
+def test_compose_is_waited_for(world):
+    world.wait(is_starting=lambda: world.now < 7, db=lambda _: SERVING)
+    assert world.now == 7
+
+
+@pytest.mark.parametrize(
+    ("service", "within_s"),
+    [(lambda _: State("exited", 3), 0), (lambda _: State(health="unhealthy"), 91), (lambda _: State(health="starting"), 300), (loop, 60)],
+)
+def test_a_failure_has_the_last_words_of_its_service(world, service, within_s):
+    with pytest.raises(SetupError, match=r"db.*last words"):
+        world.wait(db=service, other=lambda _: SERVING)
+    assert world.now <= within_s
+
+
+def test_a_client_may_exit_until_its_database_is_ready(world):
+    world.wait(db=change(State(health="starting"), 101, HEALTHY), app=lambda now: loop(now) if now < 105 else SERVING)
+    assert world.now == 105
+
+
+def test_the_set_up_is_not_held_up_by_what_needs_it(world):
+    world.wait(needs_health=False, db=lambda _: SERVING._replace(health="unhealthy"), app=loop)
+
+
+def test_a_job_may_be_restarted_after_its_success(world):
+    assert "job" in world.wait(job=lambda now: loop(now, code=0))
+
+
+@pytest.mark.parametrize(("limit_s", "waited_s"), [(None, 60), (20, 20)])
+def test_a_worker_is_noted_even_if_its_replica_is_ready(world, limit_s, waited_s):
+    assert "worker" in world.wait(limit_s, worker_1=lambda _: State(), worker_2=lambda _: DONE)
+    assert world.now == waited_s
