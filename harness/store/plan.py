@@ -144,7 +144,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
             "--compose": files or self.compose,
             "--profile": ",".join(self.profile),
             "--without": ",".join(self.without),
-            "--set-up": self.set_up,
+            "--set-up": self.set_up if self.copy is None else self.copy.masked_set_up,  # they are printed and stored
         }
 
     @property

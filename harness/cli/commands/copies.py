@@ -5,13 +5,16 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+import tomllib
 from collections.abc import Iterator
+from pathlib import Path
 
 from splitbrain.harness.cli.replay import read_command_lines
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK_IN_COMMAND
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.toml_file import load_toml
 
 
 @contextlib.contextmanager
@@ -26,7 +29,7 @@ def provide_copy(plan: Plan) -> Iterator[None]:
     from splitbrain.harness.run.disk_needs import build_disk_request
 
     _check_source(plan)
-    commands = [str(line.get("run")) for line in read_command_lines(plan.schedule) if line.get("where") == "beside"]
+    commands = list_local_commands(plan.schedule)
     if commands or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images, disks=build_disk_request(plan))
@@ -36,6 +39,24 @@ def provide_copy(plan: Plan) -> Iterator[None]:
             yield
         finally:
             plan.copy = None
+
+
+def list_local_commands(schedule: str) -> list[str]:
+    """Return the commands that a schedule, or one that it names, runs on this machine."""
+    lines = [line for file in (schedule, *_list_named_schedules(schedule)) for line in read_command_lines(file)]
+    return [str(line.get("run")) for line in lines if line.get("where") == "beside"]
+
+
+def _list_named_schedules(schedule: str) -> list[str]:
+    """Return the files of a schedule's episodes and of its `otherwise`, which cannot name further ones. The run reports mistakes."""
+    try:
+        data = load_toml(Path(schedule)) if os.path.isfile(schedule) else {}
+    except (OSError, tomllib.TOMLDecodeError):
+        return []
+    names = [data.get("otherwise")]
+    if isinstance(episodes := data.get("episode"), list):
+        names += [episode.get("schedule") for episode in episodes if isinstance(episode, dict)]
+    return [os.path.join(os.path.dirname(schedule), name) for name in names if isinstance(name, str)]
 
 
 def _check_source(plan: Plan) -> None:

@@ -97,6 +97,14 @@ class ImageSupply:
                     self.engine.api.remove_image(image_id)
 
 
+def name_default_images(services: Mapping[str, dict[str, Any]], project: str) -> None:
+    """Spell out the tag that Compose gives a build in the original, where another service uses it. That one would get an old image."""
+    used = {service.get("image", "").removesuffix(":latest") for service in services.values()}
+    for name, service in services.items():
+        for tag in used.intersection([f"{project}-{name}", f"{project}_{name}"]):
+            service.setdefault("image", tag)
+
+
 def retag_builds(services: Mapping[str, dict[str, Any]]) -> dict[str, str]:
     """Let the services use our tags for what the project builds. Return each tag -> the first service that builds it."""
     builders: dict[str, str] = {}

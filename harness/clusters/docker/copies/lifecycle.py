@@ -18,11 +18,12 @@ from docker.errors import APIError
 
 from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.attach import PROJECT
+from splitbrain.harness.clusters.docker.copies.binds import list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
 from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
-from splitbrain.harness.clusters.docker.copies.images import ImageSupply
+from splitbrain.harness.clusters.docker.copies.images import ImageSupply, name_default_images
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
 from splitbrain.harness.clusters.docker.copies.networks import check_subnets_are_free
@@ -75,6 +76,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             check_subnets_are_free(engine, blueprint.model)
             folder = mark_copy(engine, blueprint.id, source.files[0])
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
+            name_default_images(blueprint.model["services"], blueprint.original[0])
             ImageSupply(engine, compose, folder, say).provide(blueprint.model, settings.offline, settings.reuse_images)
             disks = provide_disks(engine, blueprint, compose.is_legacy, settings.disks)
             copy = _prepare_copy(engine, blueprint, folder, disks, compose.is_legacy)
@@ -84,7 +86,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
         for note in copy.notes:
             say(f"note: {note}")
-        with engine.translate_errors("starting the copy"), mask_passwords(blueprint.model):
+        with engine.translate_errors("starting the copy"), mask_passwords(blueprint.model, source.set_up):
             masked_set_up = mask(source.set_up, MASK_IN_COMMAND)
             notes = _start_copy(engine, compose, copy, source.set_up, settings.ready_timeout_s, say)
         for note in notes:
@@ -105,7 +107,8 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
     ports = _list_published_ports(model)
     blueprint = isolate_model(model, source, copy_id, survey)
     project, *objects = blueprint.original
-    refuse_commands_on_original([source.set_up, *settings.commands], Original(project, objects, source.files, ports))
+    mounted = [bind.path for bind in list_binds(model) if not bind.mount.get("read_only")]
+    refuse_commands_on_original([source.set_up, *settings.commands], Original(project, objects, source.files, ports, mounted))
     return blueprint
 
 

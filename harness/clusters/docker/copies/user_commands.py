@@ -14,11 +14,14 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from itertools import pairwise
+from pathlib import Path
 
 from splitbrain.harness.core.errors import UsageError
 
 MAX_SCRIPT_BYTES = 1 << 18
+COMPOSE_FILE_ENDINGS = ("compose.yml", "compose.yaml")  # a script may test that one exists; its health checks name localhost
 WORD = re.compile(r"""[^\s"'=;&|()`<>,\[\]]+""")
 END_OF_COMMAND = re.compile(r"[;&|\n()`]")
 SIMPLE_COMMAND = re.compile(r"""(?:'[^']*'|"[^"]*"|[^;&|\n])+""")
@@ -36,18 +39,29 @@ COMPOSE_OPTIONS_WITH_VALUE = (
     "--progress",
 )
 PROJECT_SETTINGS = ("COMPOSE_PROJECT_NAME", "com.docker.compose.project")
-PORT_OPTIONS = ("-p", "-P", "--port")
+PORT_OPTIONS = ("-p", "-P", "--port", "port", "PGPORT", "MYSQL_TCP_PORT")
 LOCAL_ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)")
+# What Docker is given to read is for a program in a container, where localhost is that container.
+HERE_DOCUMENT = re.compile(r"""(\bdocker\b[^\n;&]*<<-? *["']?(\w+)["']?[^\n]*\n).*?^\s*\2$""", re.MULTILINE | re.DOTALL)
+PIPED_FILES = re.compile(r"\bcat [^;&|\n]*\|(?= *docker\b)")
+SUBSTITUTION = re.compile(r"\$\([^()]*\)|`[^`]*`")
+MESSAGE = re.compile(r"\s*((do|then|else)\s+)?(echo|printf)\s(?!.*(\$\(|`))", re.DOTALL)
 
 
 @dataclass(frozen=True)
 class Original:
-    """The names of the project that is copied. `objects` are its containers, volumes and networks, and `ports` are the published ones."""
+    """The names of the project that is copied.
+
+    objects  its containers, volumes and networks
+    ports    the published ones
+    mounted  the absolute paths that it mounts writable
+    """
 
     project: str
     objects: Sequence[str]
     files: Sequence[str]
     ports: Sequence[str]
+    mounted: Sequence[str] = ()
 
     def has_object(self, word: str) -> bool:
         """Return whether an argument of `docker` names one of its objects, perhaps with a path: db:/data."""
@@ -62,32 +76,91 @@ class Original:
 def refuse_commands_on_original(commands: Sequence[str], original: Original) -> None:
     """Raise UsageError if a command, or a script that it names, would reach the original."""
     for command in commands:
-        for place, text in [("a command", command), *_read_scripts(command)]:
+        for place, text in _read_scripts(command).items():
             if name := next(_list_mentions(text, original), ""):
                 hint = "use `docker compose exec -T SERVICE ...` without -p and -f, which then means the copy"
                 raise UsageError(f"{place} names {name}, which belongs to the original and not to its copy", "nothing was started", hint)
+            if any(map(_drops_variables, _split_commands(text))):
+                problem = f"{place} runs Compose with sudo, which drops the copy's variables, so it would act on the original"
+                raise UsageError(problem, "nothing was started", "leave out sudo")
 
 
-def _read_scripts(command: str) -> Iterator[tuple[str, str]]:
-    """Yield the name and text of each script that a command names on this machine."""
-    for part in END_OF_COMMAND.split(command):
-        words = WORD.findall(part)
-        for word in words[: _find_docker(words)]:
-            if not os.path.isfile(word):
-                continue
-            with contextlib.suppress(OSError), open(word, "rb") as file:  # then the command fails too
-                content = file.read(MAX_SCRIPT_BYTES)
-                if b"\0" not in content:
-                    yield f"the script {word}", content.decode(errors="replace")
+def _read_scripts(command: str) -> dict[str, str]:
+    """Return a description -> the code, for a command, the scripts that it names on this machine, and those that they name."""
+    scripts = [("a command", _strip_script(command))]
+    folders, seen = {"."}, set()
+    for _, text in scripts:  # the list grows
+        for words in _split_commands(PIPED_FILES.sub("", text)):
+            folders |= {os.path.normpath(folder) for program, folder in pairwise(words) if program == "cd"}
+            for path in _find_files(words[: _find_docker(words)], folders):
+                if os.path.realpath(path) not in seen and (code := _read_text(path)):
+                    seen.add(os.path.realpath(path))
+                    folders.add(os.path.dirname(path))
+                    scripts.append((f"the script {path}", _strip_script(code)))
+    return dict(scripts)
+
+
+def _find_files(words: Sequence[str], folders: set[str]) -> list[str]:
+    """Return the files that these words may name. A computed folder, as in $DIR/form.sh, is taken for one of `folders`."""
+    if MESSAGE.match(" ".join(words)):
+        return []
+    names = [os.path.expanduser(name) for word in words for name in (word, re.sub(r"^(\$[^/]*)?/", "", word))]
+    paths = [os.path.normpath(os.path.join(folder, name)) for name in names for folder in sorted(folders)]
+    return [path for path in paths if os.path.isfile(path) and not path.endswith(COMPOSE_FILE_ENDINGS)]
+
+
+def _read_text(path: str) -> str:
+    """Return the beginning of a file, or "" if it is no text."""
+    try:
+        with open(path, "rb") as file:
+            content = file.read(MAX_SCRIPT_BYTES)
+    except OSError:  # then the command fails too
+        return ""
+    return "" if b"\0" in content else content.decode(errors="replace")
+
+
+def _strip_script(text: str) -> str:
+    """Return the part of a script that runs on this machine, with continued lines joined."""
+    return HERE_DOCUMENT.sub(r"\1", COMMENT.sub("", text).replace("\\\n", " "))
+
+
+def _split_commands(text: str) -> list[list[str]]:
+    return [WORD.findall(part) for part in END_OF_COMMAND.split(text)]
+
+
+def _drops_variables(words: Sequence[str]) -> bool:
+    """Return whether Compose is started without our variables. It would then take the project in the current folder."""
+    start = _find_docker(words)
+    before, program = words[:start], words[start : start + 2]
+    if "sudo" not in before or not any(word.endswith("compose") for word in program):
+        return False
+    return not any(word in ("-E", "--preserve-env") for word in before) and not any("COMPOSE_FILE" in word for word in words)
+
+
+def _list_removed_paths(words: Sequence[str], original: Original) -> Iterator[str]:
+    """Check the arguments of `rm`. A script that forms a cluster often begins by emptying the mounted data directories."""
+    # Where the whole project is mounted, a script's temporary files are in it too.
+    mounted = [path for path in original.mounted if not Path(original.files[0]).is_relative_to(path)]
+    for word in words[words.index("rm") + 1 :] if "rm" in words else ():
+        if word.startswith("-"):
+            continue
+        for folder in (".", os.path.dirname(original.files[0])):
+            name = os.path.expanduser(re.sub(r"^\$\{?PWD\}?", ".", word))
+            patterns = Path(os.path.abspath(os.path.join(folder, name))).parts
+            # The shorter path decides, so that both a part of a mounted folder and its parent match.
+            yield from (f"the mounted path {path}" for path in mounted if all(map(fnmatchcase, Path(path).parts, patterns)))
 
 
 def _list_mentions(text: str, original: Original) -> Iterator[str]:
-    text = COMMENT.sub("", text).replace("\\\n", " ")
     for command in SIMPLE_COMMAND.findall(text):  # within the quoted arguments of `docker exec`, localhost is the container
+        if MESSAGE.match(command):
+            continue
         words = WORD.findall(command)
         yield from _list_published_ports(words[: _find_docker(words)], original)
-    for part in END_OF_COMMAND.split(text):
-        words = WORD.findall(part)
+        # Without its quotes, "$FOLDER"/* is one word.
+        unquoted = WORD.findall(SUBSTITUTION.sub("$OUTPUT", command).replace('"', ""))
+        yield from _list_removed_paths(unquoted[: _find_docker(unquoted)], original)
+    for words in _split_commands(text):
         start = _find_docker(words)
         yield from _list_settings(words, original)
         if start == len(words):
@@ -119,11 +192,13 @@ def _list_published_ports(words: Sequence[str], original: Original) -> Iterator[
     ports = LOCAL_ADDRESS.findall(" ".join(words))
     if not any(map(OWN_VARIABLE.search, words)):  # without a node's address, a client connects to this machine
         ports += [value for option, value in pairwise(words) if option in PORT_OPTIONS]
+        ports += [word[2:] for word in words if word.startswith(("-p", "-P"))]
     yield from (f"the published port {port}" for port in ports if port in original.ports)
 
 
 def _list_compose_options(arguments: Sequence[str], original: Original) -> Iterator[str]:
-    """Check the options before Compose's subcommand. Any other project or file than the copy's is taken for the original's."""
+    """Check the options before Compose's subcommand. Any other project than the copy's is taken for the original."""
+    has_own_file = any("COMPOSE_FILE" in word for word in arguments)  # another file may add to it, but is not private alone
     words = iter(arguments)
     for option in words:
         if not option.startswith("-"):
@@ -133,7 +208,7 @@ def _list_compose_options(arguments: Sequence[str], original: Original) -> Itera
             continue
         if option == "--project-name" or option.startswith("-p"):
             yield f"the project {value}"
-        if (option == "--file" or option.startswith("-f")) and (original.has_file(value) or "$" in value):
+        if (option == "--file" or option.startswith("-f")) and (original.has_file(value) or "$" in value or not has_own_file):
             yield f"the file {value}"
 
 
