@@ -12,11 +12,13 @@ import msgspec
 
 from splitbrain.nemeses.schedule.episodes import Episode
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext, read_line
+from splitbrain.nemeses.schedule.opening import ELECTIONS
 
 BLACKOUT_FAULTS = ("power", "kill")  # in order of preference
 BLACKOUT_EPISODE = "uneven-blackout"
 AT_S = DOWN_S = 1.0
-RESTART_S = 3.0
+RESTART_S = 5.0
+CRASH_SPACING = 2  # of the interval; with both kills and power cuts at the usual one, containers would hardly ever serve
 MAX_SHARE = 0.25  # of the time limit, with the recovery
 
 
@@ -32,7 +34,7 @@ def make_blackout(names: Collection[str], context: ScheduleContext) -> Line | No
 
 def estimate_blackout_time(failover_s: float) -> float:
     """Return the seconds until a system serves again: its nodes must start, and elect a primary."""
-    return AT_S + DOWN_S + RESTART_S + failover_s
+    return AT_S + DOWN_S + RESTART_S + ELECTIONS * failover_s
 
 
 def compute_blackout_time(context: ScheduleContext) -> float:

@@ -247,7 +247,10 @@ class ScheduleDriver:
         delay_s = blackout.compute_blackout_time(self._context) if first else 0.0
         limit_s = self.time_limit_s - delay_s
         opens_with = names if cluster.elections and is_alone else []
-        lines = generate_schedule(names, self.faults, request.interval_s, self.seed, request.failover_s, limit_s, self.nodes, opens_with)
+        interval_s = request.interval_s
+        if first and set(blackout.BLACKOUT_FAULTS).issubset(names):
+            interval_s *= blackout.CRASH_SPACING
+        lines = generate_schedule(names, self.faults, interval_s, self.seed, request.failover_s, limit_s, self.nodes, opens_with)
         if (cluster.members or len(self.nodes)) == 1:
             lines = serialize_faults(lines, self.faults, limit_s)
         return [first, *blackout.postpone_lines(lines, delay_s)] if first else lines

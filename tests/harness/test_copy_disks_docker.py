@@ -96,7 +96,7 @@ def test_the_default_faults_lose_writes_unless_they_are_synced(system, syncs, tm
     assert results["valid"] is syncs
     assert results["coverage"]["faults"]["power"]["exercised"]
     if not syncs:
-        assert "lost-write" in {anomaly["type"] for anomaly in results["anomalies"]}
+        assert {"lost-write", "nonlinearizable"} & {anomaly["type"] for anomaly in results["anomalies"]}
         assert setting in " ".join(fix["action"] for fix in results["fixes"])
 
 

@@ -52,6 +52,7 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
 
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
+COPY_TIME_LIMIT_S = 60.0  # a copy of a cluster must recover from its blackout before the other faults begin
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 
 
@@ -134,6 +135,8 @@ def _add_system_commands(plan: Plan, system: SystemReport) -> None:
 
 def _fit_time_limit(plan: Plan, system: SystemReport) -> float:
     """Return the plan's time limit, or a longer one if its schedule waits for a failover that would come too late."""
+    if plan.compose_files and len(system.nodes) > 1 and not plan.nemesis and not plan.schedule:
+        plan = msgspec.structs.replace(plan, time_limit=max(plan.time_limit, COPY_TIME_LIMIT_S))
     margin = FAILOVER_MARGINS.get(plan.schedule or system.schedule)
     if plan.nemesis or margin is None or "T" in plan.target_options:
         return plan.time_limit
@@ -298,10 +301,12 @@ def _complete_plan(plan: Plan, system: SystemReport) -> None:
     choose_default_faults(plan, system)
 
 
-def choose_default_faults(plan: Plan, system: SystemReport | None) -> None:
+def choose_default_faults(plan: Plan, system: SystemReport | None, may_extend_time: bool = False) -> None:
     """Give a plan without faults those that `look` lists, and mark them as Splitbrain's choice."""
     if plan.nemesis or plan.schedule:
         return
+    if system is not None and may_extend_time:
+        plan.time_limit = _fit_time_limit(plan, system)
     if system is None or (system.wrong and not system.answered):  # the run's process inspects it, and its gate then leaves out what it must
         plan.nemesis = ["default"]
     elif system.schedule:

@@ -124,7 +124,7 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
 
         system = apply_detected_settings(plan) if plan.target else choose_target(plan, may_extend_time="time_limit" not in explicit)
         if is_system_file(str(options["target"])) and "nemesis" not in explicit:  # --nemesis "" asks for no faults
-            choose_default_faults(plan, system)
+            choose_default_faults(plan, system, may_extend_time="time_limit" not in explicit)
         may_reduce_clients = "concurrency" not in explicit and not is_plan_file(str(options["target"]))
         admit_attached_run(plan, system, bool(options.get("yes")), may_reduce_clients)
     if not is_plan_file(str(options["target"])):  # a plan file is complete
