@@ -144,11 +144,12 @@ def test_every_fault_is_injected_and_healed(tmp_path):
         "replica": server | {"command": [*REDIS, "--replicaof", "db", "6379", "--repl-diskless-sync-delay", "0"]},
     }
     write_compose(tmp_path, services, volumes={"data": {}})
-    damage = 'target = "replica"\nmajority_too = true\nservice = "alive"\nfiles = "*.aof"'
+    damage = 'target = "db"\nmajority_too = true\nservice = "alive"\nfiles = "*.aof"'
     settings = {
         "power": 'target = "all"\nunsynced = "metadata"',
         "command": 'target = "db"\nrun = "true"',
-        **dict.fromkeys(("bit_flip", "truncate"), damage),
+        "truncate": 'target = "db"\nmajority_too = true\nfiles = "*.aof"\nbytes = 3',  # the only damage with which Redis starts
+        "bit_flip": damage,
         "chunks": f"{damage}\nchunk_kib = 0.1",
     }
     faults = load_faults()
@@ -160,8 +161,9 @@ def test_every_fault_is_injected_and_healed(tmp_path):
         lines += ["[[line]]", f'fault = "{name}"', settings.get(name, 'target = "db"')]
         lines.append(f'when = "line {number} done"\nafter = "0.5s"' if number else 'at = "0s"')
         if not faults[name].instant:
-            lines.append('for = "1s"')
+            lines.append('for = "6s"' if name == "disk_full" else 'for = "1s"')
     (tmp_path / "all.toml").write_text("\n".join(lines))
     coverage = run(tmp_path, *QUICK, "--schedule", "all.toml", "--time-limit", "100")["coverage"]
     assert {name: coverage["faults"][name]["why"] for name in names if not coverage["faults"][name]["in_place"]} == {}
+    assert all(coverage["faults"][name]["exercised"] for name in ("power", "disk_eio", "disk_full", "disk_slow"))
     assert all("noauto_da_alloc" in state["says"] for state in coverage["crash_states"])
