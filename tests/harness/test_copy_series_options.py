@@ -1,11 +1,16 @@
 """How series of runs and the Python API take Compose files. Nothing here starts a container."""
 
+import threading
+import time
 from pathlib import Path
 
 import pytest
 
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
+from splitbrain.harness.experiments import batch
 from splitbrain.harness.experiments.parcel import Parcel
+from splitbrain.harness.experiments.search import capacity
 from splitbrain.harness.experiments.search.corpus import SearchRun
 from splitbrain.harness.experiments.search.coverage import describe_coverage
 from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
@@ -67,3 +72,22 @@ def test_a_search_of_copies_has_the_strategies_of_created_nodes_and_reports_over
     targets = str([line["target"] for number in range(12, 600, 12) for line in chooser.choose(number).made.lines])
     assert "n3" in targets and "n1" not in targets
     assert any("overloaded" in line for line in describe_coverage(loop))
+
+
+def test_a_search_adds_runs_while_the_first_is_in_progress(tmp_path, monkeypatch):
+    started, all_running = [], threading.Barrier(3, timeout=20)
+
+    def run(number, schedule, plan):
+        started.append(number)
+        (tmp_path / "runs" / str(number)).mkdir()
+        (tmp_path / "runs" / str(number) / "history.jsonl").touch()
+        all_running.wait()
+
+    monkeypatch.setattr(CpuMeter, "measure", lambda self: CpuLoad(0.2 * len(started), 0, 0))
+    monkeypatch.setattr(capacity, "SAMPLE_S", 0.005)
+    monkeypatch.setattr(batch, "RECOUNT_INTERVAL_S", 0.01)
+    (tmp_path / "runs").mkdir()
+    loop = SearchLoop(SearchSettings(PLAN, tmp_path, 1, random=True, capacity=capacity.Capacity(3, [])), print)
+    monkeypatch.setattr(loop, "_run_one", run)
+    loop.run(time.monotonic() + 20, lambda: len(started) == 3)
+    assert sorted(started) == [1, 2, 3]
