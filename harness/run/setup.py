@@ -102,7 +102,8 @@ class Setup(NamedTuple):
             request = request._replace(lines=lines, nemesis=nemesis)
         known.setdefault("elections", self.has_elections(len(nodes)))
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
-            known["unpromised"] = self.target.unpromised()
+            unsuitable = {find("faults", name).effect: why for name, why in plan.admission.unsuitable.items()}
+            known["unpromised"] = {**unsuitable, **self.target.unpromised()}
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 

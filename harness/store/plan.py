@@ -44,6 +44,7 @@ class Admission(msgspec.Struct, frozen=True):
     warned              the warnings that have been printed
     hazards             what faults could destroy there; None if nothing has found that out
     masked_set_up       for a series on copies: the set-up command without the passwords that its first copy has shown
+    unsuitable          fault -> why a run on this copy injects it only if the user names it
     """
 
     inspected: bool = False
@@ -53,6 +54,7 @@ class Admission(msgspec.Struct, frozen=True):
     warned: tuple[str, ...] = ()
     hazards: Hazards | None = None
     masked_set_up: str = ""
+    unsuitable: dict[str, str] = {}
 
 
 class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):

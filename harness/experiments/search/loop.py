@@ -65,7 +65,9 @@ class SearchSettings(NamedTuple):
 
     @property
     def named(self) -> frozenset[str]:
-        """The faults that the user has named for an attached cluster."""
+        """The faults that the user has named for an attached cluster or a copy."""
+        if self.plan.compose_files:
+            return frozenset(self.plan.nemesis).difference(self.plan.chosen_faults, ["default", "all"])
         return self.series.named if self.series else frozenset()
 
 
