@@ -447,6 +447,8 @@ def write_case_schedule(case: ShrinkCase, path: Path, attached: AttachedSeries |
     tables: dict[str, Any] = {"drawn": True} if case.is_relative else {}
     if attached is not None:
         tables["named"] = sorted(attached.named & {line["fault"] for line in case.all_lines})
+    elif case.plan.compose_files:  # a copy may leave out drawn kills, but the run did inject these
+        tables["named"] = sorted({line["fault"] for line in case.lines})
     if case.lines or not case.episodes:
         tables["line"] = [dict(line) for line in case.lines]
     folder = path.with_name(f"{path.stem}-episodes")
