@@ -71,6 +71,7 @@ nav:
       - concepts/safety.md
       - concepts/limits.md
   - Guides:
+      - guides/copies.md
       - guides/failover.md
       - guides/any-system.md
       - guides/connection-urls.md

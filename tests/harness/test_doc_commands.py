@@ -87,7 +87,7 @@ def choose_marks(page):
     marks += [needs_programs(program) for program, pattern in PROGRAM_PATTERNS.items() if re.search(pattern, text)]
     if STARTS_NODES.search(text):
         marks += [pytest.mark.cluster, pytest.mark.timing]
-    if re.search("docker|--ssh-hosts", text):
+    if re.search("docker|--compose|--ssh-hosts", text):
         marks.append(pytest.mark.docker)
     if len(re.findall(r"splitbrain (run|maelstrom) ", text)) > MAX_RUNS_IN_CI or re.search(r"splitbrain (matrix|search) ", text):
         marks.append(pytest.mark.long)
