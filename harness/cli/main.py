@@ -44,7 +44,7 @@ def splitbrain(
     Examples:
         splitbrain demo                            # see a bug being found
         splitbrain run etcd --nemesis partition    # test a supported system
-        splitbrain run --compose shop              # test your Compose project
+        splitbrain run --compose compose.yaml      # test a copy of your project
         splitbrain check history.edn               # check a recorded history
     """
 

@@ -106,7 +106,7 @@ RUN_HELP = """Test a system under faults and check its consistency.
 Exit codes: 0 valid, 1 invalid, 2 unknown.
 
 Examples:
-    splitbrain run --compose shop                      # a database in Docker
+    splitbrain run --compose compose.yaml              # a database in Docker
     splitbrain run --compose shop -- pytest tests/e2e  # an application
     splitbrain run postgresql://app@db.example/shop    # a server, by URL
     splitbrain run etcd --nemesis partition            # start a cluster

@@ -49,9 +49,7 @@ Scheduler = Annotated[
     str, value("ADDRESS", "Dask scheduler to run on: tcp://HOST:PORT or tls://HOST:PORT (default: run on this machine).", group=ADVANCED)
 ]
 Compose = Annotated[str, value("PROJECT", "Attach to this running Docker Compose project; it is never removed.", group=ATTACH)]
-ComposeOrCopy = Annotated[
-    str, value("FILE|PROJECT", "Test a disposable copy of this Compose file, or attach to a running project.", group=ATTACH)
-]
+ComposeOrCopy = Annotated[str, value("FILE|NAME", "Compose file to copy, or running project to test.", group=ATTACH)]
 Profiles = Annotated[list[str], value("A,B", "Enable these Compose profiles.", group=COPY)]
 Without = Annotated[list[str], value("A,B", "Leave these services out of the copy.", group=COPY)]
 SetUp = Annotated[str, value("COMMAND", "Shell command that forms the cluster; `docker compose` in it means the copy.", group=COPY)]
