@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.core.compose_option import join_compose_files
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
+
+if TYPE_CHECKING:
+    from splitbrain.harness.store.plan import Plan
 
 UNKNOWN_FILE = "COMPOSE_FILE.yaml"
 
