@@ -23,7 +23,8 @@ def format_commands() -> Iterator[str]:
     commands = dict(item for rows in groups.values() for name, _ in rows for item in _list_commands(name, root.commands[name]))
     originals = {command.help: path for path, command in sorted(commands.items(), key=lambda item: -len(item[0]))}
     options = [option for path in originals.values() for option in commands[path].params if option.param_type_name == "option"]
-    shared = find_shared(map(_describe_parameter, options))
+    # A command names its shared options without their values, so `--compose FILE` and `--compose PROJECT` cannot both be shared.
+    shared = dict(find_shared((max(option.opts, key=len), _describe_parameter(option)) for option in options).values())
     yield "# Commands"
     yield "`splitbrain COMMAND --help` adds examples, and `run --help MODE` filters by mode. In a checkout, `./dev COMMAND` runs it."
     yield "\n".join(
