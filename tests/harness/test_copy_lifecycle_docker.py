@@ -104,3 +104,9 @@ def test_a_kept_copy_answers_until_it_is_healed(redis, tmp_path):
     keys = subprocess.getoutput(f"{listing.removesuffix(' ps')} exec -T db redis-cli dbsize </dev/null")
     assert run_splitbrain(tmp_path, *healing.split()[1:]).returncode == 0
     assert int(keys) > 0
+
+
+def test_the_verdict_says_why_a_node_came_back_empty(redis, tmp_path):
+    write_compose(tmp_path, {"db": redis | {"volumes": [], "tmpfs": ["/data"]}})
+    done = run_splitbrain(tmp_path, *RUN, "--nemesis", "kill")
+    assert done.returncode == 1 and "tmpfs" in done.stdout

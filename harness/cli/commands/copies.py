@@ -12,13 +12,14 @@ from pathlib import Path
 from splitbrain.harness.cli.replay import read_command_lines
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK_IN_COMMAND
+from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 
 
 @contextlib.contextmanager
-def provide_copy(plan: Plan) -> Iterator[None]:
+def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
     """Let the plan attach to a fresh copy during the block. Do nothing if it names no Compose files."""
     if not plan.compose_files:
         yield
@@ -32,7 +33,8 @@ def provide_copy(plan: Plan) -> Iterator[None]:
     commands = list_local_commands(plan.schedule)
     if commands or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
-    settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images, disks=build_disk_request(plan))
+    disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file
+    settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images, disks=disks)
     with open_copy(plan.copy_source, _say, settings) as copy, export_variables(copy.environment):
         plan.copy = copy
         try:

@@ -219,8 +219,11 @@ def _print_survey_warnings(plan: Plan, system: SystemReport) -> None:
     """Print the warnings of the target's `survey`, unless the run will."""
     for text in [] if _has_preflight(plan) else system.warnings:
         _print_notice(f"warning: {text}")
-    for text in system.on_restart if plan.compose_files else ():
-        _print_notice(f"warning: {text}")
+    if plan.copy is not None:
+        for text in system.on_restart:
+            _print_notice(f"warning: {text}")
+        # A copy is killed all the same, so the verdict must explain why a node came back empty, or not at all.
+        plan.copy = msgspec.structs.replace(plan.copy, notes=(*plan.copy.notes, *system.on_restart))
 
 
 def _has_preflight(plan: Plan) -> bool:

@@ -83,7 +83,7 @@ def _prepare(
         plan, make_run = build_trial_repeat(folder, results, options, explicit)
 
         def repeat_trial(_number: int) -> RunEnd:
-            with provide_copy(plan):
+            with provide_copy(plan, is_application=True):
                 return complete_run(make_run())
 
         return plan, Series(), repeat_trial

@@ -74,7 +74,7 @@ def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[s
     from splitbrain.harness.scenarios.runs import ScenarioRun
 
     plan, limit_s = plan_application_run(suite.source, options, explicit)
-    resources.enter_context(provide_copy(plan))
+    resources.enter_context(provide_copy(plan, is_application=True))
     return ScenarioRun(suite, plan, Settings(limit_s, options["trial"], options["exhaustive"]), bool(options["quiet"] or options["json"]))
 
 
