@@ -3,7 +3,8 @@
 Breaks        whatever the command does: operational procedures, performed under load and during other faults.
 Kinds         where = node: in the node, as its usual user; beside: on this machine, where the clients are; `leaves`: the author's
               description of the state that the command leaves behind.
-Mechanism     /bin/sh -c, once for each selected node, with the nodes' names and addresses in its environment.
+Mechanism     /bin/sh -c, once for each selected node, with the nodes' names and addresses in its environment. If a command beside
+              attached containers replaces, adds or removes some, the run follows that.
 Proof         its exit code is 0; the evidence has the code and the end of its output, without the secrets of the target's options.
 Undone by     nothing. A command that is still running at its time limit, or when the run or the harness ends, is killed with its children.
 Cannot reach  containers without /bin/sh: run it beside them.
@@ -12,6 +13,7 @@ Cannot reach  containers without /bin/sh: run it beside them.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 import time
 from collections.abc import Mapping, Sequence
@@ -27,8 +29,10 @@ from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
+from splitbrain.harness.core.protocols.node_changes import choose_basis
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
+from splitbrain.nemeses.shared.node_by_node import PROMISED
 
 MAX_OUTPUT_CHARS = 4000  # the evidence keeps the last this many characters of stdout and of stderr
 MAX_LINE_CHARS = 200
@@ -49,6 +53,7 @@ class Command(Fault):
         "where": Option("node", "run it in the node, or on this machine", ("node", "beside")),
         "limit": Option("10s", "how long it may take", bounds=(0.1, 50), is_time=True),
         "leaves": Option("", "description of the state that it leaves behind"),
+        "promised": PROMISED,
     }
     instant: ClassVar[bool] = True
 
@@ -68,7 +73,7 @@ class Command(Fault):
             return Outcome("skipped", "there is no cluster to run a command in")
         secrets = list_secrets(view.running.target) if view.running is not None else []
         beside = params["where"] == "beside"
-        running = asyncio.gather(*(_run(view, node, params, beside) for node in targets))
+        running = asyncio.ensure_future(_run_all(view, targets, params, beside))
         # Register the cancellation as this fault's undo, so that the final heal kills a command that is still running.
         plane.owe(token, partial(_cancel, running), leaving=list(view.nodes) if beside else targets)
         start = time.monotonic()
@@ -108,6 +113,13 @@ async def _cancel(running: asyncio.Future[Any]) -> UndoEvidence:
     return {"exercised": finished, "in_place": True}
 
 
+async def _run_all(view: View, targets: Sequence[str], params: Mapping[str, Any], beside: bool) -> list[Completed]:
+    """Run the command for each node. Beside the nodes, it may replace, add or remove them."""
+    assert view.cluster is not None
+    async with view.cluster.follow_changes(choose_basis(params)) if beside else contextlib.nullcontext():
+        return await asyncio.gather(*(_run(view, node, params, beside) for node in targets))
+
+
 async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -> Completed:
     cluster = view.cluster
     assert cluster is not None
@@ -133,7 +145,7 @@ def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -
             return _find_local_address(cluster, node, node.port("client", default_port), is_port_told=node.name == name)
         return cluster.listen(node) if node.name == name else cluster.address(node)
 
-    own_node = next(node for node in cluster.nodes if node.name == name)
+    own_node = next(node for node in (*cluster.nodes, *cluster.former_nodes) if node.name == name)
     port = node_port = own_node.port("client", default_port)
     if beside:
         port = cluster.endpoint(own_node, node_port)[1]

@@ -2,9 +2,10 @@
 
 Breaks        quorums that count removed members, configuration changes under load, leaders that remove themselves, new members without
               data, removed nodes that still answer.
-Kinds         one kind; `target` selects the node; at least `least` members remain.
+Kinds         `target` selects the node; at least `least` members remain. On a copy of a Compose project, `how` can also remove it for good,
+              or add another container of its service.
 Mechanism     the target's own membership API, sent to a remaining member; then SIGKILL. To join, the node is announced, its data removed,
-              and it is started.
+              and it is started. On a copy it gets a new container; a system whose API is unknown is not told of the change.
 Proof         the members that answer agree on who is a member; that also decides calls with an unknown outcome. Exercised: the node was
               out, and serves as a member again.
 Undone by     heal, and the final heal, which tries again if a node could not join.
@@ -21,15 +22,20 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.containers import Launch
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
+from splitbrain.harness.core.protocols.node_changes import Basis
+from splitbrain.harness.core.protocols.target import ContainerMembership, Node, Target
 from splitbrain.harness.core.protocols.target import Membership as Members
-from splitbrain.harness.core.protocols.target import Node
-from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
+from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.nemeses.shared.container_change import ContainerChange
+from splitbrain.nemeses.shared.node_by_node import PROMISED
 
 QUERY_TIMEOUT_S, POLL_INTERVAL_S = 1.5, 0.2
 RESOLVE_S, JOIN_S = 8.0, 20.0  # timeouts: for the members to agree on a change, and for a node to join and serve
@@ -43,7 +49,12 @@ class Membership(Fault):
     consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node leaves the cluster, and joins again as a new member without data"
-    options: ClassVar = {"least": Option(2, "minimum number of members that remain", bounds=(1, 1e6))}
+    options: ClassVar = {
+        "least": Option(2, "minimum number of members that remain", bounds=(1, 1e6)),
+        "how": Option("replace", "replace the node by an empty one; on a copy also remove it, or add one", ("replace", "remove", "add")),
+        "data": Option("", "on a copy: the paths of the volumes that a new node has empty, separated by commas; by default its own"),
+        "promised": PROMISED,
+    }
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
@@ -54,7 +65,14 @@ class Membership(Fault):
         return rng.choice(["one", "one", "primary-or-one"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Remove one of the selected nodes."""
+        """Remove one of the selected nodes, or add one like it."""
+        if view.running is not None and view.running.cluster.editor is not None:
+            async with self._lock:
+                return await self._change_copy(
+                    ContainerChange(plane, token, view.running, view.rng.choice(list(targets)), params), view.rng
+                )
+        if params.get("how", "replace") != "replace":
+            return Outcome("skipped", f"how = {params['how']!r} needs a copy of a Compose project: --compose FILE")
         running, members = view.running, view.running.target.membership() if view.running is not None else None
         if running is None or members is None:
             return Outcome("skipped", "there is no target that defines how members join and leave")
@@ -62,15 +80,45 @@ class Membership(Fault):
             if lagging := await self._wait_for_new_members(running):
                 return Outcome("skipped", lagging)
             change = MembershipChange(plane, token, running, members, view.rng.choice(list(targets)), view.rng)
-            try:
-                outcome = await change.leave(params["least"])
-            finally:
-                change.removal_done.set()
-            if outcome.result == "failed":
-                await plane.undo(token)
-            elif outcome.result != "skipped":
-                self._new_members.add(change.node.name)
-            return outcome
+            return await self._leave(change, params["least"])
+
+    async def _leave(self, change: MembershipChange, least: int) -> Outcome:
+        try:
+            outcome = await change.leave(least)
+        finally:
+            change.removal_done.set()
+        if outcome.result == "failed":
+            await change.plane.undo(change.token)
+        elif outcome.result != "skipped":
+            self._new_members.add(change.node.name)
+        return outcome
+
+    async def _change_copy(self, change: ContainerChange, rng: Random) -> Outcome:
+        """Change a node of a copy, through the system's membership API if the target knows it."""
+        self._new_members.intersection_update(change.holders)
+        if obstacle := await change.find_obstacle() or await self._wait_for_new_members(change.running):
+            return Outcome("skipped", obstacle)
+        await change.prepare()
+        members = change.running.target.container_membership() if change.name in change.holders else None
+        if members is not None:
+            return await self._change_member(change, members, rng)
+        outcome = await change.make()
+        self._new_members.update(outcome.evidence.get("nodes", ()))
+        return outcome
+
+    async def _change_member(self, change: ContainerChange, members: ContainerMembership, rng: Random) -> Outcome:
+        if change.how == "add":
+            return Outcome("skipped", "a further member needs a name and addresses of its own; add it with a `command`")
+        if change.how == "replace":
+            members.check_launch(change.container)
+        try:
+            await members.identify([change.running.access(name) for name in change.holders])
+        except (Definite, Indefinite, OSError) as error:
+            return Outcome("skipped", f"the members could not be listed: {error}")
+        outcome = await self._leave(CopyMemberChange(change, members, rng), change.least)
+        if change.how == "remove" and outcome.result == "injected":
+            return await change.remove(Basis.API, outcome.evidence)
+        return outcome
 
     async def _wait_for_new_members(self, running: Running) -> str:
         """Wait for new members to catch up. Return a message about one that has not, or ""."""
@@ -94,10 +142,7 @@ class Membership(Fault):
 
 async def _missing_data(running: Running, name: str) -> str | None:
     """Return a description of what data the node is still missing, or None if it has caught up."""
-    try:
-        return await asyncio.wait_for(call_hook(running.target.in_sync, running.access(name)), QUERY_TIMEOUT_S)
-    except Exception as error:  # whatever the target's hook raises, the node is not known to have caught up
-        return describe_hook_bug("in_sync", error) or str(error) or type(error).__name__
+    return await running.find_missing_data(name, QUERY_TIMEOUT_S)
 
 
 class MembershipChange:
@@ -112,7 +157,7 @@ class MembershipChange:
 
     async def views(self) -> dict[str, frozenset[str]]:
         """Return each node's list of members, omitting the changed node and any that do not answer or do not list themselves."""
-        names = [node.name for node in self.running.cluster.nodes if node.name != self.node.name]
+        names = [node.name for node in make_target_site(self.running.cluster).nodes if node.name != self.node.name]
 
         async def ask(name: str) -> frozenset[str] | None:
             try:
@@ -224,6 +269,31 @@ class MembershipChange:
         name, cluster = self.node.name, self.running.cluster
         await cluster.kill([name])
         target = await call_hook(self.members.join, self.running.access(via), self.node, cluster.runs(name))
-        await cluster.become(name, target, wiped=True)
+        await self._wipe(target)
         started = await self.plane.start([name])
         return bool(started["in_place"])
+
+    async def _wipe(self, target: Target) -> None:
+        await self.running.cluster.become(self.node.name, target, wiped=True)
+
+
+class CopyMemberChange(MembershipChange):
+    """The same for a node of a copy, which returns in a new container."""
+
+    def __init__(self, change: ContainerChange, members: ContainerMembership, rng: Random) -> None:
+        super().__init__(change.plane, change.token, change.running, members, change.name, rng)
+        self._change, self._adapt_launch = change, members.adapt_launch
+
+    async def join(self) -> UndoEvidence:
+        """Let the node join again, unless it has left for good."""
+        await self.removal_done.wait()
+        if self._change.how == "remove" and self.has_left:
+            return {"exercised": True, "in_place": True}
+        evidence = await super().join()
+        if not evidence["in_place"]:
+            await self._change.editor.report_failure(self.node.name, self._change.basis)
+        return evidence
+
+    async def _wipe(self, target: Target) -> None:
+        container = self._change.container
+        await self._change.empty(Basis.API, self._adapt_launch(Launch(container.command, container.env)))

@@ -39,7 +39,8 @@ class Majority:
 
     def __init__(self, run: Run) -> None:
         self._nodes = set(run.context.nodes)
-        self._is_known = len(self._nodes) >= MIN_NODES and not run.is_by_url
+        has_fixed_size = len(run.events["nodes"]) <= 1  # otherwise only the system knows who counts towards a majority
+        self._is_known = len(self._nodes) >= MIN_NODES and has_fixed_size and not run.is_by_url
         self._shards = [set(shard["nodes"]) for shard in run.get_field("shards", "shards", ())]
         self._has_unknown_shards = not self._shards and len(run.list_primaries(run.observation.first_fault)) > 1
         self._impairments = _list_impairments(run)

@@ -15,6 +15,7 @@ from splitbrain.harness.check.episodes import list_plays
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, get_affected_nodes, select_active
 from splitbrain.harness.check.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.core.registry import is_registered
+from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import ROLE, SERVING, Downtime
 from splitbrain.harness.history.history import History
 
@@ -98,7 +99,7 @@ class RunFaults:
 
 def read_run_faults(history: History, events: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> RunFaults:
     """Return a run's faults, with the roles that its events record. `nodes` stands in if they record none."""
-    nodes_event = next((event for event in events if event["event"] == "nodes"), {})
+    nodes_event = find_nodes_event(events)
     roles = nodes_event.get("roles") or dict.fromkeys(nodes_event.get("nodes", nodes), "")
     return RunFaults(history, roles, nodes_event.get("serving", ()), events)
 

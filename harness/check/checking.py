@@ -27,6 +27,7 @@ from splitbrain.harness.check.failed_writes import annotate_failed_writes
 from splitbrain.harness.check.first_check import check_soonest
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.inside import add_inside_gaps
+from splitbrain.harness.check.node_changes import count_nodes
 from splitbrain.harness.check.observed import has_observations
 from splitbrain.harness.check.overlap_note import note_missing_overlap
 from splitbrain.harness.check.protocol import CheckContext, Checker
@@ -234,9 +235,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         results.tested = summarize_settings(plan)
         if split_file(plan.target) and isinstance(name := case.history.header.get("target"), str) and name:
             results.tested["target"] = name  # a target in a file has a name of its own
-        results.tested["nodes"] = len(_get_event_fields(context, "nodes").get("nodes") or context.nodes)
-        if len(context.nodes) < results.tested["nodes"]:
-            results.tested["serving"] = len(context.nodes)
+        results.tested |= count_nodes(context.events, context.nodes)
         if any(event["event"] == "shards" for event in context.events):
             results.tested["sharded"] = True
         if others := _get_event_fields(context, "other-workloads").get("names"):

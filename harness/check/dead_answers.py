@@ -18,6 +18,7 @@ from splitbrain.harness.check.intervals import SILENCING_KINDS, FaultInterval, f
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
@@ -25,7 +26,7 @@ ANSWERED_WHILE_DOWN = "answered-while-down"
 ROLE_ANSWER = "role-answer"  # the event for a node that told its role before its heal had ended
 # These need a server's answer. Others, such as a read or a dequeue, may be served from what the client has fetched earlier.
 ROUND_TRIPS = ("write", "cas", "add", "append", "txn", "transfer", "enqueue", "send")
-EXIT_EVENTS = ("unexpected-exit", "exit-by-others", "exit-apart")
+EXIT_EVENTS = ("unexpected-exit", "exit-by-others", "exit-apart", "node-changed")
 HINT = "make the client connect to the endpoint that it is given and wait for each answer, and select the nodes that run the servers"
 Events = Sequence[Mapping[str, Any]]
 
@@ -52,7 +53,8 @@ def _check_downtimes(downtimes: Sequence[Downtime], history: History, context: C
     if not downtimes:
         return {}
     entry_nodes: list[str] = next((event["nodes"] for event in context.events if event["event"] == "via"), [])
-    answer = _find_role_answer(downtimes, context.events) or _find_success(downtimes, history, entry_nodes or context.nodes)
+    servers = find_nodes_event(context.events).get("serving") or context.nodes  # also those that were removed later
+    answer = _find_role_answer(downtimes, context.events) or _find_success(downtimes, history, entry_nodes or servers)
     if answer is None:
         return {}
     down, time = answer

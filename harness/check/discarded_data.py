@@ -2,7 +2,7 @@
 
 Kubernetes discards an emptyDir with its pod, and a container's own files whenever it restarts. No system promises to keep data whose disk
 is taken away, and a member that returns empty can break any guarantee of the others. So from the first `data-discarded` event on, anomalies
-prove nothing. One that was complete before it still does.
+prove nothing. One that was complete before it still does. The same holds for some changes of the nodes: see `node_changes.py`.
 
 Likewise, a target may report that the system's own settings made it drop the run's data (the figure `explains_loss`). When that began is
 unknown, so no anomaly proves anything.
@@ -14,6 +14,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.check.node_changes import UnfairChange, find_unfair_change
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -34,15 +35,29 @@ def withdraw_after_discard(verdicts: dict[str, Verdict], history: History, event
             else verdict
             for name, verdict in verdicts.items()
         }
+    if change := find_unfair_change(events):
+        verdicts = {name: _withdraw_after_change(verdict, history, change) for name, verdict in verdicts.items()}
     discard = next((event for event in events if event["event"] == DATA_DISCARDED), None)
     if discard is None:
         return verdicts
     return {name: _withdraw(verdict, history, discard) if verdict.valid is False else verdict for name, verdict in verdicts.items()}
 
 
-def _withdraw(verdict: Verdict, history: History, discard: Mapping[str, Any]) -> Verdict:
+def _withdraw_after_change(verdict: Verdict, history: History, change: UnfairChange) -> Verdict:
+    if verdict.valid is not False or _was_violated_before(verdict, history, change.time):
+        return verdict
+    headline = f"a change of the nodes may explain what was found later ({_name_violations(verdict)})"
+    detail = f"at {change.time / 1e9:.1f} s, {change.says}"
+    return Verdict.unknown("nodes-changed", headline, detail, change.hint, facts=verdict.facts)
+
+
+def _was_violated_before(verdict: Verdict, history: History, time: int) -> bool:
     violations = [each for each in verdict.anomalies if not each.allowed and each.type in (verdict.broken or [each.type])]
-    if any(_find_end(anomaly, history) < discard["time"] for anomaly in violations):
+    return any(_find_end(anomaly, history) < time for anomaly in violations)
+
+
+def _withdraw(verdict: Verdict, history: History, discard: Mapping[str, Any]) -> Verdict:
+    if _was_violated_before(verdict, history, discard["time"]):
         return verdict
     return Verdict.unknown(
         DATA_DISCARDED,

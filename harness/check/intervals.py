@@ -113,6 +113,8 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
     if isolated := _find_isolated(fault, node_count):
         return isolated, "isolated"
     struck = sorted(get_struck_nodes(fault.value))
+    if fault.kind == "membership" and fault.evidence.get("added"):
+        return struck, "added"
     if fault.kind != "partition":
         return struck, PARTICIPLES.get(fault.kind, f"hit by {_name_kind(fault)}")
     if (sides := _find_node_sides(fault.value)) is not None:

@@ -44,13 +44,24 @@ class Replay:
         self._options_as_read = dict(self.plan.target_options)
         self._target_as_read = self.plan.target
         locate_files(self.plan, path.parent)
+        self._schedule_as_read = self.plan.schedule
         self._resolved_options = dict(self.plan.target_options)
         if self._run is not None and not self._recorded and Path(os.path.realpath(self.plan.store)) != self._run.resolve().parent:
             self.plan.store = defaults.STORE  # a foreign plan does not choose where files are written
 
-    def confirm(self, allow_code: bool, allow_commands: bool = False) -> None:
-        """Print everything untrusted that the plan would execute or touch. Raise UsageError unless the flags allow it."""
-        lines = [*self._list_code(), *self._list_system_file(), *self._list_options(), *self._list_copy(), *self._list_machines()]
+    def confirm(self, allow_code: bool, allow_commands: bool = False, lines_from: str = "") -> None:
+        """Print everything untrusted that the plan would execute or touch. Raise UsageError unless the flags allow it.
+
+        `lines_from` is a schedule whose lines the caller will use instead of the plan's.
+        """
+        lines = [
+            *self._list_code(),
+            *self._list_system_file(),
+            *self._list_options(),
+            *self._list_copy(),
+            *self._list_machines(),
+            *self._list_images(lines_from or self.plan.schedule),
+        ]
         if lines:
             commands = list(map(_describe_command, read_command_lines(self.plan.schedule)))
             listing = ["this run is not known to be yours; repeating it would", *(f"  {line}" for line in (*lines, *commands))]
@@ -61,6 +72,14 @@ class Replay:
                     "someone else's run is not repeated without your consent", "nothing was started", f"if you trust it, add {flags}"
                 )
         map_file_names(self.plan, str)  # turns Untrusted names into plain strings
+
+    def _list_images(self, schedule: str) -> Iterator[str]:
+        """Yield a line for each image that a foreign run's schedule would start, unless the user has given another schedule."""
+        if self._run is None or self._recorded or not schedule:
+            return
+        is_in_run = Path(schedule).absolute().is_relative_to(self._run.absolute())
+        if is_in_run or schedule == self._schedule_as_read:
+            yield from (f"execute the Docker image {image} (upgrade)" for image in _find_images(Path(schedule), set()))
 
     def _list_code(self) -> Iterator[str]:
         foreign = (name for name in list_code_names(self.plan) if isinstance(name, Untrusted))
@@ -168,6 +187,27 @@ def read_command_lines(schedule: str) -> list[Mapping[str, Any]]:
         elif isinstance(value, Mapping):
             unread += value.values()
     return lines
+
+
+def _find_images(path: Path, seen: set[Path]) -> Iterator[str]:
+    """Yield the images in a schedule, and in the files that it names, such as those of its episodes."""
+    if not os.path.isfile(path) or path.resolve() in seen:
+        return
+    seen.add(path.resolve())
+    try:
+        pending: list[Any] = [load_toml(path)]
+    except (OSError, tomllib.TOMLDecodeError):  # the run reports the error
+        return
+    while pending:
+        value = pending.pop()
+        if isinstance(value, Mapping):
+            if value.get("image"):
+                yield str(value["image"])
+            pending += value.values()
+        elif isinstance(value, list):
+            pending += value
+        elif isinstance(value, str):
+            yield from _find_images(path.parent / value, seen)
 
 
 def _describe_command(line: Mapping[str, Any]) -> str:

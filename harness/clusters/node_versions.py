@@ -50,7 +50,7 @@ def version_mechanisms(target: Target, attached: bool, how: str, ready: Callable
 
     `ready(other)` tells whether the other version's programs or image exist, and `how` describes the mechanism.
     """
-    why_attached = "attached containers are not managed by the run, so they cannot be replaced"
+    why_attached = "attached containers are not managed by the run, so they cannot be replaced; test a copy instead: --compose FILE"
     versions = [version for version in target.versions if version != target.opt.get("version")]
     missing = [version for version in versions if not attached and not ready(target.at(version))]
     if attached or not versions:

@@ -302,6 +302,8 @@ def describe_system(results: Results) -> str:
         return ""
     system = " ".join([tested["target"], *sorted(set(results.versions.values()))[:2]])
     nodes = format_count(tested["nodes"], "node")
+    if changed := tested.get("changed"):
+        nodes += f" ({', '.join(f'{count} {change}' for change, count in changed.items())})"
     if tested.get("via"):
         nodes += f", via {tested['via']}"
     elif "serving" in tested:

@@ -12,7 +12,7 @@ from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.node_roles import list_data_nodes
+from splitbrain.harness.core.node_roles import list_data_nodes, list_serving_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Target
@@ -38,6 +38,7 @@ class FinalPhase:
         self._answers: FinalAnswers | None = None  # of the final reads, if they may have to be repeated
         self._wait: FinalWaitResult | None = None  # None while it is unknown whether the replicas have caught up
         self._convergence: ConvergenceMonitor | None = None
+        self._new_nodes: list[str] = []  # all that serve, if some were added or removed
         self._watcher: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -49,6 +50,14 @@ class FinalPhase:
             data_nodes = [access(name) for name in list_data_nodes(cluster)]
             self._convergence = ConvergenceMonitor(target, data_nodes, self._workload.context.prefix, self._events.now)
             self._watcher = asyncio.create_task(self._convergence.watch())
+
+    def follow_nodes(self) -> None:
+        """Compare and read the nodes that the cluster has now."""
+        target, cluster, access = self._running
+        self._new_nodes = list_serving_nodes(target, cluster)
+        if self._convergence is not None:
+            self._convergence.accesses = [access(name) for name in list_data_nodes(cluster)]
+            self._convergence.nodes = [each.node for each in self._convergence.accesses]
 
     def close(self) -> None:
         """Stop comparing the replicas."""
@@ -63,6 +72,8 @@ class FinalPhase:
 
     async def await_replicas(self, unrecovered: frozenset[str]) -> None:
         """Wait for lagging replicas. Then compare them, before the final reads can repair any difference."""
+        if self._new_nodes:  # not earlier, since the load's generators rely on their number
+            self._workload.context = self._workload.context._replace(nodes=self._new_nodes)
         if self._plan.final_wait:
             await self._await_in_sync(unrecovered)
         if self._convergence is None:

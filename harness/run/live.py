@@ -40,7 +40,16 @@ PHASE_WORDS = {  # the names in events.jsonl -> what the user is told
     "down": "cleaning up",
     "end": "checking the history",
 }
-ANNOUNCED_EVENTS = ("address-changed", "exit-by-others", "exit-apart", "job-finished", "data-discarded", "fault-interrupted", "awaiting")
+ANNOUNCED_EVENTS = (
+    "address-changed",
+    "exit-by-others",
+    "exit-apart",
+    "job-finished",
+    "data-discarded",
+    "fault-interrupted",
+    "awaiting",
+    "node-changed",
+)
 
 
 def is_terminal() -> bool:

@@ -51,6 +51,7 @@ from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWor
 from splitbrain.harness.run.impatient_clients import ImpatientClients
 from splitbrain.harness.run.interpreter import SECOND, Interpreter
 from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.node_follower import NodeFollower, can_move_clients
 from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
@@ -87,7 +88,7 @@ class LoadDriver:
         self.setup, self.running, self.workload = setup, running, workload
         self.target, self.cluster, self.access = running
         self.plan, self.events, self.view, self.folder, self.stop = setup.plan, events, view, folder, stop
-        self.serving, self.threads = workload.context.nodes, workload.context.concurrency
+        self.serving, self.threads = list(workload.context.nodes), workload.context.concurrency
         self.routes = routes or ClientRoutes(running, self.serving)
         failovers_s = 2 * setup.failover_s if self.plan.nemesis or self.plan.schedule else 0.0  # a run without faults causes none
         self.settle_s = max(3.0, failovers_s, self.target.settle_s)
@@ -110,6 +111,9 @@ class LoadDriver:
         self.primaries = PrimaryWatcher(running, events, self.active_faults)
         self.rejoins = RejoinWatcher(running, events, self.active_faults, self.primaries)
         events.listeners.append(self.rejoins.on_event)
+        self.follower = NodeFollower(running, events, self._follow_nodes)
+        events.listeners.insert(0, self.follower.on_event)  # first, so that the live view knows the name of a new node
+        self.fault_workers: dict[Thread, Any] = {}
         self.final = FinalPhase(self.plan, running, workload, events, view.say, stop)
         # By URL, all faults are on the clients' side, so the cluster's own backend has the clients' relay.
         self.plane: Any = self.cluster.plane if self.plan.urls else ClientFaultBackend(self.cluster.plane, events.emit)
@@ -172,6 +176,7 @@ class LoadDriver:
             self.impatient_clients.close()
             self.final.close()
             self.rejoins.close()
+            self.follower.close()
             await driver.triggers.close()
             await interpreter.close()
             await self.plane.stop_relay()
@@ -220,11 +225,29 @@ class LoadDriver:
             for i in range(self.threads)
         ]
         workers: dict[Thread, Any] = dict(enumerate(self.clients))
-        workers.update(driver.workers(self.plane, view))
+        self.fault_workers = driver.workers(self.plane, view)
+        workers.update(self.fault_workers)
         # First the nodes may need their full time, and then the clients.
         recovery_s = 2 * float(self.target.opt["ready_timeout"]) + 3 * failover_s + self.plan.op_timeout
         workers[NEMESIS] = self.healer = HealWorker(self.plane, partial(self._recover, recover), recovery_s)
         return workers
+
+    def _follow_nodes(self) -> None:
+        """Let the faults, the final phase and, if that is safe, the clients use the nodes that the cluster has now."""
+        for worker in self.fault_workers.values():
+            worker.view = worker.view._replace(nodes=self.running.names, roles=self.running.roles).of(self.cluster)
+        self.final.follow_nodes()
+        nodes = self.follower.list_loadable()
+        if self.plan.via or not nodes:
+            return
+        if not can_move_clients(self.workload):
+            if unloaded := [node for node in nodes if node not in self.serving]:
+                says = f"{', '.join(unloaded)} got only the final reads, since this workload's clients must stay with their nodes"
+                self.events.emit("untested", {"says": says})
+            return
+        self.serving[:] = nodes  # `routes` and the clients' restarts share this list
+        for thread, client in enumerate(self.clients):
+            client.node = self.routes.choose_node(thread)
 
     async def _recover(self, recover: Recover) -> list[dict[str, Any]]:
         """Wait for the nodes. The clients must not keep the last connections of an attached system from the readiness check."""

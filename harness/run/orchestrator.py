@@ -38,6 +38,7 @@ from splitbrain.harness.run.assertion_reader import collect_assertions
 from splitbrain.harness.run.clock_offsets import watch_clocks
 from splitbrain.harness.run.entry_check import open_entry_routes
 from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.node_follower import describe_nodes
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.risks import record_risks
 from splitbrain.harness.run.setup import Setup
@@ -188,7 +189,7 @@ class _Orchestrator:
                 message, "nothing was run", "list the role in the target's `serves`; an attached container's role is its service name"
             )
         # Record the topology. Checkers and reports know the cluster only from these events.
-        self.events.emit("nodes", {"nodes": names, "roles": roles, "labels": _collect_labels(self.cluster.nodes), "serving": serving})
+        self.events.emit("nodes", describe_nodes(self.running))
         if without_clients := get_non_target_nodes(self.cluster):
             self.events.emit("apart", {"nodes": dict(without_clients)})
         if not plan.via:  # otherwise it is not known yet which proxies the load passes
@@ -352,7 +353,7 @@ class _Orchestrator:
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""
-        node_info = next(n for n in self.cluster.nodes if n.name == node)
+        node_info = next(n for n in (*self.cluster.nodes, *self.cluster.former_nodes) if n.name == node)
         return Access(node_info, make_target_site(self.cluster), self.target.opt, self.plan.op_timeout)
 
     async def _run_with_deadline(self, limit_s: float, step: Awaitable[T], message: str) -> T:
@@ -413,7 +414,3 @@ def _list_effects(setup: Setup) -> frozenset[str]:
     if not setup.plan.attach or not (setup.plan.nemesis or setup.plan.schedule):
         return setup.effects
     return frozenset(effect for driver in setup.list_possible_schedules() for effect in driver.effects)
-
-
-def _collect_labels(nodes: Sequence[Node]) -> dict[str, str]:
-    return {node.name: node.label for node in nodes if node.label}

@@ -17,6 +17,7 @@ from typing import Any
 from splitbrain.harness.check.primary_terms import TERM_ENDED
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
@@ -64,7 +65,10 @@ class RejoinWatcher:
         return bool(self._awaited)
 
     def on_event(self, event: Mapping[str, Any]) -> None:
-        """Look again at a node that had rejoined as the primary, and has now lost that role."""
+        """Look again at a node that had rejoined as the primary, and has now lost that role. Give up one that was removed."""
+        if event["event"] == NODE_CHANGED and event["change"] == Change.REMOVED and event["node"] in self._tasks:
+            self._tasks.pop(event["node"]).cancel()
+            self._awaited.pop(event["node"], None)
         if event["event"] != TERM_ENDED or self._last_lifted is None:
             return
         node = event["node"]

@@ -168,7 +168,7 @@ class ScheduleGenerator(Generator):
         """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
         line = self.lines[line_index]
         # The fault is in effect, or may be (info), so it needs a heal.
-        if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
+        if state.mode == INJECTING and event.type != FAIL and not self._is_over(line, event):
             return self._with_state(line_index, state._replace(mode=HOLDING, due=max(event.time, state.due)))
         # This repetition is over. Wait for the condition again or for the next start time, if any repetition is left.
         turn = state.turn + 1
@@ -186,7 +186,11 @@ class ScheduleGenerator(Generator):
             return []
         if event.type == FAIL:
             return [done]
-        return [begins, ends, done] if self.lines[line_index].fault in self.instant else [begins]
+        return [begins, ends, done] if self._is_over(self.lines[line_index], event) else [begins]
+
+    def _is_over(self, line: Line, completion: Op) -> bool:
+        """Return whether an injection needs no heal."""
+        return line.fault in self.instant or (isinstance(completion.value, dict) and bool(completion.value.get("over")))
 
     def _on_events(self, events: Collection[ScheduleEvent], time: int) -> ScheduleGenerator:
         """Advance the lines that wait for one of these events."""

@@ -111,7 +111,18 @@ def read_lines(lines: Sequence[Mapping[str, Any]], source: str, context: Schedul
         if name in names:
             raise UsageError(f"{location}: an earlier line is already named {name!r}", way_out="give each line a unique name")
         names[name] = index
+    context = context._replace(nodes=[*context.nodes, *_list_future_nodes(lines, context)])
     return [read_line(raw, locations[index], index, names, len(lines), context) for index, raw in enumerate(lines)]
+
+
+def _list_future_nodes(lines: Sequence[Mapping[str, Any]], context: ScheduleContext) -> list[str]:
+    """Return the names such as n4 that the lines use for containers which one of them may add."""
+    are_containers = any(aliases.group for aliases in context.known)
+    may_add = any(line.get("where") == "beside" or line.get("how") == "add" for line in lines)
+    if not are_containers or not may_add:
+        return []
+    selectors = " ".join(str(line.get(key, "")) for line in lines for key in ("target", "pairs", "when", "until"))
+    return sorted(set(re.findall(r"\bn[1-9]\d*\b", selectors)).difference(context.nodes))
 
 
 def _check_name(name: Any, location: str, context: ScheduleContext) -> None:

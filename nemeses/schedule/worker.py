@@ -109,11 +109,11 @@ class NemesisWorker:
         if outcome.result in ("skipped", "failed"):
             self.active_faults.pop(op.index, None)
         value = {**request, **_affected(targets, outcome.evidence)}
-        if fault.instant and outcome.result == "injected":
+        if (fault.instant or outcome.evidence.get("over")) and outcome.result == "injected":
             self.active_faults.pop(op.index, None)
             value["over"] = True  # already complete, so no heal follows
         if request.get("name") and outcome.result == "injected":
-            self.nodes_by_line[request["name"]] = targets or value["nodes"]
+            self.nodes_by_line[request["name"]] = outcome.evidence.get("added") or targets or value["nodes"]
         return _completion(op, outcome, value)
 
     async def _heal(self, op: Op) -> Op:

@@ -25,6 +25,7 @@ TURN_OPTIONS = {
     "limit": Option("20s", "how long a node may take to serve again", bounds=(0.1, 50), is_time=True),
     "pause": Option("0s", "time between turns", bounds=(0, 50), is_time=True),
 }
+PROMISED = Option(False, "the system promises to survive this change of its containers, so violations after it count")
 NodeChange = Callable[[str], Awaitable[None]]
 
 

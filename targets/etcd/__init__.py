@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Servi
 from splitbrain.targets.database import PASSWORD_OPTION, Database, filter_servers
 from splitbrain.targets.etcd import attached, fixes
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient
+from splitbrain.targets.etcd.container_members import ContainerMembers
 from splitbrain.targets.etcd.coordination import CoordinatingClient
 from splitbrain.targets.etcd.members import EtcdMembers
 from splitbrain.targets.etcd.quota import FULL_MESSAGE, QuotaGuard
@@ -222,6 +223,10 @@ class Etcd(Database):
     def membership(self) -> EtcdMembers:
         """Return the adapter for etcd's membership API."""
         return EtcdMembers(self.peer_url)
+
+    def container_membership(self) -> ContainerMembers:
+        """Return the adapter for the members of a copy."""
+        return ContainerMembers()
 
     @staticmethod
     async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:

@@ -44,11 +44,14 @@ class EtcdMembers:
                 if not announced:
                     await self._call(access, "cluster/member/remove", {"ID": member["ID"]})
         if not announced:
-            await self._call(access, "cluster/member/add", {"peerURLs": [url]})
+            await self._call(access, "cluster/member/add", {"peerURLs": self._list_peer_urls(access.site, node)})
         members = await self.view(access)
         joining = copy.copy(runs)
         joining.members = tuple(members or ())  # type: ignore[attr-defined]  # `runs` is always an Etcd
         return joining
+
+    def _list_peer_urls(self, site: Site, node: Node) -> list[str]:
+        return [self._peer_url(site, node)]
 
     async def _list_members(self, access: Access) -> list[dict[str, Any]]:
         return list((await self._call(access, "cluster/member/list", {})).get("members", ()))
@@ -56,6 +59,8 @@ class EtcdMembers:
     async def _call(self, access: Access, method: str, body: dict[str, Any]) -> Any:
         client = EtcdClient(access)
         try:
+            if access.options.get("user"):
+                await client.open()  # it logs in
             return await client.call(method, body)
         finally:
             client.close()

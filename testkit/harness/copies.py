@@ -41,9 +41,9 @@ def _is_legacy(program):
 
 
 @functools.cache
-def prepare_image(name="redis"):
+def prepare_image(name="redis", **options):
     """Return the tag of an image with a built-in target's server."""
-    target = make_target(Plan(name))
+    target = make_target(Plan(name, target_options=options))
     DockerCluster.prepare(target, False, print)
     return images.recipe_tag(target, target.recipe())
 

@@ -224,7 +224,7 @@ def _read_test_case(folder: Path, allow_code: bool = False, urls: Sequence[str] 
         message = f"{folder} ran commands from its schedule, and shrinking would repeat them many times"
         raise UsageError(message, way_out=f"read {folder}/schedule.toml, and shorten it by hand")
     schedule, plan.schedule = plan.schedule, ""  # its commands are never run, so they need no consent
-    replay.confirm(allow_code)
+    replay.confirm(allow_code, lines_from=str(folder / "schedule.toml"))
     plan.schedule = schedule
     nodes = list(read_node_roles(read_events(folder / "events.jsonl")))
     return ShrinkCase(plan, [simplify_line(line, nodes) for line in lines])

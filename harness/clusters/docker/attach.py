@@ -90,6 +90,22 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[Exclu
     return nodes, left_out, shared
 
 
+def list_running_selection(engine: Engine, attach: Attach) -> list[Node]:
+    """Return the running containers that the selection covers now. Unlike at the start of a run, a name need not match any."""
+    if attach.containers:
+        with engine.translate_errors("listing the containers"):
+            return _as_nodes([each for each in engine.api.containers() if _name(each) in attach.containers])
+    try:
+        _, chosen = _list_containers(engine, Attach(attach.compose, label=attach.label))
+    except UsageError:
+        return []
+    if attach.services:
+        matches, _ = resolve_names(attach.services, [_container_names(each) for each in chosen])
+        ids = {match.key for match in matches}
+        chosen = [each for each in chosen if each["Id"] in ids]
+    return _as_nodes([each for each in chosen if each["State"] == "running"])
+
+
 def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool = False) -> list[Node]:
     """Return the nodes for the selected containers. With `must_run=False`, include stopped ones, except finished jobs.
 

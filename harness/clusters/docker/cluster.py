@@ -29,7 +29,9 @@ from splitbrain.harness.clusters.docker.created import CreatedContainers, remove
 from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.entry_point import resolve_entry_point, retrace_proxies
-from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
+from splitbrain.harness.clusters.docker.exit_reports import ExitReports
+from splitbrain.harness.clusters.docker.exits import OtherRuns
+from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.helper import agent_argv, remove_abandoned
 from splitbrain.harness.clusters.docker.lasting_changes import Baseline
 from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
@@ -38,7 +40,6 @@ from splitbrain.harness.clusters.docker.non_members import classify_non_members,
 from splitbrain.harness.clusters.docker.proxy_backends import find_backends
 from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, CreatedOutput
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
-from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.node_roles import make_target_site
@@ -47,7 +48,6 @@ from splitbrain.harness.core.protocols.cluster import (
     Cluster,
     ClusterSpec,
     Completed,
-    HostDefaults,
     LinkController,
     NodeLocation,
     SdkOutput,
@@ -63,7 +63,7 @@ T = TypeVar("T")
 THREADS, PENDING_STEPS_TIMEOUT_S = 32, 20.0
 
 
-class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
+class DockerCluster(DockerMaintenance, FollowedNodes):
     """The `Cluster`, `Site` and `AgentHost` of one run on one Docker Engine."""
 
     name: ClassVar[str] = "docker"
@@ -77,7 +77,6 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self.plane = AgentBackend(self, self._emit, spec.say)
         self._pool = ThreadPoolExecutor(THREADS, "docker")
         self._pending: set[Future[Any]] = set()
-        self._engine: Engine | None = None
         self._started = self._ending = self._ended = False
         self.volumes = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
         self.lacks = {FAILED_CALL_EFFECT: UNTRACED} if spec.attach else {}
@@ -85,11 +84,10 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._loop: asyncio.AbstractEventLoop | None = None
         self._shared_namespaces = NodeSharedNamespaces((), SharedNamespaces())
         self.shared = spec.attach.is_borrowed
         self.command_variables = spec.attach.copy.environment if spec.attach.copy else {}
-        self._baseline: Baseline | None = None
+        self._exit_reports = ExitReports(self._emit_threadsafe)
         self._sdk_output: AttachedOutput | CreatedOutput = CreatedOutput(self.plane, self.nodes)
 
     async def up(self) -> None:
@@ -123,6 +121,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         self._nodes = NodeContainers(
             engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks, secrets=list_secrets(self.spec.target)
         )
+        if self.spec.attach:
+            self._start_following()
         self._offers = await self._in_thread(self._find_offers)
         await self._in_thread(self._nodes.watch)
         # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
@@ -148,6 +148,9 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
         """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
         labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
         await self._sdk_output.prepare_start(nodes)
+        if self._copy_editor is not None:
+            async with self._copy_editor.replacing:
+                nodes = [name for name in nodes if name not in self.finished]
         failed = await self._in_thread(self._containers.start_all, [self._node(name) for name in nodes], labels)
         await traced.adopt_containers(self.plane.points, self._created, [self._node(name) for name in nodes], self._containers.snapshots)
         for name, error in failed.items():
@@ -211,7 +214,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
     @property
     def linkless(self) -> list[str]:  # type: ignore[override]
         """The nodes without network links of their own, which therefore cannot be partitioned."""
-        return [name for name, snapshot in self._containers.snapshots.items() if self._containers.explain_shared_links(snapshot)]
+        snapshots = dict(self._containers.snapshots)  # another thread may add a node
+        return [name for name, snapshot in snapshots.items() if self._containers.explain_shared_links(snapshot)]
 
     async def backends(self) -> list[str]:
         """Return the nodes without clients that the client-facing nodes connect to."""
@@ -308,11 +312,6 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             host_config = docker_volumes.LOOP_DEVICE_ACCESS
         return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep_running, host_config)
 
-    @property
-    def _connected_engine(self) -> Engine:
-        assert self._engine is not None, "the cluster is not up"
-        return self._engine
-
     async def _for_each_node(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
         """Run a blocking step for several nodes concurrently. When all are done, raise the first error."""
         await finish_all(self._in_thread(step, self._node(name)) for name in names)
@@ -367,9 +366,6 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             # Any request makes the fault backend start a new agent.
             await self.plane.traces()
 
-    def _node(self, name: str) -> Node:
-        return next(node for node in self.nodes if node.name == name)
-
     def _image(self, target: Target | None = None) -> str:
         target = target or self.spec.target
         recipe = target.recipe()
@@ -421,6 +417,8 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
 
     def _find_offers(self) -> Sequence[Mechanism]:
         with self._connected_engine.translate_errors("inspecting the images"):
+            if self._copy_editor is not None:
+                return self._copy_editor.list_mechanisms()
             how = "a new container from the other version's image, with the same volume and address"
             return version_mechanisms(
                 self.spec.target, bool(self.spec.attach), how, lambda target: bool(self._connected_engine.image_id(self._image(target)))
@@ -490,26 +488,7 @@ class DockerCluster(DockerSite, DockerMaintenance, HostDefaults):
             if self._loop is not None and not self._ending:
                 self._loop.call_soon_threadsafe(renew)
 
-    def _on_stop(self, node: str) -> None:
-        """Report a user's `docker stop`, which is not a finding and is not undone. Called in the events thread."""
-        description = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
-        self._emit_threadsafe("exit-by-others", {"node": node, "says": description})
-
-    def _on_exit(self, node: str, code: int, last_output: str) -> None:
-        """Classify and report an exit that the run did not request. Called in the events thread."""
-        exit_event = classify_exit(
-            self._connected_engine, self._other_runs, self._node(node), code, last_output, self.apart, bool(self.spec.target.ports)
-        )
-        self.finished |= {node} if exit_event.finished else set()
-        self._emit_threadsafe(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})
-
     def _on_engine_stall(self, lasted_s: float) -> None:
         """Record that the Engine kept a command waiting, so that this is not taken for an outage. Called in the command's thread."""
         if not self._ending:
             self._emit_threadsafe("engine-stalled", {"lasted_s": round(lasted_s, 3)})
-
-    def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Emit an event from another thread."""
-        with contextlib.suppress(RuntimeError):  # the loop is over
-            if self._loop is not None:
-                self._loop.call_soon_threadsafe(self.spec.emit, kind, fields)

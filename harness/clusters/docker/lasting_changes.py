@@ -37,9 +37,19 @@ class Baseline:
 
     def __init__(self, engine: Engine, nodes: Sequence[Node]) -> None:
         self._engine, self._names = engine, {node.name: node.label for node in nodes}
+        self._added: set[str] = set()
         with engine.translate_errors("inspecting the containers"):
             self._before = {node: engine.api.inspect_container(name) for node, name in self._names.items()}
             self._listened = read_listening_ports(engine, self._before)
+
+    def add(self, node: Node) -> None:
+        """Take on a container that a user's command has added."""
+        with self._engine.translate_errors(f"inspecting {node.label}"):
+            self._before[node.name] = self._engine.api.inspect_container(node.label)
+            self._listened |= read_listening_ports(self._engine, {node.name: self._before[node.name]})
+        if node.name not in self._names:
+            self._added.add(node.name)
+        self._names[node.name] = node.label
 
     def list_warnings(self) -> list[str]:
         """Describe what restarting the containers would break or change."""
@@ -74,6 +84,7 @@ class Baseline:
             state = "is running, but not ready" if is_running and node in serves else f"is still down (it {why})"
             changes = {
                 "down": why and f"{name} {state}{quote_log(logs, node)}; to repair it, {suggest_repair(name, inspected)}",
+                "added": f"{name} stays, since a command of the schedule added it" if node in self._added else "",
                 "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(inspected)),
                 "address": addresses and f"{name} has {addresses}; restart the programs that cached its old address",
             }

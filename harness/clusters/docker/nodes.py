@@ -55,7 +55,8 @@ class NodeContainers:
         self._inspecting = {node.name: threading.Lock() for node in nodes}  # an older answer must not replace a newer one
         self._inspector = Inspector(engine)
         self._by_name = {node.name: node for node in nodes}
-        self._logs = {node.name: ServiceLog(engine, logs / node.name / "service.log", secrets) for node in nodes}
+        self._log_folder, self._secrets = logs, secrets
+        self._logs = {node.name: self._open_log(node) for node in nodes}
         names = {self.container(node): node.name for node in nodes}
         self._exits = EventWatcher(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
         self._closing = False
@@ -63,6 +64,29 @@ class NodeContainers:
         self._signals_lock = threading.Lock()
         self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
         self.snapshots: dict[str, ContainerSnapshot] = {}  # last seen state; start events update the addresses
+
+    @property
+    def events(self) -> EventWatcher:
+        """The watcher of the Engine's events."""
+        return self._exits
+
+    def add(self, node: Node) -> None:
+        """Take on a container that has appeared during the run."""
+        if node.name not in self._by_name:
+            self._inspecting[node.name] = threading.Lock()
+            self._logs[node.name] = self._open_log(node)
+            self._by_name[node.name] = node
+            self._exits.add(self.container(node), node.name)
+        self.follow_output(node, is_new=True)
+
+    def keep_addresses(self, node: Node, addresses: tuple[NetworkAddresses, ...]) -> None:
+        """Let a container that the run has recreated start at the addresses of its predecessor."""
+        self.inspect(node)
+        with self._inspecting[node.name]:
+            self.snapshots[node.name] = self.snapshots[node.name]._replace(came_from=addresses)
+
+    def _open_log(self, node: Node) -> ServiceLog:
+        return ServiceLog(self._engine, self._log_folder / node.name / "service.log", self._secrets)
 
     def watch(self) -> None:
         """Start watching for starts and exits."""
@@ -104,11 +128,11 @@ class NodeContainers:
                 return snapshot, pids
             time.sleep(POLL_INTERVAL_S)
 
-    def follow_output(self, node: Node) -> None:
-        """Record the output of a running container from now on."""
+    def follow_output(self, node: Node, is_new: bool = False) -> None:
+        """Record the output of a running container from now on, or all of it if the container `is_new`."""
         snapshot = self.inspect(node)
         with self._engine.translate_errors(f"reading {node.name}'s output"):
-            self._logs[node.name].follow(snapshot.container, snapshot.terminal)
+            self._logs[node.name].follow(snapshot.container, snapshot.terminal, is_new)
 
     def start(self, node: Node) -> None:
         """Rewrite the node's configuration files and start it, unless it is running. Raise SetupError if it does not start."""
@@ -165,7 +189,8 @@ class NodeContainers:
         """Return why a container has no network links of its own, or "" if it has."""
         if snapshot.on_host:
             return "it uses the host's network, where faults must not be injected"
-        node_containers = [*(each.container for each in self.snapshots.values()), *(node.label for node in self._by_name.values())]
+        snapshots, nodes = list(self.snapshots.values()), list(self._by_name.values())  # another thread may add a node
+        node_containers = [*(each.container for each in snapshots), *(node.label for node in nodes)]
         if snapshot.guest_of and snapshot.guest_of not in node_containers:
             return f"it shares the network of the container {snapshot.guest_of[:12]}, which is not a node"
         return "it has no network" if snapshot.running and not snapshot.addresses and not snapshot.guest_of else ""

@@ -23,10 +23,13 @@ from splitbrain.harness.clusters.attached.facts import find_secrets
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio
 from splitbrain.harness.core.masking import mask
-from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 RETRY_S = 0.5
+CATCH_UP_LIMIT_S, POLL_INTERVAL_S = 5.0, 0.05
+EVENT_FILTERS = {"type": ["container", "volume"]}
 CHUNK = 1 << 16
+MAX_EARLIER_LINES = 10_000
 STOP_EVENT_WAIT_S = 1.0  # how long to wait for a `stop` event; an idle Engine takes a few milliseconds
 DOCKER_ERRORS = (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError, ValueError)
 
@@ -61,12 +64,36 @@ class EventWatcher:
         self._stream: Any = None
         self._thread = threading.Thread(target=self._run, name="docker-events", daemon=True)
         self._since = 0.0  # on the Engine's clock
+        self._handling = threading.Lock()
+        self.volume_removals: Counter[str] = Counter()  # a volume's name does not show that it was made anew
 
     def start(self) -> None:
         """Start watching."""
         with self._engine.translate_errors("reading the Engine's clock"):
             self._since = self._engine.read_clock()
         self._thread.start()
+
+    def add(self, container: str, node: str) -> None:
+        """Watch one more container."""
+        self._nodes[container] = node
+
+    def catch_up(self) -> None:
+        """Wait until the callbacks have been called for all that has happened so far."""
+        deadline = Deadline(CATCH_UP_LIMIT_S)
+        with self._engine.translate_errors("reading the Engine's events"):
+            now = self._engine.read_clock()
+            while deadline.left() and self._has_unread_events(now):
+                time.sleep(POLL_INTERVAL_S)
+        with self._handling:
+            delayed_exits = list(self._held_back.values())
+        for delayed_exit in delayed_exits:
+            delayed_exit.join()
+
+    def _has_unread_events(self, until: float) -> bool:
+        since = self._since
+        if since >= until:
+            return False
+        return bool(list(self._engine.api.events(since=f"{since:.9f}", until=f"{until:.9f}", filters=EVENT_FILTERS, decode=True)))
 
     def expect_exit(self, node: str, count: int = 1) -> None:
         """Add to the number of exits that are expected of the node; -1 withdraws one."""
@@ -84,11 +111,12 @@ class EventWatcher:
     def _run(self) -> None:
         while not self._closing.is_set():
             try:
-                self._stream = self._engine.api.events(since=f"{self._since:.9f}", filters={"type": "container"}, decode=True)
+                self._stream = self._engine.api.events(since=f"{self._since:.9f}", filters=EVENT_FILTERS, decode=True)
                 for event in self._stream:
                     if self._closing.is_set():
                         return
-                    self._handle_event(event)
+                    with self._handling:
+                        self._handle_event(event)
             except DOCKER_ERRORS:
                 pass
             self._closing.wait(RETRY_S)  # the stream ended: the Engine restarts or is gone, which its next call reports
@@ -97,7 +125,9 @@ class EventWatcher:
         node = self._nodes.get(event.get("Actor", {}).get("Attributes", {}).get("name", ""))
         # If the stream breaks, it is resumed just after this event.
         self._since = event.get("timeNano", 0) / 1e9 + 1e-6
-        if node is None:
+        if event.get("Type") == "volume" and event["Action"] == "destroy":
+            self.volume_removals[event["Actor"]["ID"]] += 1
+        if node is None or event.get("Type") == "volume":
             return
         if event["Action"] == "start":
             self._signalled.discard(node)
@@ -134,18 +164,29 @@ class ServiceLog:
         self._socket: socket.socket | None = None
         self._thread: threading.Thread | None = None
         self._secrets: Sequence[str] = ()
+        self._container = ""  # the id of the one that was followed last
         self.last: deque[str] = deque(maxlen=5)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
 
-    def follow(self, container: str, terminal: bool = False) -> None:
-        """Record the container's output until it exits; call this once for each start. Docker's exceptions propagate."""
+    def follow(self, container: str, terminal: bool = False, is_new: bool = False) -> None:
+        """Record the container's output until it exits; call this once for each start. Docker's exceptions propagate.
+
+        The earlier output is recorded too if the container `is_new`, or has taken the place of the last one.
+        """
         with self._lock:
-            if self._thread is not None and self._thread.is_alive():
+            if self._container not in ("", container):
+                is_new = True
+                self.close()
+                self.last.clear()
+            elif self._thread is not None and self._thread.is_alive():
                 return
-            env = self._engine.api.inspect_container(container)["Config"].get("Env") or ()
-            self._secrets = find_secrets(env, self._also_secret)
+            inspection = self._engine.api.inspect_container(container)
+            self._secrets = find_secrets(inspection["Config"].get("Env") or (), self._also_secret)
             self._socket = attach_stdio(self._engine, container, stdin=False)
+            if is_new:  # after attaching, since a repeated line is better than a missing one
+                self._copy_earlier_output(container)
+            self._container = container
             self._thread = threading.Thread(target=self._copy_output, args=(self._socket, terminal), name="docker-log", daemon=True)
             self._thread.start()
 
@@ -160,6 +201,10 @@ class ServiceLog:
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
         self.wait_for_end(1.0)
+
+    def _copy_earlier_output(self, container: str) -> None:
+        with contextlib.suppress(*DOCKER_ERRORS), open(self._path, "ab") as file:  # its log driver may keep none
+            self._write(file, _timestamp(), self._engine.api.logs(container, tail=MAX_EARLIER_LINES).splitlines())
 
     def _copy_output(self, stream: socket.socket, terminal: bool) -> None:
         frames, partial_lines = FrameParser(terminal), {1: b"", 2: b""}

@@ -9,6 +9,7 @@ start. In relay mode, traffic between nodes passes through a relay of the cluste
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, ClassVar, NamedTuple, Protocol
@@ -20,6 +21,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
+from splitbrain.harness.core.protocols.node_changes import Basis, NodeEditor
 from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.target import Node, Target
 
@@ -171,6 +173,8 @@ class ClusterDefaults(Defaults, Protocol):
     linkless: Collection[str] = ()  # nodes without network links of their own, which therefore cannot be partitioned
     entry_point: EntryPoint | None = None  # what `ClusterSpec.via` names
     command_variables: Mapping[str, str] = EMPTY_ENV  # what a user's command on the controller needs to address this cluster
+    former_nodes: Sequence[Node] = ()  # those that were removed during the run, and so are no longer in `nodes`
+    editor: NodeEditor | None = None  # only a disposable copy has one
     needs_tidying: bool = True  # cleared by an attached run that ends before its first write
     serves: Mapping[str, bool] = MappingProxyType({})  # set by an attached run: whether each node was serving at the end
 
@@ -212,6 +216,10 @@ class ClusterDefaults(Defaults, Protocol):
     async def read_sdk_output(self) -> Sequence[SdkOutput]:
         """Return what the nodes have written through an Antithesis SDK since the last call, or its first part if it is much."""
         return ()
+
+    def follow_changes(self, basis: Basis) -> AbstractAsyncContextManager[None]:
+        """Return a context for a user's command. At its end, the cluster follows what the command has done to its nodes."""
+        return nullcontext()
 
     def retire(self, nodes: Sequence[str]) -> None:
         """Take note of the nodes that do not serve after the final heal."""

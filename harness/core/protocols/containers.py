@@ -23,6 +23,13 @@ SHELL_SCRIPT_FLAG = re.compile(r"-[a-z]*c")  # the option before a shell's scrip
 SHELL_VARIABLE = re.compile(r"\$\$?(?:\{(\w+)(?::?[-=?]([^}]*))?\}|(\w+))")
 
 
+class Launch(NamedTuple):
+    """How a container starts: its entry point and arguments as one list, and its environment."""
+
+    command: tuple[str, ...]
+    env: Mapping[str, str]
+
+
 class Container(msgspec.Struct, frozen=True, kw_only=True):
     """A container, inspected without changing it.
 

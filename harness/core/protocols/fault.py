@@ -6,6 +6,7 @@ verified.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar, NamedTuple, Protocol
@@ -22,6 +23,7 @@ from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.readiness import await_node
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 
 
 class Outcome(msgspec.Struct):
@@ -62,6 +64,13 @@ class Running(NamedTuple):
     async def serves(self, node: str, limit_s: float) -> str:
         """Wait until the node serves requests. Return "", or its last response if the time limit passes."""
         return await await_node(self.target, self.cluster, self.access(node), limit_s)
+
+    async def find_missing_data(self, node: str, limit_s: float) -> str | None:
+        """Return a description of what data the node is still missing, or None if it has caught up."""
+        try:
+            return await asyncio.wait_for(call_hook(self.target.in_sync, self.access(node)), limit_s)
+        except Exception as error:  # whatever the target's hook raises, the node is not known to have caught up
+            return describe_hook_bug("in_sync", error) or str(error) or type(error).__name__
 
 
 class View(NamedTuple):

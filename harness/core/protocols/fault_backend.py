@@ -100,6 +100,8 @@ class _Details(TypedDict, total=False):
     was_up: bool
     replay: dict[str, Any]
     ran: bool
+    over: bool  # this injection is complete, although others of its fault need a heal
+    added: list[str]  # new nodes, for which the name of its line stands
     member: NodeEvidence
     via: str
     before: list[str]

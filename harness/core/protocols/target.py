@@ -20,7 +20,7 @@ from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+from splitbrain.harness.core.protocols.containers import Container, Instance, Launch, Survey
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.recipe import Recipe as Recipe
@@ -161,6 +161,22 @@ class Membership(Protocol):
 
         Return the target that the node will run: a copy of its previous one (`runs`) whose `service` joins the cluster.
         """
+        ...
+
+
+class ContainerMembership(Membership, Protocol):
+    """The `Membership` of a copy, whose containers the user has configured. An instance serves one change."""
+
+    async def identify(self, accesses: Sequence[Access]) -> None:
+        """Learn which member each node is. This is called first, while all of them serve."""
+        ...
+
+    def check_launch(self, container: Container) -> None:
+        """Raise Unsupported if `adapt_launch` could not make this container join."""
+        ...
+
+    def adapt_launch(self, launch: Launch) -> Launch:
+        """Return how the node that `join` has announced must start."""
         ...
 
 
@@ -400,6 +416,10 @@ class Target:
 
     def membership(self) -> Membership | None:
         """Return how nodes join and leave, or None if the members cannot change."""
+        return None
+
+    def container_membership(self) -> ContainerMembership | None:
+        """Return how the nodes of a copy join and leave. With None, their containers are changed without telling the system."""
         return None
 
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:

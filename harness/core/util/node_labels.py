@@ -91,13 +91,19 @@ def name_services(nodes_event: Mapping[str, Any]) -> dict[str, str]:
     return {node: name for node, name in names.items() if meanings[name] == 1}
 
 
+def find_nodes_event(events: Any) -> Mapping[str, Any]:
+    """Return a run's last event `nodes`, which covers all nodes that it has had; {} if there is none."""
+    found = [event for event in events if event.get("event") == "nodes"]
+    return found[-1] if found else {}
+
+
 def read_services(events: Any) -> dict[str, str]:
     """Return node -> its Compose service, from a run's events; {} unless the run was attached to containers."""
     if not any(event.get("event") == "cluster" and event.get("cluster") == "docker" for event in events):
         return {}
-    return next((name_services(event) for event in events if event.get("event") == "nodes"), {})
+    return name_services(find_nodes_event(events))
 
 
 def read_node_labels(events: Any) -> dict[str, str]:
     """Return node -> its name in its own cluster, from a run's events; {} if the nodes have no other names."""
-    return next((dict(event.get("labels") or {}) for event in events if event.get("event") == "nodes"), {})
+    return dict(find_nodes_event(events).get("labels") or {})

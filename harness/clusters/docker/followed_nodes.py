@@ -1,0 +1,102 @@
+"""The part of the Docker cluster that follows what happens to its nodes: they exit, appear and are removed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import Any, cast
+
+from splitbrain.harness.clusters.docker import record as docker_record
+from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.exit_reports import ExitReports
+from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
+from splitbrain.harness.clusters.docker.lasting_changes import Baseline
+from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
+from splitbrain.harness.clusters.docker.site import DockerSite
+from splitbrain.harness.core.protocols.cluster import (
+    ClusterDefaults,
+    HostDefaults,
+)
+from splitbrain.harness.core.protocols.node_changes import Basis
+from splitbrain.harness.core.protocols.target import Node
+
+
+class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
+    """A base of `DockerCluster`, which sets these attributes when it comes up."""
+
+    run_id: str
+    nodes: Sequence[Node]
+    _exit_reports: ExitReports
+    _other_runs: OtherRuns
+    _engine: Engine | None = None
+    _loop: asyncio.AbstractEventLoop | None = None
+    _baseline: Baseline | None = None  # only of borrowed containers
+    _roster: Roster | None = None  # only of attached containers
+    _copy_editor: CopyEditor | None = None
+    _admitted: Sequence[Node] = ()
+
+    def _start_following(self) -> None:
+        engine, cluster = self._connected_engine, cast(ChangingCluster, self)
+        self._roster = Roster(engine, cluster, self._containers, self._exit_reports)
+        if self.spec.attach.copy is not None:
+            self.editor = self._copy_editor = CopyEditor(engine, self.spec.attach.copy, cluster, self._containers, self._roster)
+
+    def follow_changes(self, basis: Basis) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context at whose end the nodes are compared with the attached containers."""
+        return self._roster.follow(basis) if self._roster is not None else contextlib.nullcontext()
+
+    async def admit(self, node: Node, why_apart: str) -> None:
+        """Make a node of a container that has appeared. `why_apart` is "" if it runs the target."""
+        assert self._endpoints is not None
+        self._admitted = [*self._admitted, node]  # it may exit before it is in `nodes`
+        await asyncio.to_thread(self._take_on, node)
+        if why_apart:
+            self.apart = {**self.apart, node.name: why_apart}
+        else:
+            await self._endpoints.choose({node.name: self._containers.snapshots[node.name]}, node.own_ports(self.spec.target.ports))
+        self.nodes = sorted([*self.nodes, node], key=lambda each: each.index)
+        self.former_nodes = [each for each in self.former_nodes if each != node]
+        self.finished -= {node.name}
+
+    def dismiss(self, node: Node) -> None:
+        """Give up a node whose container was removed."""
+        self.former_nodes = [*self.former_nodes, node]
+        self.nodes = [each for each in self.nodes if each != node]
+        self.finished |= {node.name}  # so that no heal starts it
+
+    def _take_on(self, node: Node) -> None:
+        engine = self._connected_engine
+        self._containers.add(node)
+        if self._baseline is not None:
+            self._baseline.add(node)
+            with engine.translate_errors(f"recording the state of {node.label}"):
+                docker_record.write_record(engine, self.run_id, self.spec.owner_pid, [node.label], suffix=f"-{node.name}")
+
+    @property
+    def _connected_engine(self) -> Engine:
+        assert self._engine is not None, "the cluster is not up"
+        return self._engine
+
+    def _node(self, name: str) -> Node:
+        return next(node for node in (*self.nodes, *self.former_nodes, *self._admitted) if node.name == name)
+
+    def _on_stop(self, node: str) -> None:
+        """Report a user's `docker stop`, which is not a finding and is not undone. Called in the events thread."""
+        description = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
+        self._exit_reports.report("exit-by-others", {"node": node, "says": description})
+
+    def _on_exit(self, node: str, code: int, last_output: str) -> None:
+        """Classify and report an exit that the run did not request. Called in the events thread."""
+        exit_event = classify_exit(
+            self._connected_engine, self._other_runs, self._node(node), code, last_output, self.apart, bool(self.spec.target.ports)
+        )
+        self.finished |= {node} if exit_event.finished else set()
+        self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})
+
+    def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
+        """Emit an event from another thread."""
+        with contextlib.suppress(RuntimeError):  # the loop is over
+            if self._loop is not None:
+                self._loop.call_soon_threadsafe(self.spec.emit, kind, fields)
