@@ -8,6 +8,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Access, Node, Service, Site
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.mongodb.connection import PORT, UNINITIATED, load_library
 from splitbrain.targets.mongodb.topology import connect
 
@@ -29,7 +30,7 @@ def _check_driver(version: str) -> None:
     """Raise UsageError if the installed PyMongo would refuse to talk to this version."""
     oldest = load_library().common.MIN_SUPPORTED_SERVER_VERSION
     if parse_release(version) < parse_release(oldest):
-        hint = "choose a later version, or for MongoDB 4.0 and 4.2: pip install 'pymongo==4.13.*'"
+        hint = f"choose a later version, or for MongoDB 4.0 and 4.2: {install_hint('pymongo==4.13.*')}"
         raise UsageError(f"the installed PyMongo needs MongoDB {oldest} or later, not {version}", way_out=hint)
 
 

@@ -188,7 +188,7 @@ def test_bad_input_gets_one_sentence_and_touches_nothing(script, capfd, words, t
 
 
 def test_the_python_call_puts_the_command_last(monkeypatch):
-    monkeypatch.setattr(calls, "_run_process", lambda words: (254, "", " ".join(words)))
+    monkeypatch.setattr(calls, "_run_process", lambda words, **_: (254, "", " ".join(words)))
     with pytest.raises(SetupError, match=r"run --json --compose shop --yes --scope races --shard 1/2 -- pytest tests/e2e"):
         splitbrain.run(command=["pytest", Path("tests/e2e")], compose="shop", yes=True, scope="races", shard="1/2")
     with pytest.raises(UsageError, match="list of words"):
