@@ -173,7 +173,23 @@ class Replay:
 
 
 def read_command_lines(schedule: str) -> list[Mapping[str, Any]]:
-    """Return the lines of a schedule file that run a command, including those of its episodes."""
+    """Return the lines of a schedule file that run a command, including those of its episodes and of its `otherwise`."""
+    return [line for file in (schedule, *_list_named_schedules(schedule)) for line in _read_own_command_lines(file)]
+
+
+def _list_named_schedules(schedule: str) -> list[str]:
+    """Return the files of a schedule's episodes and of its `otherwise`, which cannot name further ones. The run reports mistakes."""
+    try:
+        data = load_toml(Path(schedule)) if os.path.isfile(schedule) else {}
+    except (OSError, tomllib.TOMLDecodeError):
+        return []
+    names = [data.get("otherwise")]
+    if isinstance(episodes := data.get("episode"), list):
+        names += [episode.get("schedule") for episode in episodes if isinstance(episode, dict)]
+    return [os.path.join(os.path.dirname(schedule), name) for name in names if isinstance(name, str)]
+
+
+def _read_own_command_lines(schedule: str) -> list[Mapping[str, Any]]:
     try:
         unread: list[Any] = [load_toml(Path(schedule))] if os.path.isfile(schedule) else []
     except (OSError, tomllib.TOMLDecodeError):  # the run reports the error

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,7 @@ from splitbrain.harness.clusters.docker.compose_program import choose_program
 from testkit.harness import copies
 from testkit.harness.copies import COMPOSE_VERSIONS, REDIS, run_splitbrain, use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason
+from testkit.programs import needs_programs
 
 pytestmark = [pytest.mark.docker, pytest.mark.timing, pytest.mark.slow]
 SHORT = ["--healthy", "1", "--time-limit", "2", "--rate", "100", "--no-html", "--workload", "set", "-o", "T=0.3"]
@@ -110,3 +112,21 @@ def test_the_verdict_says_why_a_node_came_back_empty(redis, tmp_path):
     write_compose(tmp_path, {"db": redis | {"volumes": [], "tmpfs": ["/data"]}})
     done = run_splitbrain(tmp_path, *RUN, "--nemesis", "kill")
     assert done.returncode == 1 and "tmpfs" in done.stdout
+
+
+@needs_programs("node")
+def test_a_client_program_sees_the_loss_in_a_power_cut(redis, tmp_path):
+    write_compose(tmp_path, {"db": redis | {"command": [*REDIS, "--appendfsync", "no"]}})
+    client = ["--client", Path(__file__).parents[2] / "examples/clients/redis.js", "-o", "port=6379"]
+    done = run_splitbrain(tmp_path, "run", *client, "--compose", "compose.yaml", *SHORT, "--nemesis", "power")
+    assert done.returncode == 1
+    assert "lost-write" in {each["type"] for each in json.loads((tmp_path / "store/latest/results.json").read_text())["anomalies"]}
+
+
+def test_an_ordinary_user_can_cut_the_power_of_a_bind_mount(redis, ordinary_user):
+    data = ordinary_user.home / "data"
+    data.mkdir(mode=0o700)  # the user cannot even read it
+    write_compose(ordinary_user.home, {"db": redis | {"command": [*REDIS, "--appendfsync", "no"], "volumes": ["./data:/data"]}})
+    done = ordinary_user.run("splitbrain", *RUN, "--nemesis", "power")
+    assert done.returncode == 1 and "appendfsync" in done.stdout, done.stderr + done.stdout
+    assert not list(data.iterdir())

@@ -5,9 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-import tomllib
 from collections.abc import Iterator
-from pathlib import Path
 
 from splitbrain.harness.cli.replay import read_command_lines
 from splitbrain.harness.core.errors import UsageError
@@ -15,7 +13,6 @@ from splitbrain.harness.core.masking import MASK_IN_COMMAND
 from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.toml_file import load_toml
 
 
 @contextlib.contextmanager
@@ -45,20 +42,7 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
 
 def list_local_commands(schedule: str) -> list[str]:
     """Return the commands that a schedule, or one that it names, runs on this machine."""
-    lines = [line for file in (schedule, *_list_named_schedules(schedule)) for line in read_command_lines(file)]
-    return [str(line.get("run")) for line in lines if line.get("where") == "beside"]
-
-
-def _list_named_schedules(schedule: str) -> list[str]:
-    """Return the files of a schedule's episodes and of its `otherwise`, which cannot name further ones. The run reports mistakes."""
-    try:
-        data = load_toml(Path(schedule)) if os.path.isfile(schedule) else {}
-    except (OSError, tomllib.TOMLDecodeError):
-        return []
-    names = [data.get("otherwise")]
-    if isinstance(episodes := data.get("episode"), list):
-        names += [episode.get("schedule") for episode in episodes if isinstance(episode, dict)]
-    return [os.path.join(os.path.dirname(schedule), name) for name in names if isinstance(name, str)]
+    return [str(line.get("run")) for line in read_command_lines(schedule) if line.get("where") == "beside"]
 
 
 def _check_source(plan: Plan) -> None:
