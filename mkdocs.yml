@@ -203,6 +203,7 @@ nav:
       - evidence/kubernetes.md
       - evidence/benchmarks.md
       - evidence/search.md
+      - evidence/copies.md
       - evidence/patterns.md
       - evidence/pacelc.md
   - Development:
