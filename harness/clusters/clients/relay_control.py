@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, clients_of, is_client_group, node_of_clients
-from splitbrain.harness.clusters.clients.redirect import Address
+from splitbrain.harness.clusters.clients.redirect import Address, relay_addresses
 from splitbrain.harness.clusters.clients.relay import BACKLOG
 from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported_reason
 from splitbrain.harness.core.errors import LostError
@@ -90,6 +90,8 @@ class ClientRelay:
         if self._watcher is not None:
             self._watcher.cancel()
         await self._link.close()
+        with self._listeners_lock:
+            relay_addresses.difference_update(address for _, address, _ in self._listeners.values())
         if self._listener_channel is not None:
             self._listener_channel.close()
 
@@ -132,6 +134,7 @@ class ClientRelay:
                 listener_id = len(self._listeners) + 1
                 with _create_listener(self._address) as listener:
                     address = listener.getsockname()
+                    relay_addresses.add(address)
                     socket.send_fds(self._listener_channel, [json.dumps({**message, "door": listener_id}).encode()], [listener.fileno()])
             self._listeners[home, node, port] = (listener_id, address, to)
             return address

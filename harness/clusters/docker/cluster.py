@@ -95,7 +95,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
         engine.on_stall = self._on_engine_stall
-        self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach)
+        is_copy = self.spec.attach.copy is not None
+        self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach, is_copy=is_copy)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if (copy := self.spec.attach.copy) and copy.disks:
             self.volumes = copy.disks

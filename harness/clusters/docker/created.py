@@ -19,6 +19,7 @@ from docker.types import IPAMConfig, IPAMPool, Ulimit
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.anonymous_volumes import remove_claimed_volume
+from splitbrain.harness.clusters.docker.copies.firewall import is_firewall_record, remove_firewall
 from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.docker.helper import remove_container, run_once
 from splitbrain.harness.clusters.docker.images import CONF, DATA, HOME
@@ -209,6 +210,9 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     for volume in api.volumes(filters=filters)["Volumes"] or ():
         if docker_record.is_record(volume) or (not_freed and docker_volumes.is_disk_image_volume(volume)):
             continue  # kept so that the next heal finds what is still broken or down
+        if is_firewall_record(volume) and (reason := remove_firewall(engine, run_id)):
+            failures.append(f"the copy's firewall: {reason}")
+            continue
         try:
             remove_claimed_volume(engine, volume)
             api.remove_volume(volume["Name"])

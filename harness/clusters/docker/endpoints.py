@@ -7,7 +7,8 @@ Nothing is sent to an address, not even a probe, unless it is known to lead to t
 - The forwarder (`forwarder.py`) finds a container by its id, and connects from inside it, so firewalls and partitions do not affect it.
 
 A client may also connect to an address that it has kept, or that a server has announced. Once some address is unsafe, such connections of
-this process are diverted to the forwarder too.
+this process are diverted to the forwarder too. A copy's servers may announce the addresses of the original, so beside a copy this process
+connects to nothing but the copy and its own relays.
 """
 
 from __future__ import annotations
@@ -21,11 +22,12 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from splitbrain.harness.clusters.clients.own_sockets import is_own_address
 from splitbrain.harness.clusters.clients.redirect import divert_connections
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.forwarder import Forwarder
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
-from splitbrain.harness.clusters.docker.locality import is_routed_to_bridge, is_started_here
+from splitbrain.harness.clusters.docker.locality import find_interface, is_routed_to_bridge, is_started_here
 from splitbrain.harness.clusters.reachability import try_connect
 
 LISTEN_TIMEOUT_S, POLL_INTERVAL_S = 5.0, 0.05
@@ -39,10 +41,13 @@ class Route(NamedTuple):
 
 
 class Endpoints:
-    """The routes to all ports of all nodes. `owns_network` means that no other container can take the address of a node that is down."""
+    """The routes to all ports of all nodes. `owns_network` means that no other container can take the address of a node that is down.
 
-    def __init__(self, engine: Engine, run_id: str, owner_pid: int, *, owns_network: bool = False) -> None:
-        self._engine, self._owns_network = engine, owns_network
+    `is_copy` means that the nodes are those of a disposable copy.
+    """
+
+    def __init__(self, engine: Engine, run_id: str, owner_pid: int, *, owns_network: bool = False, is_copy: bool = False) -> None:
+        self._engine, self._owns_network, self._is_copy = engine, owns_network, is_copy
         self._forwarder = Forwarder(engine, run_id, owner_pid)
         engine.read_socket_tables = self._forwarder.read_socket_tables
         self.routes: dict[tuple[str, int], Route] = {}
@@ -68,7 +73,7 @@ class Endpoints:
                 return
             else:
                 self._proven.pop(node, None)
-            if node not in self._proven:
+            if self._is_copy or node not in self._proven:
                 self._start_diverting()
 
     def _note_running(self, node: str, snapshot: ContainerSnapshot) -> None:
@@ -152,7 +157,14 @@ class Endpoints:
             return (host, port) if has_address and node in self._proven else self.endpoint(node, port)
         if not self._is_local and _is_within(host, self._subnets):
             raise ConnectionRefusedError(errno.ECONNREFUSED, f"{host} is on the Engine's network, but is not a selected container")
+        if self._is_copy and not self._leads_to_copy(host) and not is_own_address(host, port):
+            raise ConnectionRefusedError(errno.ECONNREFUSED, f"{host}:{port} is outside the copy, and may be the original's address")
         return host, port
+
+    def _leads_to_copy(self, host: str) -> bool:
+        """Return True for an address behind one of the copy's bridges, such as a virtual IP. A bridge's own address is the host's."""
+        bridges = {bridge for snapshot in list(self._snapshots.values()) for bridge in snapshot.bridges.values()}
+        return _is_within(host, self._subnets) and find_interface(host) in bridges
 
     def close(self) -> None:
         """Stop diverting connections, and remove the forwarder."""

@@ -91,7 +91,7 @@ class Project:
 async def open_project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
     """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
-    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
+    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid(), is_copy=attach.copy is not None)
     try:
         _announce_engine(engine)
         if must_run:

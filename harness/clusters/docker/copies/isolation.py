@@ -77,6 +77,12 @@ def _refer_to_services(project: str, services: Model) -> None:
             container, colon, mode = entry.removeprefix("container:").partition(":")
             if entry.startswith("container:") and container in owners:
                 service["volumes_from"][index] = f"{owners[container]}{colon}{mode}"
+        for link in list(service.get("external_links", ())):
+            container, _, alias = link.partition(":")
+            if container in owners:  # not as one of `links`, which would add a dependency, perhaps in a cycle
+                service["external_links"].remove(link)
+                for settings in services[owners[container]].get("networks", {}).values():
+                    settings.setdefault("aliases", []).append(alias or container)
 
 
 def _leave_out(blueprint: Blueprint, without: Collection[str]) -> None:

@@ -22,6 +22,7 @@ from splitbrain.harness.clusters.docker.copies.binds import list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
+from splitbrain.harness.clusters.docker.copies.firewall import install_firewall
 from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply, name_default_images
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
@@ -119,6 +120,7 @@ def _list_published_ports(model: Model) -> list[str]:
 def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, disks: dict[str, Any], is_legacy: bool) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file."""
     fill_private_copies(engine, blueprint)
+    install_firewall(engine, blueprint.id)
     if is_legacy:
         shorten_anonymous_volumes(blueprint.model)
     file = folder / "compose.json"

@@ -47,7 +47,7 @@ def resolve_model(compose: Compose, source: CopySource) -> Model:
         )
     normalize_model(model, first_file.parent)
     _check_dependencies(model)
-    model[NOTES] = [*_describe_unset_variables(completed), *_describe_unread_overrides(source)]
+    model[NOTES] = _describe_unset_variables(completed)
     model[SEPARATOR] = "_" if compose.is_legacy else "-"
     return model
 
@@ -96,16 +96,6 @@ def _list_unset_variables(completed: Completed) -> list[str]:
 def _describe_unset_variables(completed: Completed) -> list[str]:
     unset = _list_unset_variables(completed)
     return [f"Compose uses a blank string for variables that are not set: {', '.join(unset)}"] if unset else []
-
-
-def _describe_unread_overrides(source: CopySource) -> list[str]:
-    """Name the override file that a plain `docker compose up` would read. Compose does not, once it is given a file."""
-    first = Path(source.files[0])
-    if first.stem not in ("compose", "docker-compose"):
-        return []
-    overrides = [first.with_suffix(f".override.{suffix}") for suffix in ("yaml", "yml")]
-    unread = [file for file in overrides if file.exists() and str(file) not in source.files]
-    return [f"{file.name} was not read: as with `docker compose -f`, only the files that you name are" for file in unread]
 
 
 def _list_profiles(model: Model) -> set[str]:

@@ -1,0 +1,85 @@
+"""Both versions of Compose resolve a project to a model that means the same when it is read again."""
+
+import json
+
+import pytest
+
+from splitbrain.harness.clusters.docker.copies.program import Compose
+from splitbrain.harness.clusters.docker.copies.resolve import NOTES, resolve_model
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.copies import CopySource
+from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose
+
+pytestmark = pytest.mark.slow
+PROJECT = """
+services:
+  db:
+    extends: {file: base.yaml, service: base}
+    env_file: db.env
+    environment: ["PRICE=$$5 é", "BLANK=${NOT_SET}", "OCTAL=010"]
+    volumes: ["./conf:/conf:ro", "data:/data:nocopy", /scratch]
+    ulimits: {core: 0}
+  tool: {image: x, profiles: [tools]}
+  debug: {image: x, profiles: [debug]}
+volumes: {data: }
+"""
+
+
+@pytest.fixture(params=COMPOSE_VERSIONS)
+def compose(request, monkeypatch):
+    use_compose(request.param, monkeypatch)
+    return Compose()
+
+
+def resolve(compose, *files, profiles=()):
+    return resolve_model(compose, CopySource(tuple(map(str, files)), profiles))
+
+
+def test_a_project_is_resolved_as_compose_would_start_it(compose, tmp_path):
+    file = tmp_path / "compose.yaml"
+    file.write_text(PROJECT, encoding="utf-8-sig", newline="\r\n")
+    (tmp_path / ".env").write_text("TAG=7\nCOMPOSE_PROFILES=tools\nCOMPOSE_PROJECT_NAME='shop'\n", newline="\r\n")
+    (tmp_path / "db.env").write_text("MODE=fast\n")
+    write_compose(tmp_path, {"base": {"image": "db:${TAG}"}}, "base.yaml")
+    model = resolve(compose, file, write_compose(tmp_path, {"db": {"user": "5"}}, "more.yaml"))
+    db = model["services"]["db"]
+    assert (model["name"], list(model["services"])) == ("shop", ["db", "tool"])
+    assert (db["image"], db["user"], db["networks"]) == ("db:7", "5", {"default": {}})
+    assert db["environment"] == {"PRICE": "$$5 é", "BLANK": "", "OCTAL": "010", "MODE": "fast"}
+    assert db["volumes"] == [
+        {"type": "bind", "source": f"{tmp_path}/conf", "target": "/conf", "read_only": True},
+        {"type": "volume", "source": "data", "target": "/data", "volume": {"nocopy": True}},
+        {"type": "volume", "target": "/scratch"},
+    ]
+    assert "NOT_SET" in model[NOTES][0]
+    again = write_compose(tmp_path, model["services"], "again.json", volumes=model["volumes"])
+    assert resolve(compose, again)["services"] == model["services"]
+    assert list(resolve(compose, file, profiles=("debug",))["services"]) == ["db", "debug"]
+    with pytest.raises(UsageError, match="tols") as refusal:
+        resolve(compose, file, profiles=("tols",))
+    assert "tools" in refusal.value.way_out
+
+
+@pytest.mark.parametrize(
+    ("name", "encoding"), [("compose.yaml", "cp1252"), ("compose.yaml", "utf-16"), (".env", "utf-16"), (".env", "cp1252")]
+)
+def test_another_encoding_is_read_or_named(compose, name, encoding, tmp_path):
+    for file, text in {"compose.yaml": "services: {db: {image: x, user: 'é${WHO}'}}", ".env": "WHO=ü\n"}.items():
+        (tmp_path / file).write_text(text, encoding=encoding if file == name else "utf-8")
+    try:
+        outcome = resolve(compose, tmp_path / "compose.yaml")["services"]["db"]["user"]
+    except UsageError as error:
+        outcome = error.way_out
+    assert outcome == "éü" or f"{name} as UTF-8" in outcome
+
+
+def test_includes_and_secrets_from_variables_need_no_env_file_afterwards(tmp_path, monkeypatch):
+    use_compose("current", monkeypatch)
+    (tmp_path / ".env").write_text("TOKEN='a$b'\n")
+    write_compose(tmp_path, {"other": {"image": "x"}}, "other.yaml")
+    token = {"token": {"environment": "TOKEN"}}
+    db = {"image": "x", "secrets": ["token"], "configs": ["token"]}
+    model = resolve(Compose(), write_compose(tmp_path, {"db": db}, secrets=token, configs=token, include=["other.yaml"]))
+    assert "other" in model["services"]
+    assert [model["configs"][use["source"]]["content"] for use in model["services"]["db"]["configs"]] == ["a$$b", "a$$b"]
+    assert "/run/secrets/token" in json.dumps(model["services"]["db"]["configs"])
