@@ -38,6 +38,7 @@ def resolve_model(compose: Compose, source: CopySource) -> Model:
     else:
         completed = _run_config(compose, source, ["--format", "json"])
         model = json.loads(completed.stdout)
+        _check_characters(model)
         if not set(source.profiles) <= _list_profiles(model):
             _check_profiles(source, _run_config(compose, source, ["--profiles"]).stdout.split())
         _inline_variables(compose, source, model)
@@ -75,6 +76,15 @@ def _explain_rejection(source: CopySource, completed: Completed) -> UsageError:
     elif re.search("required variable|mandatory value", words):
         hint = f"set the variable in the environment or in {env_file}"
     return UsageError(f"Compose rejects {', '.join(source.files)}: {words}", "nothing was started", hint)
+
+
+def _check_characters(model: Model) -> None:
+    """Refuse a project in which Compose has silently replaced the bytes of a variable that are not UTF-8."""
+    for name, service in model.get("services", {}).items():
+        for key, value in service.items():
+            if "\N{REPLACEMENT CHARACTER}" in json.dumps(value, ensure_ascii=False):
+                problem = f"in {name}, `{key}` has a character that Compose could not read"
+                raise UsageError(problem, "nothing was started", "save each `env_file` and .env as UTF-8")
 
 
 def _find_misencoded(files: Sequence[Path]) -> Path | None:
