@@ -170,6 +170,7 @@ nav:
       - reference/availability.md
       - reference/fixes.md
       - reference/system-files.md
+      - reference/copy-isolation.md
       - reference/copy-disks.md
       - reference/connection-urls.md
       - reference/kubernetes.md

@@ -30,6 +30,8 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
     commands = list_local_commands(plan.schedule)
     if commands or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
+    if plan.target == "program":
+        _say("note: nothing confines your client program to the copy: an address that a server announces may be the original's")
     disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, plan.reuse_images, disks=disks)
     with open_copy(plan.copy_source, _say, settings) as copy, export_variables(copy.environment):
