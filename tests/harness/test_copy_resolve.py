@@ -73,6 +73,12 @@ def test_another_encoding_is_read_or_named(compose, name, encoding, tmp_path):
     assert outcome == "éü" or f"{name} as UTF-8" in outcome
 
 
+@pytest.mark.parametrize("db", [{"image": "${NOT_SET}"}, {"image": "x${NOT_SET}", "volumes": [{"type": "bind", "target": "/x"}]}])
+def test_a_blank_value_is_refused_with_the_unset_variable(compose, db, tmp_path):
+    with pytest.raises(UsageError, match="NOT_SET"):
+        resolve(compose, write_compose(tmp_path, {"db": db}))
+
+
 def test_includes_and_secrets_from_variables_need_no_env_file_afterwards(tmp_path, monkeypatch):
     use_compose("current", monkeypatch)
     (tmp_path / ".env").write_text("TOKEN='a$b'\n")

@@ -48,6 +48,7 @@ def resolve_model(compose: Compose, source: CopySource) -> Model:
         )
     normalize_model(model, first_file.parent)
     _check_dependencies(model)
+    _check_required_values(model, _list_unset_variables(completed))
     model[NOTES] = _describe_unset_variables(completed)
     model[SEPARATOR] = "_" if compose.is_legacy else "-"
     return model
@@ -127,6 +128,16 @@ def _check_dependencies(model: Model) -> None:
             if dependency.get("required", True):
                 raise UsageError(f"{name} depends on {other}, whose profile is not enabled", "nothing was started", "add it with --profile")
             del service["depends_on"][other]
+
+
+def _check_required_values(model: Model, unset: Sequence[str]) -> None:
+    """Refuse blank values that Compose 1 notices only in `up`."""
+    hint = f"set {', '.join(unset)} in the environment or in .env" if unset else "give it one"
+    for name, service in model["services"].items():
+        if not any(service.get(key) for key in ("image", "build", "provider")):
+            raise UsageError(f"{name} has no image", "nothing was started", hint)
+        if any(mount["type"] == "bind" and not mount.get("source") for mount in service.get("volumes", ())):
+            raise UsageError(f"a bind mount of {name} has no source", "nothing was started", hint)
 
 
 def _complete_legacy_model(model: Model, source: CopySource) -> None:
