@@ -11,7 +11,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 from docker.errors import APIError
@@ -79,8 +79,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             name_default_images(blueprint.model["services"], blueprint.original[0])
             ImageSupply(engine, compose, folder, say).provide(blueprint.model, settings.offline, settings.reuse_images)
-            disks = provide_disks(engine, blueprint, compose.is_legacy, settings.disks)
-            copy = _prepare_copy(engine, blueprint, folder, disks, compose.is_legacy)
+            copy = _prepare_copy(engine, blueprint, folder, settings.disks, compose.is_legacy)
         if settings.keep:
             removal.pop_all()
             removal.callback(say, _describe_kept(compose, copy))
@@ -117,10 +116,13 @@ def _list_published_ports(model: Model) -> list[str]:
     return [str(port.get("published")) for service in model["services"].values() for port in service.get("ports", ())]
 
 
-def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, disks: dict[str, Any], is_legacy: bool) -> Copy:
+def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, request: DiskRequest, is_legacy: bool) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file."""
-    fill_private_copies(engine, blueprint)
-    install_firewall(engine, blueprint.id)
+    with ThreadPoolExecutor(1) as pool:  # each step mostly waits for its helper container
+        firewall = pool.submit(install_firewall, engine, blueprint.id)
+        disks = provide_disks(engine, blueprint, is_legacy, request)
+        fill_private_copies(engine, blueprint)
+        firewall.result()
     if is_legacy:
         shorten_anonymous_volumes(blueprint.model)
     file = folder / "compose.json"
