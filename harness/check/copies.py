@@ -17,12 +17,11 @@ UNKNOWN_FILE = "COMPOSE_FILE.yaml"
 
 
 def add_copy_facts(results: Results, plan: Plan, events: Sequence[Mapping[str, Any]]) -> None:
-    """Set `tested.copy_of` or `tested.copy_command`, and warn of a copy's differences from its original."""
+    """Set `tested.copy_of` or `tested.copy_command`."""
     has_withheld = any(facts.get("withheld") for facts in (results.coverage.get("faults") or {}).values())
     for event in events:
         if event["event"] == "copy":
             results.tested["copy_of"] = [os.path.basename(file) for file in plan.compose_files]
-            results.warnings += event["notes"]
         elif event["event"] == "compose-files" and has_withheld:
             results.tested["copy_command"] = _format_copy_command(plan, event["files"] or [UNKNOWN_FILE])
 

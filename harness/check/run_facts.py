@@ -31,6 +31,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
     results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
     results.warnings += _describe_engine_stalls(events)
+    results.warnings += [note for event in events if event["event"] == "copy" for note in event["notes"]]
     results.warnings += describe_overload(events)
     results.warnings += results.tested.get("doubts", [])
     results.warnings += collect_inside_facts(results, "warnings")

@@ -11,7 +11,6 @@ from splitbrain.harness.clusters.admission import confirm_dangerous_faults, prin
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.fault_gate import Clearance, format_warnings
-from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 
@@ -38,7 +37,7 @@ def announce_series(setup: Setup) -> None:
             left_out[name] = driver.left_out.get(name, "")
         elif name in driver.clearance.named:
             left_out[name] = "it needs nodes that Splitbrain starts"
-            if setup.plan.compose and driver.faults[name].effect != FAILED_CALL_EFFECT:
+            if setup.plan.compose:
                 left_out[name] += ", as it does with --compose FILE"
     _print_left_out({name: why for name, why in left_out.items() if why})
 

@@ -16,7 +16,6 @@ from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.primary_support import explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
-from splitbrain.harness.core.protocols.copies import UNTRACED
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
@@ -234,7 +233,18 @@ def _check_schedule(setup: Setup, driver: Any) -> frozenset[str]:
     effects: frozenset[str] = driver.effects
     if POINT_EFFECT in effects:
         check_points_supported(plan, setup.cluster)
+    if POINT_EFFECT in effects and plan.compose_files:
+        _check_traced_copy(plan, driver)
     return effects
+
+
+def _check_traced_copy(plan: Plan, driver: Any) -> None:
+    """Raise UsageError if a copy cannot be traced in this run."""
+    if driver.effects & {"version", "membership"}:
+        raise UsageError("a copy's nodes cannot be replaced while their system calls are traced", way_out="make two runs")
+    # Tracing begins with a restart of all servers.
+    if why := plan.admission.unsuitable.get("kill"):
+        raise UsageError(f"the system calls of this copy cannot be traced, since that takes a restart: {why}", way_out="use disk_eio")
 
 
 def _check_primary(target: Target, need: str) -> None:
@@ -251,6 +261,8 @@ def _resolve_crash_effects(setup: Setup, sweep: SweepSettings | None) -> frozens
     plan = setup.plan
     if plan.nemesis or plan.schedule or plan.steps:
         raise UsageError("a run that repeats a crash of a sweep can have no other faults", way_out="leave out --nemesis and --schedule")
+    if plan.compose_files:
+        raise UsageError("the crashes of a sweep do not work on a copy", way_out='place a fault in a schedule: when = "before fsync *"')
     check_points_supported(plan, setup.cluster)
     faults = sweep.needs if sweep else read_crash(plan.crash).needs
     if why := next(filter(None, (explain_unpromised(fault, setup.target) for fault in faults)), ""):
@@ -260,12 +272,7 @@ def _resolve_crash_effects(setup: Setup, sweep: SweepSettings | None) -> frozens
 
 def check_points_supported(plan: Plan, cluster: type[Cluster]) -> None:
     """Raise UsageError unless the system calls of the plan's nodes can be traced, which crash points need."""
-    if plan.compose_files:
-        raise UsageError(
-            f"io_error and crash points do not work on a copy: {UNTRACED}",
-            way_out='use disk_eio or disk_full for a disk that fails, and place faults by time: at = "5s"',
-        )
-    if plan.attach:
+    if plan.is_borrowed:
         raise UsageError(
             "crash points need nodes that the run starts: a running system could never remove their seccomp filter, and would break",
             way_out='let the run start the nodes, or place the faults by time: at = "5s"',

@@ -77,9 +77,9 @@ def test_a_copy_is_refused_only_if_the_run_could_not_work(project):
         project.run("", **COPY)
 
 
-def test_failing_calls_are_refused(project):
-    with pytest.raises(UsageError, match="disk_eio"):
-        project.run(nemesis=["io_error"], **COPY)
+def test_traced_nodes_are_not_replaced(project):
+    with pytest.raises(UsageError, match="traced"):
+        project.run(nemesis=["io_error", "membership"], **COPY)
 
 
 def write_system(folder, settings):

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
+import tomli_w
 
 from splitbrain.harness.clusters.docker.compose_program import choose_program
 from testkit.harness import copies
@@ -130,3 +131,16 @@ def test_an_ordinary_user_can_cut_the_power_of_a_bind_mount(redis, ordinary_user
     done = ordinary_user.run("splitbrain", *RUN, "--nemesis", "power")
     assert done.returncode == 1 and "appendfsync" in done.stdout, done.stderr + done.stdout
     assert not list(data.iterdir())
+
+
+def test_a_sync_can_fail_or_be_the_moment_of_a_power_cut(redis, tmp_path):
+    write_compose(tmp_path, {"db": redis | {"init": True, "restart": "always"}})
+    lines = [
+        {"name": "error", "fault": "io_error", "at": "0s", "effect": "dropped", "for": "0.3s"},
+        {"fault": "power", "when": "before sync *.aof #20 since error done", "for": "0.3s"},
+    ]
+    (tmp_path / "calls.toml").write_text(tomli_w.dumps({"line": [line | {"target": "db"} for line in lines]}))
+    done = run_splitbrain(tmp_path, *RUN, "--schedule", "calls.toml", "--time-limit", "8")
+    faults = json.loads((tmp_path / "store/latest/results.json").read_text())["coverage"]["faults"]
+    assert done.returncode == 0
+    assert (faults["io_error"]["exercised"], faults["power"]["exercised"]) == (1, 1)

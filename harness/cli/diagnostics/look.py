@@ -36,7 +36,6 @@ from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Survey
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
@@ -193,7 +192,7 @@ def probe_possible_faults(project: ProjectReport, copy: Copy | None = None) -> N
     project.not_tried = probed["docker"].why
     possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
     if copy is not None:
-        lacking = {FAILED_CALL_EFFECT} if copy.disks.get("works") else EFFECTS_NEEDING_VOLUME
+        lacking = frozenset() if copy.disks.get("works") else EFFECTS_NEEDING_VOLUME
         needing_schedule = {"command", "version", "membership"}
         project.possible = [name for name in possible if find("faults", name).effect not in lacking | needing_schedule]
         return

@@ -25,6 +25,7 @@ from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.attach import attach_to
 from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
+from splitbrain.harness.clusters.docker.copies.tracing import TracedCopy
 from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
 from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
@@ -38,6 +39,7 @@ from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.non_members import classify_non_members, detect_members, find_non_members
 from splitbrain.harness.clusters.docker.proxy_backends import find_backends
+from splitbrain.harness.clusters.docker.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, CreatedOutput
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
@@ -55,7 +57,7 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.copies import UNTRACED
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
+from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, POINT_EFFECT
 from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
 from splitbrain.harness.core.util.deadlines import finish_all, scale_limit
 
@@ -79,7 +81,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._pending: set[Future[Any]] = set()
         self._started = self._ending = self._ended = False
         self.volumes = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
-        self.lacks = {FAILED_CALL_EFFECT: UNTRACED} if spec.attach else {}
+        self.lacks = {FAILED_CALL_EFFECT: UNTRACED} if spec.attach.is_borrowed else {}
+        self._traced_copy: TracedCopy | None = None
         self._copy_disks: CopyDisks | None = None
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
@@ -124,6 +127,9 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         )
         if self.spec.attach:
             self._start_following()
+        if is_copy and POINT_EFFECT in self.spec.needs:
+            await traced.open_tracer(self.plane.points, self.spec)
+            self._traced_copy = TracedCopy(engine, cast(ChangingCluster, self), self._containers, self.plane.points)
         self._offers = await self._in_thread(self._find_offers)
         await self._in_thread(self._nodes.watch)
         # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
@@ -134,6 +140,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         if self.spec.attach:
             await self._for_each_node(self._containers.follow_output, [node.name for node in self.nodes])
             await self._first_start()
+        if self._traced_copy is not None:
+            await self._traced_copy.relaunch([node for node in self.nodes if node.name not in self.apart])
 
     async def probe(self) -> Mapping[str, Mechanism]:
         """Return the available fault mechanisms. This creates an agent and disks as a run does, but no nodes."""
@@ -154,6 +162,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
                 nodes = [name for name in nodes if name not in self.finished]
         failed = await self._in_thread(self._containers.start_all, [self._node(name) for name in nodes], labels)
         await traced.adopt_containers(self.plane.points, self._created, [self._node(name) for name in nodes], self._containers.snapshots)
+        if self._traced_copy is not None:
+            await self._traced_copy.adopt(nodes)
         for name, error in failed.items():
             if not isinstance(error, SetupError) or not self._started:
                 raise error
@@ -203,7 +213,9 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             neighbour_containers,
             snapshot.host_endpoints,
         )
-        return await self._in_thread(self._copy_disks.add_disks, location, snapshot.container) if self._copy_disks else location
+        if self._copy_disks is not None:
+            location = await self._in_thread(self._copy_disks.add_disks, location, snapshot.container)
+        return self._traced_copy.add_folder(node, location) if self._traced_copy is not None else location
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the other nodes and containers that stop working with these nodes, with reasons. Refuse if one would be deleted."""

@@ -14,10 +14,11 @@ from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.target import Node
 
 
-async def open_tracer(points: TracedNodes, spec: ClusterSpec, created: CreatedContainers) -> None:
+async def open_tracer(points: TracedNodes, spec: ClusterSpec, created: CreatedContainers | None = None) -> None:
     """Start the tracer if the run needs it. Call this before the containers are created."""
     await points.open(agent_argv(spec.run_id, run_labels(spec.run_id, spec.owner_pid, "helper"), (), subcommand="trace"), spec.needs)
-    created.launcher = points.launcher
+    if created is not None:
+        created.launcher = points.launcher
 
 
 async def adopt_containers(

@@ -42,6 +42,7 @@ class Replacement(NamedTuple):
     image: str = ""
     emptied: Sequence[str] | None = None
     launch: Launch | None = None
+    launcher: bytes = b""  # the tracer's, to be put before the entry point
 
 
 class NodeEditor(Protocol):

@@ -132,7 +132,7 @@ class ScheduleChooser:
 
     def _check_points(self) -> None:
         if self.plan.compose_files:
-            self.give_up_points("they need traced system calls, and a copy's containers are not traced")
+            self.give_up_points("they need traced system calls, and a search does not trace a copy")
             return
         try:
             check_points_supported(self.plan, set_up(self.plan).cluster)

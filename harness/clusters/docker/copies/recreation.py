@@ -14,6 +14,7 @@ from typing import Any
 from splitbrain.harness.clusters.docker.anonymous_volumes import ANONYMOUS_NAME, claim_volumes
 from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.successors import Json, Successor
+from splitbrain.harness.clusters.docker.created import LAUNCHER, make_tar
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import remove_container, run_once
 from splitbrain.harness.clusters.docker.roster import list_data_mounts
@@ -78,9 +79,13 @@ class CopyContainers:
             successor.change_image(replacement.image, self._api.inspect_image(old["Image"]).get("Config") or {}, self._read_service(old))
         if replacement.launch is not None:
             successor.change_launch(replacement.launch)
+        if replacement.launcher:
+            successor.start_through(LAUNCHER)
         if replacement.emptied:  # first, because Docker fills an empty volume with the image's files when it creates a container
             self._empty_volumes([mount["Name"] for mount in old["Mounts"] if mount["Destination"] in replacement.emptied])
         new = self._create(f"{name}-next", successor, old)  # if this fails, the old one can start again
+        if replacement.launcher:
+            self._api.put_archive(new, "/", make_tar({LAUNCHER: replacement.launcher}, 0o755))
         remove_container(self._engine, old["Id"], volumes=False)
         self._api.rename(new, name)
         before, now = ({mount["Destination"] for mount in list_data_mounts(each)} for each in (old, self._api.inspect_container(new)))

@@ -62,6 +62,11 @@ class Successor:
         self.config["Cmd"] = list(launch.command[length:])
         self.config["Env"] = [f"{name}={value}" for name, value in launch.env.items()]
 
+    def start_through(self, launcher: str) -> None:
+        """Put a program before the entry point. It waits for the run, so Docker must not restart the container by itself."""
+        self.config["Entrypoint"] = [launcher, *filter(None, self.config.get("Entrypoint") or ())]
+        self.config["HostConfig"]["RestartPolicy"] = {"Name": "no"}
+
     def make_replica(self, number: int, data: Collection[str]) -> None:
         """Become a further container of the service, with new anonymous volumes at the paths `data`."""
         self.config["Labels"][NUMBER] = str(number)
