@@ -9,16 +9,20 @@ import contextlib
 import re
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.entry_point import VIA
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.postgres.connection import PORT, PostgresConnection
+from splitbrain.targets.postgres.role_sessions import RoleSessions
 
 ROLE_TIMEOUT_S = 1.0  # short, because paused or partitioned nodes do not answer
 REFUSED_LOGIN = re.compile(r"pg_hba\.conf|password|authentication|certificate|does not exist|permission denied|not permitted")
 TIMELINE_SQL = "select left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+_role_sessions = RoleSessions()
 
 
 def new_connection(access: Access) -> PostgresConnection:
@@ -57,18 +61,23 @@ async def read_primary_timelines(site: Site, options: Mapping[str, Any]) -> dict
     """Return primary -> its timeline, which each promotion increases. It is 0 without a failover manager, or if it may not be read."""
     timelines: dict[Node, int] = {}
 
-    async def is_primary(access: Access) -> bool:
-        manager = access.node.instance.role if access.node.instance is not None else ""
-        async with connect(access) as connection:
-            if (await connection.ask("select pg_is_in_recovery()"))[0][0]:
-                return False
-            # pg_auto_failover promotes a standby early, but keeps it read-only until the old primary must have stopped.
-            if manager == "pg_autoctl" and await connection.ask("show default_transaction_read_only") == [("on",)]:
-                return False
-            if manager:
-                with contextlib.suppress(Definite):
-                    timelines[access.node] = int((await connection.ask(TIMELINE_SQL))[0][0], 16)
+    async def ask_role(node: Node, connection: PostgresConnection) -> bool:
+        manager = node.instance.role if node.instance is not None else ""
+        if (await connection.ask("select pg_is_in_recovery()"))[0][0]:
+            return False
+        # pg_auto_failover promotes a standby early, but keeps it read-only until the old primary must have stopped.
+        if manager == "pg_autoctl" and await connection.ask("show default_transaction_read_only") == [("on",)]:
+            return False
+        if manager:
+            with contextlib.suppress(Definite):
+                timelines[node] = int((await connection.ask(TIMELINE_SQL))[0][0], 16)
         return True
+
+    async def is_primary(access: Access) -> bool:
+        if getattr(site, "is_copy", False) and VIA not in options:  # a proxy may lead each new connection to another server
+            return await _role_sessions.ask(new_connection(access), partial(ask_role, access.node))
+        async with connect(access) as connection:
+            return await ask_role(access.node, connection)
 
     return {node: timelines.get(node, 0) for node in await filter_servers(site, options, ROLE_TIMEOUT_S, is_primary)}
 

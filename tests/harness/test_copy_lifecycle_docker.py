@@ -136,7 +136,7 @@ def test_an_ordinary_user_can_cut_the_power_of_a_bind_mount(redis, ordinary_user
 def test_a_sync_can_fail_or_be_the_moment_of_a_power_cut(redis, tmp_path):
     write_compose(tmp_path, {"db": redis | {"init": True, "restart": "always"}})
     lines = [
-        {"name": "error", "fault": "io_error", "at": "0s", "effect": "dropped", "for": "0.3s"},
+        {"name": "error", "fault": "io_error", "at": "0s", "for": "0.3s"},
         {"fault": "power", "when": "before sync *.aof #20 since error done", "for": "0.3s"},
     ]
     (tmp_path / "calls.toml").write_text(tomli_w.dumps({"line": [line | {"target": "db"} for line in lines]}))

@@ -88,6 +88,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shared_namespaces = NodeSharedNamespaces((), SharedNamespaces())
+        self.is_copy = spec.attach.copy is not None
         self.shared = spec.attach.is_borrowed
         self.command_variables = spec.attach.copy.environment if spec.attach.copy else {}
         self._exit_reports = ExitReports(self._emit_threadsafe)
@@ -98,8 +99,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
         engine.on_stall = self._on_engine_stall
-        is_copy = self.spec.attach.copy is not None
-        self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach, is_copy=is_copy)
+        self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach, is_copy=self.is_copy)
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if (copy := self.spec.attach.copy) and copy.disks:
             self.volumes = copy.disks
@@ -127,7 +127,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         )
         if self.spec.attach:
             self._start_following()
-        if is_copy and POINT_EFFECT in self.spec.needs:
+        if self.is_copy and POINT_EFFECT in self.spec.needs:
             await traced.open_tracer(self.plane.points, self.spec)
             self._traced_copy = TracedCopy(engine, cast(ChangingCluster, self), self._containers, self.plane.points)
         self._offers = await self._in_thread(self._find_offers)
