@@ -145,7 +145,16 @@ def test_invalid_command_line_is_refused(tmp_path, nemesis, text, says):
 def test_schedule_lists_its_commands(tmp_path):
     text = '[[line]]\nat = 1\nfault = "kill"\n[[line]]\nat = "2s"\nname = "go"\nfault = "command"\ntarget = "n1|n2"\nrun = "a | b"'
     (command,) = driver(tmp_path, text).commands
-    assert command == {"line": 2, "name": "go", "target": "n1|n2", "run": "a | b", "where": "node", "limit": 10.0, "leaves": ""}
+    assert command == {
+        "line": 2,
+        "name": "go",
+        "target": "n1|n2",
+        "run": "a | b",
+        "where": "node",
+        "limit": 10.0,
+        "leaves": "",
+        "promised": False,
+    }
 
 
 @pytest.mark.parametrize(
