@@ -14,6 +14,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.entry_point import VIA
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.postgres.connection import PORT, PostgresConnection
@@ -60,6 +61,7 @@ async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
 async def read_primary_timelines(site: Site, options: Mapping[str, Any]) -> dict[Node, int]:
     """Return primary -> its timeline, which each promotion increases. It is 0 without a failover manager, or if it may not be read."""
     timelines: dict[Node, int] = {}
+    is_copy = with_defaults(site, SiteDefaults).is_copy
 
     async def ask_role(node: Node, connection: PostgresConnection) -> bool:
         manager = node.instance.role if node.instance is not None else ""
@@ -74,7 +76,7 @@ async def read_primary_timelines(site: Site, options: Mapping[str, Any]) -> dict
         return True
 
     async def is_primary(access: Access) -> bool:
-        if getattr(site, "is_copy", False) and VIA not in options:  # a proxy may lead each new connection to another server
+        if is_copy and VIA not in options:  # a proxy may lead each new connection to another server
             return await _role_sessions.ask(new_connection(access), partial(ask_role, access.node))
         async with connect(access) as connection:
             return await ask_role(access.node, connection)

@@ -28,6 +28,7 @@ class SiteDefaults(Protocol):
     No site inherits from it: a wrapper that leads `endpoint` through a relay would hand on a `named_endpoint` that avoids the relay.
     """
 
+    is_copy: bool = False  # the nodes are a disposable copy, which has no other users
     endpoint: Callable[[Any, int], tuple[str, int]]
     own_options: Mapping[str, Mapping[str, Any]] = {}  # node -> those of its options that differ from the target's
     redirect: Callable[[str, int], tuple[str, int] | None] | None = None  # (host, port) -> the relay's address, if it is a server's
