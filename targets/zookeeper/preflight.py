@@ -13,7 +13,7 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
@@ -90,12 +90,16 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
     try:
         return await read_status(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)))
     except OSError as error:
-        access, port = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT)
-        diagnosis = await diagnose_no_answer(access, port, error)
-        # A server at its limit closes new connections without a word.
-        if not isinstance(diagnosis, AccessError) and (count := count_local_connections(*access.endpoint(port))):
-            diagnosis.way_out = f"this machine has {format_count(count, 'connection')} to it: check maxClientCnxns; {diagnosis.way_out}"
-        raise diagnosis from error
+        raise await _diagnose_silence(node, site, options, error) from error
+
+
+async def _diagnose_silence(node: Node, site: Site, options: Mapping[str, Any], error: Exception) -> SplitbrainError:
+    """Return the error for a server that does not answer. One at its limit closes new connections without a word."""
+    access, port = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT)
+    diagnosis = await diagnose_no_answer(access, port, error)
+    if not isinstance(diagnosis, AccessError) and (count := count_local_connections(*access.endpoint(port))):
+        diagnosis.way_out = f"this machine has {format_count(count, 'connection')} to it: check maxClientCnxns; {diagnosis.way_out}"
+    return diagnosis
 
 
 @contextlib.asynccontextmanager
@@ -107,9 +111,7 @@ async def _open_session(node: Node, site: Site, options: Mapping[str, Any]) -> A
     except (Definite, Indefinite, OSError) as error:
         if any(kind in str(error) for kind in LOGIN_ERRORS):
             raise AccessError(f"{display_name(node)} rejects the login: {error}", "nothing was touched", LOGIN_HINT) from error
-        raise await diagnose_no_answer(
-            Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error
-        ) from error
+        raise await _diagnose_silence(node, site, options, error) from error
 
 
 async def _is_one_ensemble(statuses: Mapping[Node, ServerStatus], site: Site, options: Mapping[str, Any]) -> bool:

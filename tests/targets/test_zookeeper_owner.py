@@ -1,5 +1,6 @@
 """Runs beside an owner's znodes on real ZooKeeper servers: observers, sessions, ACLs and the limit on connections."""
 
+import asyncio
 import contextlib
 import socket
 
@@ -94,6 +95,22 @@ def test_connections_from_this_machine_count_against_the_limit(hosts):
         with pytest.raises(SetupError) as refused:
             count_free()
         assert "maxClientCnxns" in refused.value.way_out
+
+
+def test_the_limit_is_named_if_it_is_reached_during_the_survey(hosts, monkeypatch):
+    read_status = preflight.read_status
+
+    async def read_status_and_fill(access):
+        status = await read_status(access)
+        for _ in range(2 * MAX_CONNECTIONS):
+            connections.enter_context(socket.create_connection((hosts[0], 2181)))
+            await asyncio.sleep(0.02)  # the server counts and releases connections in other threads
+        return status
+
+    monkeypatch.setattr(preflight, "read_status", read_status_and_fill)
+    with contextlib.ExitStack() as connections, pytest.raises(SetupError) as refused:
+        survey("zookeeper", *list_urls(hosts[:1]))
+    assert "maxClientCnxns" in refused.value.way_out
 
 
 def test_a_user_who_could_not_clean_up_is_refused(hosts):
