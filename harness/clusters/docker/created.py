@@ -11,6 +11,7 @@ import io
 import random
 import tarfile
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from docker.errors import APIError
@@ -185,7 +186,7 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     """Remove everything with a run's label except its record. Return the number removed and a message for each failure."""
     api, filters = engine.api, {"label": [f"{RUN}={run_id}"]}
     removed, failures = 0, []
-    # Remove in order of dependency: containers, networks, loop devices, and last the volumes, one of which holds the
+    # Remove in order of dependency: containers, then networks and loop devices, and last the volumes, one of which holds the
     # devices' images.
     containers = [
         (each["Id"], (each.get("Names") or [each["Id"][:12]])[0].lstrip("/")) for each in api.containers(all=True, filters=filters)
@@ -198,20 +199,19 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
         except APIError as error:
             if error.status_code != 404:
                 failures.append(f"container {name}: {format_api_error(error)}")
-    for network in api.networks(filters=filters):
-        try:
-            api.remove_network(network["Id"])
-            removed += 1
-        except APIError as error:
-            if error.status_code != 404:
-                failures.append(f"network {network['Name']}: {format_api_error(error)}")
-    freed, not_freed = docker_volumes.free_disks(engine, run_id)
-    removed, failures = removed + freed, failures + not_freed
-    for volume in api.volumes(filters=filters)["Volumes"] or ():
+    volumes = api.volumes(filters=filters)["Volumes"] or ()
+    with ThreadPoolExecutor(1) as pool:  # the disks and the firewall each wait for a helper container
+        freeing = pool.submit(docker_volumes.free_disks, engine, run_id)
+        network_count, networks_left = _remove_networks(engine, run_id)
+        firewall_problem = remove_firewall(engine, run_id) if any(map(is_firewall_record, volumes)) else ""
+        freed, not_freed = freeing.result()
+    removed += network_count + freed
+    failures += networks_left + not_freed
+    for volume in volumes:
         if docker_record.is_record(volume) or (not_freed and docker_volumes.is_disk_image_volume(volume)):
             continue  # kept so that the next heal finds what is still broken or down
-        if is_firewall_record(volume) and (reason := remove_firewall(engine, run_id)):
-            failures.append(f"the copy's firewall: {reason}")
+        if is_firewall_record(volume) and firewall_problem:
+            failures.append(f"the copy's firewall: {firewall_problem}")
             continue
         try:
             remove_claimed_volume(engine, volume)
@@ -220,6 +220,18 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
         except APIError as error:
             if error.status_code != 404:
                 failures.append(f"volume {volume['Name']}: {format_api_error(error)}")
+    return removed, failures
+
+
+def _remove_networks(engine: Engine, run_id: str) -> tuple[int, list[str]]:
+    removed, failures = 0, []
+    for network in engine.api.networks(filters={"label": [f"{RUN}={run_id}"]}):
+        try:
+            engine.api.remove_network(network["Id"])
+            removed += 1
+        except APIError as error:
+            if error.status_code != 404:
+                failures.append(f"network {network['Name']}: {format_api_error(error)}")
     return removed, failures
 
 
