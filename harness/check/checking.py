@@ -252,7 +252,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         if chosen := request.consistency or plan.consistency:
             results.tested["consistency"] = chosen
         fault_phase_s = sum(phase.end - phase.start for phase in context.phases if phase.name == "fault") / 1e9
-        if 0 < fault_phase_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
+        is_cut_short = fault_phase_s < plan.time_limit - 1  # it was interrupted, or stopped at its first anomaly
+        if fault_phase_s > 0 and (is_cut_short or plan.is_measured_in_episodes):
             results.tested["seconds"] = round(fault_phase_s, 1)
     with _note_if_fails("the summary of the events", results.incomplete):
         if doubts := describe_doubtful_replies(case.history):

@@ -33,7 +33,7 @@ def _format_copy_command(plan: Plan, files: list[str]) -> str:
     if plan.chosen_faults:
         options["--nemesis"] = "default"
     else:
-        options |= {"--nemesis": ",".join(map(_shorten, plan.nemesis)), "--schedule": _shorten(plan.schedule)}
+        options |= {"--nemesis": ",".join(map(_shorten, plan.nemesis_words)), "--schedule": _shorten(plan.schedule)}
     for option, value in options.items():
         words += [option, value] if value else []
     for name, value in plan.target_options.items():

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.cli.default_faults import adopt_round_length
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, describe_code, split_file
@@ -38,6 +39,8 @@ class Replay:
     def __init__(self, path: Path, of_run: bool = False) -> None:
         self.plan = read_plan(path, of_run=of_run)
         self._run = path.parent if of_run else find_run_folder(path)
+        if self._run is not None:
+            adopt_round_length(self.plan, self._run)
         self._recorded = is_recorded(path)
         # Keep the values from before the caller's overrides: whatever the user overrides needs no consent.
         self._raw_plan = read_plan(path, locate=False)

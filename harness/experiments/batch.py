@@ -215,7 +215,7 @@ def run_in_subprocess(plan: Plan, html: bool = True, confirmed: bool = False) ->
         write_plan(plan, path)
         # The file has the URLs without their credentials, so they are passed as the user passed them: as arguments.
         arguments = [str(path), *plan.urls, *([] if html else ["--no-html"]), *(["--yes"] if confirmed else [])]
-        limit_s = plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S
+        limit_s = plan.healthy + plan.max_fault_phase_s + plan.check_timeout + SLACK_S
         if plan.compose_files or split_compose_files(plan.compose):
             return run_arguments(arguments, limit_s + COPY_SLACK_S, removes_copy=not plan.keep)
         return run_arguments(arguments, limit_s)

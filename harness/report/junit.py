@@ -52,7 +52,7 @@ def write_junit(path: Path, timed_results: Sequence[tuple[Results, float]], name
 def make_test_case_name(plan: Plan) -> str:
     """Return a test name that stays the same when a run is repeated: its target or project, workload and faults."""
     file, colon, cls = plan.target.partition(":")
-    faults = ", ".join([*plan.nemesis, *([f"schedule {Path(plan.schedule).name}"] if plan.schedule else [])])
+    faults = ", ".join([*plan.nemesis_words, *([f"schedule {Path(plan.schedule).name}"] if plan.schedule else [])])
     parts = (
         Path(file).name + colon + cls or plan.compose_options["--compose"] or plan.namespace,
         plan.workload,

@@ -24,6 +24,7 @@ from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.statuses import STATUS_FILE
 
 MIN_PAUSE_S, PAUSE_FACTOR = 1.0, 4  # pause at least this long, and this many times the duration of the last check
+RARELY = 10  # the factor for a run whose user has not asked for these checks: they get less than a tenth of a core
 POLL_INTERVAL_S = 0.1
 CHECK_TIMEOUT_S = 30.0
 MAX_MESSAGE_CHARS = 4000  # a reply must fit into the buffer of the pipe's reader
@@ -37,7 +38,7 @@ class EarlyViolation(msgspec.Struct):
     at_s: float = 0.0
 
 
-async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool]) -> EarlyViolation:
+async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool], pause_factor: float = PAUSE_FACTOR) -> EarlyViolation:
     """Check the run periodically, and return its first confirmed violation.
 
     The callback is a cheap test for a suspected violation, and is polled between checks. The first time that it returns True, the next
@@ -50,7 +51,7 @@ async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool]) -> 
             violation = await checker.ask()
             if violation.type:
                 return violation
-            next_check_at = time.monotonic() + max(MIN_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - begun))
+            next_check_at = time.monotonic() + max(MIN_PAUSE_S, pause_factor * (time.monotonic() - begun))
             while time.monotonic() < next_check_at and (was_suspected or not is_suspected()):
                 await asyncio.sleep(POLL_INTERVAL_S)
             was_suspected = was_suspected or is_suspected()

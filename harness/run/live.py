@@ -16,9 +16,11 @@ from typing import Any
 
 from splitbrain.harness.check.intervals import describe_value
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, name_services, read_node_labels
+from splitbrain.harness.run.episode_round import describe_round
 from splitbrain.harness.run.stale_read_detector import StaleReadDetector
 from splitbrain.harness.store.plan import Plan
 
@@ -82,6 +84,7 @@ class LiveView:
         self.injected: Counter[str] = Counter()
         self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
         self.progress: Mapping[str, Any] | None = None  # the latest such event, if the run tries faults point by point
+        self.episode: Mapping[str, Any] | None = None  # the latest such event, if the run is measured in episodes
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> what the user calls it
         self.label = Path(plan.target).name  # what the title calls the target
@@ -136,7 +139,12 @@ class LiveView:
             self.names = read_node_labels([event]) | (name_services(event) if self.plan.cluster == "docker" else {})
         elif kind == PROGRESS:
             self.progress = event
+        elif kind == EPISODE_EVENT and "total" in event:
+            self.episode = event
+            if self.text_only:
+                self.say(f"{event['time'] / 1e9:7.1f} s  {describe_round(event)}")
         elif kind == "phase":
+            self.episode = None
             self.phase, self.phase_since = event["phase"], event["time"]
             if self.text_only and not self.silent:
                 print(f"{event['time'] / 1e9:7.1f} s  {self._describe_phase()}: {event.get('says', '')}".rstrip(": "), flush=True)
@@ -147,6 +155,8 @@ class LiveView:
             self.say(event["says"])
 
     def _describe_phase(self) -> str:
+        if self.episode is not None:
+            return describe_round(self.episode)
         has_no_faults = self.phase == "fault" and not (self.plan.nemesis or self.plan.schedule or self.plan.crash)
         return "load" if has_no_faults else PHASE_WORDS.get(self.phase, self.phase)
 
@@ -242,6 +252,8 @@ class LiveView:
         from rich.progress_bar import ProgressBar
 
         done, total = (self.now - self.phase_since) / 1e9, {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
+        if self.episode is not None:
+            total = (self.episode["time"] - self.phase_since) / 1e9 + self.episode["left_s"]
         if self.progress is not None:
             done, total = self.progress["done"], self.progress["total"]
         return [Padding(ProgressBar(total, min(total, done), width=60), 0)] if total else []  # a bar alone does not end its line

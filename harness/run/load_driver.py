@@ -44,7 +44,8 @@ from splitbrain.harness.run.client_recovery import ClientRecovery
 from splitbrain.harness.run.client_restarts import ClientRestarts
 from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
-from splitbrain.harness.run.early_check import wait_for_violation
+from splitbrain.harness.run.early_check import RARELY, wait_for_violation
+from splitbrain.harness.run.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
@@ -164,6 +165,8 @@ class LoadDriver:
         watchers += [asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load))] if self.failures is not None else []
         if self.plan.stop_on_anomaly:
             watchers.append(asyncio.create_task(self._stop_on_violation()))
+        elif driver.is_single_round:
+            watchers.append(asyncio.create_task(self._end_round_on_violation()))
         self.final.start()
         try:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
@@ -206,6 +209,15 @@ class LoadDriver:
         self.events.emit("proved", msgspec.to_builtins(violation))
         self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s: healing, final reads, then the verdict")
         self.stop_load.set()
+
+    async def _end_round_on_violation(self) -> None:
+        """Play no further episode once a violation is confirmed."""
+        await asyncio.sleep(self.plan.healthy)
+        violation = await wait_for_violation(self.folder, lambda: bool(self.view.stale_reads.first), RARELY)
+        if not self.player.is_finished:
+            self.events.emit("proved", msgspec.to_builtins(violation))
+            self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s, so this episode is the last")
+            self.player.end_after_episode()
 
     def _create_workers(self, driver: Any, recover: Recover) -> dict[Thread, Any]:
         # Each thread has its own `session` dict, which outlives the thread's clients.
@@ -293,7 +305,7 @@ class LoadDriver:
         """Run the load through the healthy, fault, heal and settle phases. After an interruption, only heal and settle."""
         plan, now = self.plan, self.events.now()
         self.start_ns = now + round(plan.healthy * SECOND)
-        end_ns = self.start_ns + round(plan.time_limit * SECOND)
+        end_ns = self.start_ns + round(driver.time_limit_s * SECOND)
         self._enter_phase("healthy")
         driver.triggers.start(lambda: (self.events.now() - self.start_ns) / SECOND, interpreter.notify)
         fault_phase_timer = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
@@ -303,14 +315,18 @@ class LoadDriver:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
         # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the settling.
         wait_for_faults = gen.sleep(plan.healthy + plan.time_limit)
+        schedule = driver.generator(self.start_ns, end_ns)
+        if driver.is_single_round:
+            wait_for_faults = sleep_until(lambda: self.player.is_finished)
+            schedule = EndWhen(lambda: self.player.is_finished, schedule)
         settle_under_load_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
         settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last
         faults = gen.any_of(
             _on_nemesis([wait_for_faults, HEAL_ALL, AWAIT_RECOVERY, gen.sleep(settle_under_load_s), settled]),
-            driver.generator(self.start_ns, end_ns),
+            schedule,
         )
         # A backstop in case something hangs.
-        limit_s = plan.healthy + plan.time_limit + self.settle_s + self.healer.limit_s + SLACK_S
+        limit_s = plan.healthy + driver.time_limit_s + self.settle_s + self.healer.limit_s + SLACK_S
         # Normally the load is endless, and `shortest_any` ends it with the faults. A fixed load has its own time limit and
         # ends first, which must not cut the heal short.
         load_and_faults = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)

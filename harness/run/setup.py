@@ -95,6 +95,8 @@ class Setup(NamedTuple):
             own=plan.own_faults,
             allowed=plan.allowed_faults,
             chosen=plan.chosen_faults,
+            excluded=plan.excluded_faults,
+            round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not self.target.fixed_load else 0.0,
         )
         if not plan.schedule:
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest

@@ -73,7 +73,7 @@ async def sample_statuses(running: Running, plan: Plan, events: EventLog, folder
         problems = Problems(events)
         for node in () if unsampled else make_target_site(running.cluster).nodes:
             samplers.append(NodeSampler(running.target, running.access(node.name), invariants, problems, folder / STATUS_FILE))
-    pause_s = max(MIN_PAUSE_S, (plan.healthy + plan.time_limit) / MAX_POLLS)
+    pause_s = max(MIN_PAUSE_S, (plan.healthy + plan.max_fault_phase_s) / MAX_POLLS)
     tasks = [asyncio.create_task(sampler.watch(pause_s)) for sampler in samplers]
     try:
         yield

@@ -44,7 +44,7 @@ class Admission(msgspec.Struct, frozen=True):
     warned              the warnings that have been printed
     hazards             what faults could destroy there; None if nothing has found that out
     masked_set_up       for a series on copies: the set-up command without the passwords that its first copy has shown
-    unsuitable          fault -> why a run on this copy injects it only if the user names it
+    unsuitable          fault -> why a run on this system injects it only if the user names it
     """
 
     inspected: bool = False
@@ -68,11 +68,13 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     schedule: str = ""
     own_faults: list[str] = []  # files with faults that the schedule may name; those of `nemesis` are added, for replays
     allowed_faults: list[str] = []  # only in plans of earlier releases: the faults that mixes and episodes may use
-    chosen_faults: list[str] = []  # if the user gave no faults: those that Splitbrain chose, including any that it had to leave out
+    chosen_faults: list[str] = []  # only in plans of earlier releases: the faults that Splitbrain chose, if the user gave none
+    excluded_faults: list[str] = []  # those that the user has taken out of the default: --nemesis default,-power
     interval: float = defaults.INTERVAL
     rate: float = defaults.RATE
     concurrency: str = defaults.CONCURRENCY
     time_limit: float = defaults.TIME_LIMIT
+    round_limit: float = 0.0  # if set, the default plays each episode once, for at most this long, and not for `time_limit`
     healthy: float = defaults.HEALTHY
     seed: int = 0
     consistency: str = ""
@@ -128,6 +130,26 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         project = self.copy.project if self.copy is not None else self.compose
         urls = tuple(map(strip_credentials, self.urls))
         return Attach(project, tuple(self.service), label, tuple(self.containers), urls, *pods, self.copy_source, self.copy)
+
+    @property
+    def has_only_default_faults(self) -> bool:
+        """Whether the faults are those of `--nemesis default`, with none added by name."""
+        return bool(self.nemesis) and not self.schedule and set(self.nemesis) <= set(defaults.NEMESIS_NAMES)
+
+    @property
+    def is_measured_in_episodes(self) -> bool:
+        """Whether the faults end after one round of episodes. If the cluster can play none, `time_limit` applies after all."""
+        return self.round_limit > 0 and self.has_only_default_faults
+
+    @property
+    def max_fault_phase_s(self) -> float:
+        """The longest that the fault phase can last."""
+        return max(self.time_limit, self.round_limit) if self.is_measured_in_episodes else self.time_limit
+
+    @property
+    def nemesis_words(self) -> list[str]:
+        """The values of --nemesis that give this plan."""
+        return [*self.nemesis, *(f"-{name}" for name in self.excluded_faults)] if self.nemesis else []
 
     @property
     def copy_source(self) -> CopySource:

@@ -19,6 +19,7 @@ BLACKOUT_EPISODE = "uneven-blackout"
 AT_S = DOWN_S = 1.0
 RESTART_S = 5.0
 CRASH_SPACING = 2  # of the interval; with both kills and power cuts at the usual one, containers would hardly ever serve
+FIRST_EPISODE_T = 3.0  # a failover and the recovery from it
 MAX_SHARE = 0.25  # of the time limit, with the recovery
 
 
@@ -47,8 +48,9 @@ def postpone_lines(lines: Sequence[Line], delay_s: float) -> list[Line]:
     return [msgspec.structs.replace(line, at=(round(line.at[0] + delay_s, 3),)) for line in lines]
 
 
-def advance_blackout(episodes: Sequence[Episode]) -> list[Episode]:
-    """Return the default episodes with their blackout second. The first one measures the failover time."""
+def advance_blackout(episodes: Sequence[Episode], failover_s: float, time_limit_s: float) -> list[Episode]:
+    """Return the default episodes with their blackout second, after the one that measures the failover time, or first if time is short."""
     blackouts = [episode._replace(group="") for episode in episodes if episode.name == BLACKOUT_EPISODE]
     others = [episode for episode in episodes if episode.name != BLACKOUT_EPISODE]
-    return [*others[:1], *blackouts, *others[1:]]
+    position = 1 if time_limit_s >= FIRST_EPISODE_T * failover_s else 0
+    return [*others[:position], *blackouts, *others[position:]]

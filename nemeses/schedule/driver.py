@@ -64,7 +64,7 @@ class ScheduleDriver:
     advice for the user if the time limit is too short for a random schedule to provoke a failover.
 
     `lines` has first the schedule's own lines, and then those of its episodes. `episodes` names the episodes that will be played, and
-    `left_out_episodes` maps the others to the faults that they lack.
+    `left_out_episodes` maps the others to the faults that they lack. With `is_single_round`, the fault phase ends when each was played.
 
     `clearance` is the gate's decision on all known faults. `left_out` maps those that this schedule has to do without to the reason.
     `passed_over` does so for the unsupported ones that it does not depend on: those of mixes, episodes, and lines with a fallback.
@@ -85,6 +85,10 @@ class ScheduleDriver:
         self._note_left_out(wanted)
         self.left_out_episodes: dict[str, list[str]] = {}
         file_lines, episodes = self._read_request(request, cluster)
+        self.is_single_round = bool(episodes and request.round_limit_s)
+        if self.is_single_round:
+            self.time_limit_s = request.round_limit_s
+            self._context = self._context._replace(time_limit_s=self.time_limit_s)
         episode_lines = [episode.parse_lines(self._context) for episode in episodes]
         self._own_lines = self._build_lines(request, cluster, fault_names, file_lines, episode_lines)
         self.lines = list(self._own_lines)
@@ -124,6 +128,7 @@ class ScheduleDriver:
                 unfit[name] = "it is not among the plan's allowed_faults"
             elif why := cluster.unpromised.get(self.faults[name].effect):
                 unfit[name] = why
+        unfit |= dict.fromkeys(request.excluded, "--nemesis leaves it out")
         unfit |= find_unsupported_faults(self.faults, cluster.mechanisms)
         return judge_faults(self.faults, cluster.hazards, named, unfit, find_lacking_effects(cluster.mechanisms))
 
@@ -177,16 +182,16 @@ class ScheduleDriver:
         if request.schedule:
             return self._read_file(schedule_path(request.schedule), cluster)
         if any(name in DEFAULT_MIX_NAMES for name in request.nemesis):
-            return self._read_default(cluster)
+            return self._read_default(request, cluster)
         return read_lines(request.lines, "", self._context), []
 
-    def _read_default(self, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
+    def _read_default(self, request: ScheduleRequest, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return the lines and episodes of `--nemesis default`. On a copy, a blackout comes early."""
         lines, episodes = self._read_file(SHIPPED_FOLDER / "default.toml", cluster)
         if not cluster.is_copy:
             return lines, episodes
         if episodes:
-            return lines, blackout.advance_blackout(episodes)
+            return lines, blackout.advance_blackout(episodes, request.failover_s, request.round_limit_s or request.time_limit_s)
         if line := blackout.make_blackout(self.faults, self._context):
             # It falls into the mix's quiet start, but is listed last: the mix's lines refer to each other by number.
             lines.append(msgspec.structs.replace(line, loose=True))
@@ -360,7 +365,9 @@ class ScheduleDriver:
 
     def make_player(self, stage: EpisodeStage) -> EpisodePlayer | None:
         """Return what plays the episodes through the generator and accounts for them, or None if the schedule has none."""
-        return EpisodePlayer(self._slots, self._context, stage) if self._slots or self.left_out_episodes else None
+        if not self._slots and not self.left_out_episodes:
+            return None
+        return EpisodePlayer(self._slots, self._context, stage, self.is_single_round)
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:
         """Return the text of schedule.toml: the faults that really happened."""

@@ -12,7 +12,6 @@ and for a deposed primary to give up its role. If the run has had too small a sh
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
@@ -52,10 +51,15 @@ class Slot(NamedTuple):
 
 
 class EpisodePlayer:
-    """Plays the episodes of one run. `context` has the failover time that the target states or, if it does not, an assumed one."""
+    """Plays the episodes of one run. `context` has the failover time that the target states or, if it does not, an assumed one.
 
-    def __init__(self, slots: Sequence[Slot], context: ScheduleContext, stage: EpisodeStage) -> None:
+    With `is_single_round`, it plays each episode once. `is_finished` says that it will begin no further fault.
+    """
+
+    def __init__(self, slots: Sequence[Slot], context: ScheduleContext, stage: EpisodeStage, is_single_round: bool = False) -> None:
         self._slots, self._context, self._stage = slots, context, stage
+        self._is_single_round = is_single_round
+        self._is_last_episode = self._is_out_of_time = self.is_finished = False
         self._instant = frozenset(name for name, fault in context.faults.items() if fault.instant)
         self._failovers = FailoverTimer()
         self._writes = WriteMeter(stage.read_only, stage.start_ns)
@@ -81,13 +85,21 @@ class EpisodePlayer:
         """Note that another node claims to be primary."""
         self._failovers.note_new_primary(self._stage.now())
 
+    def end_after_episode(self) -> None:
+        """Begin no further episode. The current one still gets its calm, so that the verdict shows all that it has caused."""
+        self._is_last_episode = True
+
     async def play(self) -> None:
         """Play rounds of episodes from the start of the fault phase to its end."""
         if not self._slots:  # all were left out
             return
         await asyncio.sleep(self._get_seconds_until(self._stage.start_ns))
-        with contextlib.suppress(TimeoutError):
+        try:
             await asyncio.wait_for(self._play_rounds(), self._get_seconds_until(self._stage.end_ns))
+        except TimeoutError:
+            self._is_out_of_time = True
+        finally:
+            self.is_finished = True
 
     def _get_seconds_until(self, time_ns: int) -> float:
         return max(0.0, (time_ns - self._stage.now()) / SECOND)
@@ -95,9 +107,11 @@ class EpisodePlayer:
     async def _play_rounds(self) -> None:
         await self._await_opening_writes()
         episodes = [slot.episode for slot in self._slots]
-        for number in count():
+        for number in range(1) if self._is_single_round else count():
             for position in order_episodes(episodes, Random(f"{self._context.seed} round {number}")):
                 await self._play_episode(position, self.failover_s)
+                if self._is_last_episode:
+                    return
                 is_first = len(self._played) == 1
                 if is_first and self._stage.measures_failover and self._failovers.has_waited_in_vain:
                     await self._play_episode(position, SLOW_FAILOVER_FACTOR * self.failover_s)
@@ -114,13 +128,23 @@ class EpisodePlayer:
         seed = Random(f"{self._context.seed} episode {len(self._played)}").getrandbits(32)
         lines = slot.episode.parse_lines(self._context._replace(failover_s=failover_s, seed=seed))
         slot.nodes_by_line.clear()
-        stage.emit(EPISODE_EVENT, {"name": slot.episode.name, "T": failover_s})
+        stage.emit(EPISODE_EVENT, {"name": slot.episode.name, "T": failover_s, **self._measure_progress(position)})
         is_over = asyncio.Event()
         generator = schedule_generator(lines, self._instant, stage.now(), stage.end_ns, slot.first_line, slot.episode.name)
         stage.notify(EPISODE_FACT, Cue(generator, is_over.set))
         await is_over.wait()
         self._played.append(position)
         await self._await_calm()
+
+    def _measure_progress(self, position: int) -> dict[str, int]:
+        """Return how far a single round is as this episode begins, and the seconds that it will still take at its pace so far."""
+        if not self._is_single_round:
+            return {}
+        done = len(set(self._played) - {position})  # the first one may be repeated
+        spent_s = (self._stage.now() - self._stage.start_ns) / SECOND
+        each_s = (spent_s + TYPICAL_EPISODE_T * self.failover_s) / (len(self._played) + 1)
+        left_s = min((len(self._slots) - done) * each_s, self._get_seconds_until(self._stage.end_ns))
+        return {"number": done + 1, "total": len(self._slots), "left_s": math.ceil(left_s)}
 
     async def _await_calm(self) -> None:
         """Wait until the last episode has had its consequence, and the system serves again."""
@@ -152,7 +176,7 @@ class EpisodePlayer:
             "unplayed": list(dict.fromkeys(unplayed)),
             "left_out": reasons,
         }
-        if unplayed and self._stage.now() >= self._stage.end_ns:  # a run that was stopped has not lacked time
+        if unplayed and (self._is_out_of_time or self._stage.now() >= self._stage.end_ns):  # a run that was stopped has not lacked time
             summary["needed_s"] = self._estimate_time_limit(len(unplayed))
         if self._stage.measures_failover and self._failovers.median_s is not None:
             summary["measured_failover_s"] = self._failovers.median_s

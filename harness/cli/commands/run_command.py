@@ -22,6 +22,7 @@ from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS, build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan, split_urls
+from splitbrain.harness.cli.default_faults import measure_in_episodes, separate_exclusions
 from splitbrain.harness.cli.options import check_budget, check_seed, normalize_labels, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file, print_expectations
@@ -131,6 +132,7 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
         if not plan.urls:
             _apply_measured_failover(plan)
         _vary_sql_by_default(plan)
+        measure_in_episodes(plan, explicit)
     if is_system_file(plan.target):
         print_expectations(plan)
     return plan, bool(options["allow_commands"]) or not _is_replay(plan, str(options["target"]))
@@ -276,7 +278,10 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     elif replay is not None and to_apply & {"nemesis", "schedule"} == {"nemesis"}:
         plan.schedule = ""
     if to_apply & {"nemesis", "schedule"}:  # a recorded schedule says itself which of its faults the user named
-        plan.chosen_faults = []
+        plan.chosen_faults, plan.excluded_faults = [], []
+    separate_exclusions(plan)
+    if "time_limit" in explicit:
+        plan.round_limit = 0.0
     if to_apply & {"context", "namespace"}:  # the user has named where to run, so it need not be where the stored run was
         plan.api_server, plan.namespace_uid = "" if "context" in to_apply else plan.api_server, ""
     if "final_wait" in explicit:
@@ -341,6 +346,7 @@ def validate_plan(plan: Plan) -> None:
         ("nodes", 1),
         ("rate", 0.1),
         ("time_limit", 1),
+        ("round_limit", 0),
         ("healthy", 0),
         ("op_timeout", 0.01),
         ("interval", 0.1),

@@ -10,7 +10,7 @@ from splitbrain.harness.core.aliases import Aliases
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
-EPISODE_EVENT = "episode"  # an episode begins: {"name", "T"}
+EPISODE_EVENT = "episode"  # an episode begins: {"name", "T"}; in a single round also "number", "total" and the estimate "left_s"
 EPISODES_EVENT = "episodes"  # after the last one; it has these fields, of which the last two are optional:
 EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "measured_failover_s")
 
@@ -24,6 +24,8 @@ class ScheduleRequest(NamedTuple):
     own       files with user-defined faults that the schedule may name
     allowed   the only faults that mixes and episodes may use; empty if they may use all
     chosen    the faults that Splitbrain chose for a run that was given none; `nemesis` and `schedule` do not make them the user's
+    excluded  the faults that the user has ruled out
+    round_limit_s  if not 0, episodes are played only once, and this replaces the time limit
     """
 
     failover_s: float
@@ -36,6 +38,8 @@ class ScheduleRequest(NamedTuple):
     own: Sequence[str] = ()
     allowed: Sequence[str] = ()
     chosen: Sequence[str] = ()
+    excluded: Sequence[str] = ()
+    round_limit_s: float = 0.0
 
 
 class ScheduleCluster(NamedTuple):

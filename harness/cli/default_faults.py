@@ -1,0 +1,52 @@
+"""What the command line makes of `--nemesis default`: the faults to do without, and the length of the run."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection
+from pathlib import Path
+
+from splitbrain.harness.core import defaults
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
+from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.plan import Plan
+
+
+def separate_exclusions(plan: Plan) -> None:
+    """Move each `-NAME` of --nemesis to the plan's excluded faults. Raise UsageError if that would not exclude anything."""
+    excluded = [name.removeprefix("-") for name in plan.nemesis if name.startswith("-")]
+    if not excluded:
+        return
+    wanted = [name for name in plan.nemesis if not name.startswith("-")]
+    for name in excluded:
+        if name not in list_registered("faults"):
+            raise UsageError(
+                f"--nemesis leaves out the unknown fault {name!r}", way_out=f"available: {', '.join(list_registered('faults'))}"
+            )
+        if name in wanted:
+            raise UsageError(f"--nemesis both asks for {name} and leaves it out", way_out="remove one of them")
+    if not set(wanted) & set(defaults.NEMESIS_NAMES):
+        raise UsageError("a fault can be left out only of the default", way_out=f"--nemesis default,{','.join(plan.nemesis)}")
+    plan.nemesis, plan.excluded_faults = wanted, excluded
+
+
+def measure_in_episodes(plan: Plan, explicit: Collection[str]) -> None:
+    """Let a new run with the default faults last for one round of episodes, unless the user has given a time limit."""
+    if "time_limit" not in explicit and plan.has_only_default_faults:
+        plan.round_limit = defaults.ROUND_LIMIT
+
+
+def adopt_round_length(plan: Plan, folder: Path) -> None:
+    """If the run in this folder was measured in episodes, set the time limit to what they took, so that its recorded faults fit."""
+    if not plan.is_measured_in_episodes:
+        return
+    events = read_events(folder / "events.jsonl")
+    begins = {event["phase"]: event["time"] for event in events if event["event"] == "phase"}
+    if "fault" not in begins or not any(event["event"] == EPISODE_EVENT for event in events):
+        return
+    if "heal" in begins:
+        plan.time_limit = float(max(1, math.ceil((begins["heal"] - begins["fault"]) / 1e9)))
+    else:  # the run was killed
+        plan.time_limit = plan.round_limit
