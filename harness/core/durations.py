@@ -1,4 +1,4 @@
-"""Parses and formats times in schedules: "500ms", "5s", "2m", "1.5T", or a plain number of seconds.
+"""Parses and formats times in schedules: "500ms", "5s", "1m30s", "1h", "1.5T", or a plain number of seconds.
 
 What breaks a system depends on its own timeouts, so times may be given in multiples of T, its failover time. T comes from the plan: it is
 the target's default unless set with -o T=.
@@ -13,8 +13,11 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 
-_TIME = re.compile(r"\s*(-?\d+(?:\.\d+)?)\s*(ms|s|m|T)?\s*")  # a number alone is seconds, in quotes too
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, None: 1.0}
+_NUMBER = r"\d++(?:\.\d++)?"
+_UNIT = r"(?:ms|s|m|h|T)"
+_TERM = re.compile(rf"({_NUMBER})\s*({_UNIT})?")
+_TIME = re.compile(rf"\s*([-+]?)(?:{_NUMBER}\s*|(?:{_NUMBER}\s*{_UNIT}\s*)+)")  # a number alone is seconds, in quotes too
+_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "": 1.0}
 
 
 class AssumedSeconds(float):
@@ -27,7 +30,9 @@ def parse_seconds(value: Any, failover_s: float, location: str, signed: bool = F
     if isinstance(value, int | float) and not isinstance(value, bool):
         seconds = float(value) if abs(value) <= sys.float_info.max else None
     elif isinstance(value, str) and (match := _TIME.fullmatch(value)):
-        seconds = float(match[1]) * (failover_s if match[2] == "T" else _UNITS[match[2]])
+        units = _UNITS | {"T": failover_s}
+        length = sum(float(number) * units[unit] for number, unit in _TERM.findall(value))
+        seconds = -length if match[1] == "-" else length
     if seconds is None or not math.isfinite(seconds) or (seconds < 0 and not signed):
         raise UsageError(
             f"{location} = {value!r} is not a valid duration", way_out='write "500ms", "5s", "2m" or "1.5T" (T: the failover time)'

@@ -59,7 +59,7 @@ def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context
         raise UsageError(f"{location}: {path} has `{nested[0]}`, but an episode has only lines", way_out="run that file with --schedule")
     episode = Episode(path.stem, path, data["line"], str(table.get("group", "")))
     for number, (raw, line) in enumerate(zip(episode.tables, episode.parse_lines(context), strict=True), 1):
-        _check_line(raw, line, f"{path}, line {number}", context)
+        _check_line(raw, line, f"{path}, [[line]] {number}", context)
     return episode
 
 

@@ -26,7 +26,16 @@ from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.conditions import Condition, PointCondition, ScheduleEvent, parse_condition
 from splitbrain.nemeses.schedule.parameters import canonicalize_parameter, check_selection, parse_parameters
 from splitbrain.nemeses.schedule.point_conditions import is_point, split_point
-from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange, alternatives, parse_alternatives, parse_time_or_range, sample_value
+from splitbrain.nemeses.schedule.random_values import (
+    OneOf,
+    RandomTime,
+    ValueRange,
+    alternatives,
+    list_extremes,
+    parse_alternatives,
+    parse_random_time,
+    sample_value,
+)
 
 COMMON_KEYS = (
     "name",
@@ -70,17 +79,17 @@ class Line(msgspec.Struct, frozen=True):
     at: tuple[float, ...] = ()
     target: Any = ""
     params: Mapping[str, Any] = {}
-    lasts: float | ValueRange | None = None
+    lasts: RandomTime | None = None
     name: str = ""
     when: tuple[Condition, ...] = ()
-    after: float | ValueRange = 0.0
+    after: RandomTime = 0.0
     window: tuple[float, float] = UNBOUNDED_WINDOW
     until: tuple[Condition, ...] = ()
     times: int = 0
     seed: str = ""
     loose: bool = False
     max_outage: float | None = None
-    linger: float | ValueRange = 0.0
+    linger: RandomTime = 0.0
     is_left_out: bool = False
 
     @property
@@ -183,7 +192,7 @@ def _parse_line(
         raise UsageError(f"{location}: {name} has no parameter {unknown[0]!r}", way_out=f"available keys for {name}: {allowed}")
 
     def canonical(spec: Any) -> Any:
-        return node_selectors.canonicalize_selector(spec, context.known, line_indexes)
+        return _canonicalize(spec, line_indexes, context)
 
     # The selector defaults to "one", unless the pairs or the shape already say which nodes are affected.
     selected_by_shape = "pairs" in given_params or ("shape" in given_params and "pairs" in options)
@@ -204,7 +213,7 @@ def _parse_line(
 
     window_end, until = _parse_until(raw, location, context)
     has_when = _has_when(raw, location)
-    lasts = parse_time_or_range(raw["for"], context.failover_s, f"{location}: for") if "for" in raw else None
+    lasts = parse_random_time(raw["for"], context.failover_s, f"{location}: for") if "for" in raw else None
     times = raw.get("times", 0)
     if isinstance(times, bool) or not isinstance(times, int) or times < 0 or ("times" in raw and times == 0):
         raise UsageError(f"{location}: times = {times!r} is not a positive integer", way_out="times = 1")
@@ -218,7 +227,7 @@ def _parse_line(
         lasts=lasts,
         name=str(raw.get("name", "")),
         when=tuple(parse(text, "when") for text in _as_list(raw["when"])) if has_when else (),
-        after=parse_time_or_range(raw.get("after", 0), context.failover_s, f"{location}: after"),
+        after=parse_random_time(raw.get("after", 0), context.failover_s, f"{location}: after"),
         window=(start, window_end) if has_when else UNBOUNDED_WINDOW,
         until=tuple(parse(text, "until") for text in until),
         times=times,
@@ -228,12 +237,20 @@ def _parse_line(
     )
 
 
-def _parse_linger(raw: Mapping[str, Any], until: Sequence[str], location: str, context: ScheduleContext) -> float | ValueRange:
+def _canonicalize(spec: Any, line_indexes: Mapping[str, int], context: ScheduleContext) -> Any:
+    """Return a selector with the run's names of nodes, and with keywords for their synonyms."""
+    spec = node_selectors.canonicalize_selector(spec, context.known, line_indexes)
+    if not context.nodes:  # a service may yet turn out to be called `leader`
+        return spec
+    return node_selectors.replace_synonyms(spec, {*context.nodes, *line_indexes})
+
+
+def _parse_linger(raw: Mapping[str, Any], until: Sequence[str], location: str, context: ScheduleContext) -> RandomTime:
     if "linger" in raw and not until:
         raise UsageError(
             f"{location}: `linger` requires a condition in `until`", way_out='add until = "primary-changed", or use only `for`'
         )
-    return parse_time_or_range(raw.get("linger", 0), context.failover_s, f"{location}: linger")
+    return parse_random_time(raw.get("linger", 0), context.failover_s, f"{location}: linger")
 
 
 def _parse_max_outage(raw: Mapping[str, Any], location: str, context: ScheduleContext) -> float | None:
@@ -247,7 +264,7 @@ def _parse_point(
     point, on, since, within = split_point(text, location)
     if (failing := fault.fails) and (point.moment != "before" or not set(point.pattern.calls) <= set(failing)):
         raise UsageError(f"{location}: {fault.name} needs a point before a write or a sync", way_out='when = "before sync"')
-    condition = PointCondition(point, node_selectors.canonicalize_selector(on, context.known, line_indexes))
+    condition = PointCondition(point, _canonicalize(on, line_indexes, context))
     node_selectors.check_selector(condition.on, context.nodes, location, line_indexes, context.known)
     if since:
         event = parse_condition(since, location, line_indexes, line_count, context.nodes).means
@@ -308,9 +325,9 @@ def _start_times(
     A repeating line starts from `start` on and before `until`, at most `times` times (0 means no limit).
     """
     if "at" in raw:
-        return (float(sample_value(parse_time_or_range(raw["at"], context.failover_s, f"{location}: at"), rng)),)
-    every = parse_time_or_range(raw["every"], context.failover_s, f"{location}: every")
-    min_interval = every.low if isinstance(every, ValueRange) else every
+        return (float(sample_value(parse_random_time(raw["at"], context.failover_s, f"{location}: at"), rng)),)
+    every = parse_random_time(raw["every"], context.failover_s, f"{location}: every")
+    min_interval = min(list_extremes(every))
     if min_interval <= 0 or min(times or math.inf, (until - start) / min_interval) > MAX_REPEATS:
         raise UsageError(f"{location}: every = {raw['every']!r} is too short", way_out='write every = "1s" or more')
     start_times: list[float] = []
@@ -322,6 +339,6 @@ def _start_times(
     return tuple(start_times)
 
 
-def _fixed_value(value: float | ValueRange | None) -> float | None:
-    assert not isinstance(value, ValueRange), "a line with random values has a seed"
+def _fixed_value(value: RandomTime | None) -> float | None:
+    assert not isinstance(value, ValueRange | OneOf), "a line with random values has a seed"
     return value

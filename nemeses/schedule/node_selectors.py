@@ -6,6 +6,7 @@ It has these forms:
     one, minority, majority, all, ...   a size: that many random nodes
     primary, primary-or-one             the current primary; the latter falls back to one random node
     all-primaries                       every node that claims to be primary
+    one-replica                         one node that holds data and is not primary
     role:db, n2, ["n1", "n2"]           nodes by role or by name
     NAME                                the nodes that the line with this name affected last
     A and B (or A, B)                   the union; a size in it is sampled from the nodes that the other parts leave
@@ -26,6 +27,7 @@ from typing import Any
 
 from splitbrain.harness.core.aliases import Aliases, normalize_name, resolve_name
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.node_roles import list_data_nodes
 from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -43,11 +45,14 @@ SIZES: Mapping[str, Callable[[int], int]] = {
     "all": lambda n: n,
 }
 PRIMARIES = ("primary", "primary-or-one", "all-primaries")
+ONE_REPLICA = "one-replica"
+SYNONYMS = {"leader": "primary", "replica": ONE_REPLICA}  # not keywords, since services and lines often have these names
 UNION_SEPARATOR = re.compile(r"\s+and\s+|\s*,\s*")
 SELECTOR_FORMS = (
     *SIZES,
     "any",
     *PRIMARIES,
+    *SYNONYMS,
     "role:NAME",
     "a node's name",
     "a list of names",
@@ -71,6 +76,14 @@ def canonicalize_selector(spec: Any, node_aliases: Sequence[Aliases], line_names
     *prefixes, names = _split_selector(spec)
     named = [key for name in names for key in ([name] if is_keyword(name) or name in line_names else _canonical_names(name, node_aliases))]
     return "".join(f"{prefix} of " for (prefix,) in prefixes) + " and ".join(dict.fromkeys(named))
+
+
+def replace_synonyms(spec: Any, taken_names: Collection[str]) -> Any:
+    """Replace `leader` and `replica` by their keywords, unless a node or a line has that name."""
+    if not isinstance(spec, str):
+        return spec
+    synonyms = {word: keyword for word, keyword in SYNONYMS.items() if word not in taken_names}
+    return re.sub(r"[^\s,]+", lambda word: synonyms.get(word[0], word[0]), spec)
 
 
 def _canonical_names(name: Any, node_aliases: Sequence[Aliases]) -> list[Any]:
@@ -125,11 +138,13 @@ def simplify_selector(spec: Any, node_count: int) -> str | None:
 
 def is_keyword(name: str) -> bool:
     """Return True if the name is a selector keyword, and therefore cannot be the name of a line."""
-    return name in SIZES or name in ("any", "others", "of", "and", *PRIMARIES)
+    return name in SIZES or name in ("any", "others", "of", "and", ONE_REPLICA, *PRIMARIES)
 
 
 def _is_known(name: str, nodes: Sequence[str], line_names: Collection[str]) -> bool:
-    is_reserved_or_line = name in SIZES or name == "any" or name in PRIMARIES or name.startswith("role:") or name in line_names
+    is_reserved_or_line = (
+        name in SIZES or name in ("any", ONE_REPLICA) or name in PRIMARIES or name.startswith("role:") or name in line_names
+    )
     return is_reserved_or_line or (bool(name) and (not nodes or name in nodes) and " " not in name)
 
 
@@ -170,7 +185,7 @@ async def resolve_selector(spec: Any, view: View) -> list[str]:
 
 
 def _is_random(name: str) -> bool:
-    return name != "all" and (name in SIZES or name == "any")
+    return name != "all" and (name in SIZES or name in ("any", ONE_REPLICA))
 
 
 async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) -> list[str]:
@@ -178,6 +193,8 @@ async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) 
     nodes = list(view.nodes)
     if name == "all":  # spared nodes (those without clients) are affected only when named
         return [node for node in nodes if node not in view.spared] or nodes
+    if name == ONE_REPLICA:
+        return await _select_replica(view, already_chosen)
     if _is_random(name):
         nodes = [node for node in nodes if node not in already_chosen and node not in view.spared] or nodes
         return _sample_nodes(view, name, nodes) or _raise_no_nodes(f"{name} of {len(nodes)} nodes selects no node")
@@ -190,10 +207,18 @@ async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) 
     return [name] if name in nodes else _raise_no_nodes(f"{name} is not a node, and no line of that name has injected a fault yet")
 
 
+async def _select_replica(view: View, already_chosen: Collection[str]) -> list[str]:
+    """Return a random node that is not primary, and is no Sentinel, arbiter or proxy."""
+    with_data = view.nodes if view.cluster is None else list_data_nodes(view.cluster)
+    others = await resolve_selector("others of primary", view)
+    replicas = [node for node in others if node in with_data] or _raise_no_nodes("only primaries hold data, so there is no replica")
+    return _sample_nodes(view, "one", [node for node in replicas if node not in already_chosen] or replicas)
+
+
 def _explain_missing_role(role: str, view: View) -> str:
     """Say which roles there are. Users also try `role:replica`, but a role is fixed, and a failover changes who is a replica."""
     roles = ", ".join(dict.fromkeys(view.roles.values())) or "none"
-    replica = 'for one replica, write "one of others of primary", followed by "and NAME" for each Sentinel or arbiter'
+    replica = 'for one replica, write target = "replica"'
     return f"no node has the role {role} (roles are fixed names, here: {roles}); {replica}"
 
 

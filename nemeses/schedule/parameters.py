@@ -21,9 +21,11 @@ from splitbrain.nemeses.schedule.random_values import (
     OneOf,
     ValueRange,
     alternatives,
+    list_extremes,
     parse_alternatives,
     parse_number_or_range,
-    parse_time_or_range,
+    parse_random_time,
+    upper_bound,
 )
 
 
@@ -36,12 +38,26 @@ def parse_parameters(fault: Fault, given: Mapping[str, Any], location: str, fail
     merged = {name: option.default for name, option in options.items()} | dict(given)
     if "pairs" in merged:
         _check_pairs(fault, merged["pairs"], location, nodes)
+    if given.get("pairs") and "shape" in options and "custom" in options["shape"].choices:
+        merged["shape"] = given.get("shape", "custom")
     for name, option in options.items():
         if name in given or option.default is not None:
             merged[name] = _parse_value(option, name, merged[name], f"{location}: {name}", failover_s)
+    _check_jitter_unit(given, merged, location)
     if why := combination_error(fault, merged):
         raise UsageError(f"{location}: {why}", way_out="use another value; `splitbrain list faults` shows the parameters")
     return merged
+
+
+def _check_jitter_unit(given: Mapping[str, Any], parsed: Mapping[str, Any], location: str) -> None:
+    """Raise UsageError for `delay = "100ms"` with `jitter = 10`, which means ten seconds but is hardly meant so."""
+    jitter = str(given.get("jitter", ""))
+    is_delay_in_ms = str(given.get("delay", "")).endswith("ms") and not isinstance(parsed["delay"], str)
+    if is_delay_in_ms and jitter.isdecimal() and int(jitter) > upper_bound(parsed["delay"]):
+        raise UsageError(
+            f"{location}: jitter = {jitter} means {jitter} s, which is more than the delay",
+            way_out=f'write its unit: jitter = "{jitter}ms" or "{jitter}s"',
+        )
 
 
 def canonicalize_parameter(key: str, value: Any, node_aliases: Sequence[Aliases]) -> Any:
@@ -96,7 +112,7 @@ def _parse_value(option: Option, name: str, given: Any, location: str, failover_
     value = parse_alternatives(given) if option.choices else given
     written = alternatives(value)
     if option.is_time:
-        value = parse_time_or_range(value, failover_s, location, signed=True)
+        value = parse_random_time(value, failover_s, location, signed=True)
     elif kind in (int, float):
         value = parse_number_or_range(value, location, whole=kind is int)
     elif kind is str and type(value) in (int, float):
@@ -104,7 +120,7 @@ def _parse_value(option: Option, name: str, given: Any, location: str, failover_
     if option.choices:
         extremes = written
     else:
-        extremes = (value.low, value.high) if isinstance(value, ValueRange) else (value,)
+        extremes = tuple(list_extremes(value))
         if option.is_time or kind is int:  # an integer default only makes ranges whole: kbit = 1.5 is allowed
             option = option._replace(kind=float)
     for each in extremes:

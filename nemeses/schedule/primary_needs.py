@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from splitbrain.nemeses.schedule.conditions import Condition, ScheduleEvent, required_facts
 from splitbrain.nemeses.schedule.line import Line
+from splitbrain.nemeses.schedule.node_selectors import ONE_REPLICA
 from splitbrain.nemeses.schedule.random_values import alternatives
 
 
@@ -26,7 +27,7 @@ def describe_primary_need(lines: Sequence[Line]) -> str:
 def _aims_at_primary(line: Line) -> bool:
     # A partition without a target takes its side from its shape.
     selectors = [*alternatives(line.target or line.params.get("shape")), line.point.on if line.point else ""]
-    return any("primary" in re.split(r"[\s,]+", each) for each in selectors if isinstance(each, str))
+    return any({"primary", ONE_REPLICA} & set(re.split(r"[\s,]+", each)) for each in selectors if isinstance(each, str))
 
 
 def _wait_only_for_primary(conditions: Sequence[Condition]) -> bool:

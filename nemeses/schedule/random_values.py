@@ -16,7 +16,7 @@ from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
 
 RANGE_SEPARATOR = ".."
-NUMBER_CHARS = "-.0123456789"
+NUMBER_CHARS = "+-.0123456789"
 
 
 class ValueRange(msgspec.Struct, frozen=True):
@@ -33,11 +33,14 @@ class OneOf(msgspec.Struct, frozen=True):
     of: tuple[Any, ...]
 
 
+RandomTime = float | ValueRange | OneOf
+
+
 def sample_value(value: Any, rng: Random) -> Any:
     """Sample a ValueRange (to three decimal places) or a OneOf. Return any other value unchanged."""
     if isinstance(value, ValueRange):
         return rng.randint(round(value.low), round(value.high)) if value.whole else round(rng.uniform(value.low, value.high), 3)
-    return rng.choice(value.of) if isinstance(value, OneOf) else value
+    return sample_value(rng.choice(value.of), rng) if isinstance(value, OneOf) else value
 
 
 def parse_time_or_range(value: Any, failover_s: float, location: str, signed: bool = False) -> float | ValueRange:
@@ -52,6 +55,12 @@ def parse_time_or_range(value: Any, failover_s: float, location: str, signed: bo
     if low > high:  # in "30..2m", the plain number can only be seconds
         low, high = as_written
     return _make_range(low, high, value, location)
+
+
+def parse_random_time(value: Any, failover_s: float, location: str, signed: bool = False) -> RandomTime:
+    """Parse a time, a range of times, or alternatives of those such as "3s|5s..6s"."""
+    choices = tuple(parse_time_or_range(each, failover_s, location, signed) for each in alternatives(parse_alternatives(value)))
+    return choices[0] if len(choices) == 1 else OneOf(choices)
 
 
 def parse_number_or_range(value: Any, location: str, whole: bool) -> Any:
@@ -77,9 +86,14 @@ def alternatives(value: Any) -> tuple[Any, ...]:
     return value.of if isinstance(value, OneOf) else (value,)
 
 
+def list_extremes(value: Any) -> list[Any]:
+    """Return each alternative of a value, with both ends in the place of a range."""
+    return [end for each in alternatives(value) for end in ((each.low, each.high) if isinstance(each, ValueRange) else (each,))]
+
+
 def upper_bound(value: Any) -> Any:
-    """Return the upper end of a range, or the value itself."""
-    return value.high if isinstance(value, ValueRange) else value
+    """Return the highest value that may be sampled."""
+    return max(list_extremes(value))
 
 
 def _split_range(value: str, location: str) -> tuple[str, str]:
@@ -92,7 +106,7 @@ def _split_range(value: str, location: str) -> tuple[str, str]:
 def _share_unit(low: str, high: str) -> tuple[str, str]:
     """Give a bound without a unit that of the other one: "-100..100ms" begins at -100 ms."""
     low_unit, high_unit = low.lstrip(NUMBER_CHARS), high.lstrip(NUMBER_CHARS)
-    if not low_unit:
+    if not low_unit and high_unit.strip().isalpha():  # "1m30s" has no single unit to share
         return low + high_unit, high
     if not high_unit and low_unit.strip() == "ms":  # a larger unit would stretch "1m..90" from 90 s to 90 minutes
         return low, high + low_unit

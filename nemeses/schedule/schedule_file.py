@@ -101,7 +101,7 @@ def read_lines(lines: Sequence[Mapping[str, Any]], source: str, context: Schedul
     A UsageError names `source` (the file), the line and the key. If `source` is "", it names the fault instead of the file and line.
     """
     names: dict[str, int] = {}
-    locations = [f"{source}, line {index + 1}" if source else str(raw.get("fault")) for index, raw in enumerate(lines)]
+    locations = [f"{source}, [[line]] {index + 1}" if source else str(raw.get("fault")) for index, raw in enumerate(lines)]
     # Collect all names first, because a line may refer to a later one.
     for index, raw in enumerate(lines):
         if (name := raw.get("name")) is None:

@@ -63,7 +63,7 @@ def test_formatted_point_parses_to_itself(text, tmp_path):
     ],
 )
 def test_invalid_condition_is_one_sentence(when, problem, tmp_path):
-    with pytest.raises(UsageError, match=f"line 2: when.*{re.escape(problem)}"):
+    with pytest.raises(UsageError, match=f"line]] 2: when.*{re.escape(problem)}"):
         driver(tmp_path, schedule(when))
 
 

@@ -88,7 +88,7 @@ def test_a_file_is_read_with_its_times_in_any_unit(tmp_path):
         ('[[line]]\nat = "5s"\nfault = "kill"\nfor = inf', "for = inf is not a valid duration"),
         ('[[line]]\nat = "5s"\nfault = "pause"\ntarget = ""', "pause would affect no node"),
         ('[[line]]\nat = "5s"\nfault = "partition"\nshape = "halves"\ntarget = "n1"', "already selects the nodes to isolate"),
-        ('[[line]]\nat = "5s"\nfault = "partition"\npairs = [["n1", "n2"]]', 'pairs requires shape = "custom"'),
+        ('[[line]]\nat = "5s"\nfault = "partition"\nshape = "split"\npairs = [["n1", "n2"]]', 'pairs requires shape = "custom"'),
         ('[[line]]\nat = "5s"\nfault = "partition"\nshape = "custom"', "requires pairs"),
         ('[[line]]\nat = "5s"\nfault = "delay"\npairs = [["n1", "n9"]]', "'n9' is not a node"),
         ('[[line]]\nat = "5s"\nfault = "delay"\npairs = [["n1", "n1"]]', "no link to itself"),
@@ -207,7 +207,7 @@ async def test_selectors_resolve_to_the_expected_nodes():
     assert await resolve_selector("primary-or-one", view(["n4"])) == ["n4"]
     assert len(await resolve_selector("primary-or-one", view())) == 1
     assert await resolve_selector("role:db", view(roles={"n2": "db", "n3": "web"})) == ["n2"]
-    with pytest.raises(NoNodesSelected, match=r'here: db, web\); for one replica, write "one of others of primary"'):
+    with pytest.raises(NoNodesSelected, match=r'here: db, web\); .*target = "replica"'):
         await resolve_selector("one of role:replica", view(roles={"n1": "db", "n2": "db", "n3": "web"}))
     assert await resolve_selector("one of others of primary and n3 and n4 and n5", view(["n1"])) == ["n2"]
     assert await resolve_selector(["n3", "n1"], view()) == ["n1", "n3"]

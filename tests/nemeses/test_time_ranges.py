@@ -25,7 +25,7 @@ def test_both_bounds_get_the_unit_unless_that_reverses_the_range(text, low, high
     assert parse_time_or_range(text, 10.0, "offset", signed=True) == ValueRange(low, high)
 
 
-@pytest.mark.parametrize("text", ["500..100ms", "..5s", "1..ms", "1..2h"])
+@pytest.mark.parametrize("text", ["500..100ms", "..5s", "1..ms", "1..2d"])
 def test_a_range_without_a_meaning_is_refused(text):
     with pytest.raises(UsageError):
         parse_time_or_range(text, 10.0, "for")
