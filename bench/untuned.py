@@ -1,4 +1,4 @@
-"""Shared code of the measurements without tuning (power.py, prove_controls.py and `hunt.py --untuned`): options, runs and their rows.
+"""Shared code of the measurements without tuning (power.py, real.py, prove_controls.py and `hunt.py --untuned`): options, runs and rows.
 
 A row's `outcome` is one of these:
 
@@ -38,7 +38,7 @@ NOT_IN_HISTORY = {
     "not-recovered", "outage-too-long", "majority-outage", "replicas-differ", "unexpected-exit", "log-pattern", "broken-invariant",
     "failed-assertion",
 }  # fmt: skip
-RUN_TIMEOUT_S = 600
+RUN_TIMEOUT_S = 900
 MAX_MESSAGE_CHARS = 600
 
 
@@ -57,7 +57,7 @@ def build_parser(description: str | None, name: str, seeds: int, jobs: int) -> a
     parser.add_argument("--first-seed", type=parse_count, default=1, metavar="N", help="the first seed (default: 1)")
     parser.add_argument("--jobs", type=parse_count, default=jobs, metavar="N", help=f"the number of cases at once (default: {jobs})")
     parser.add_argument("--commit", default="", metavar="REV", help="run a copy of this commit instead of the working tree")
-    parser.add_argument("--store", type=Path, default=TOP / "store" / name, metavar="DIR", help=f"the runs (default: store/{name})")
+    parser.add_argument("--store", type=Path, default=TOP / "store" / name, metavar="DIR", help="the runs (default: %(default)s)")
     parser.add_argument("--no-record", action="store_true", help="run every case, and write the rows to the store, not to bench/figures")
     parser.add_argument("--again", action="store_true", help="also run the cases that have a row for this commit")
     return parser
@@ -143,7 +143,11 @@ class Series:
                 for number in (signal.SIGINT, signal.SIGTERM):
                     signal.signal(number, lambda *_: None)  # a second signal must not end the clean-up
                 pool.shutdown(wait=False, cancel_futures=True)
-                self.build.stop()
+                self.stop()
+
+    def stop(self) -> None:
+        """Tell the running cases to heal and exit, and start no more."""
+        self.build.stop()
 
 
 def describe_cost(finished: Finished) -> Row:
