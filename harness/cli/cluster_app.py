@@ -48,13 +48,15 @@ app = typer.Typer()
 
 SSH_LOGIN_OPTIONS = ("ssh_user", "ssh_key", "ssh_jump", "ssh_password", "ssh_accept_new")
 
+SUGGESTED_TIME_LIMIT_S = 60.0  # for the commands of `look` that name their faults
+
 
 @app.command("look", cls=RepeatWarningCommand)
 def look_(
     target: Annotated[str, typer.Argument(help="A URL, or the only target to detect: a name or FILE.py[:Class] (default: all).")] = "",
     urls: Urls = None,
     option: TargetOptions = [],
-    time_limit: Annotated[float, value("SECONDS", "Duration of the fault phase in the suggested command.")] = 60.0,
+    time_limit: Annotated[float | None, value("SECONDS", "Duration of the fault phase in the suggested commands.")] = None,
     write: Annotated[str, value("FILE", "Draft scenarios for an application (FILE.toml), or a target (FILE.py).")] = "",
     openapi: Annotated[str, value("PATH", "For --write: the OpenAPI document, as a path of the application or a JSON file.")] = "",
     compose: ComposeOrCopy = "",
@@ -105,7 +107,8 @@ def look_(
         containers=split_list_option(containers),
         context=context,
         namespace=namespace,
-        time_limit=time_limit,
+        time_limit=SUGGESTED_TIME_LIMIT_S if time_limit is None else time_limit,
+        round_limit=defaults.ROUND_LIMIT if time_limit is None else 0.0,
     )
     plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = split_list_option(ssh_hosts), ssh_user, ssh_key, ssh_jump
     plan.ssh_password, plan.ssh_accept_new = ssh_password, ssh_accept_new

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
 from pathlib import Path
 
 from splitbrain.harness.core import defaults
@@ -30,12 +29,6 @@ def separate_exclusions(plan: Plan) -> None:
     if not set(wanted) & set(defaults.NEMESIS_NAMES):
         raise UsageError("a fault can be left out only of the default", way_out=f"--nemesis default,{','.join(plan.nemesis)}")
     plan.nemesis, plan.excluded_faults = wanted, excluded
-
-
-def measure_in_episodes(plan: Plan, explicit: Collection[str]) -> None:
-    """Let a new run with the default faults last for one round of episodes, unless the user has given a time limit."""
-    if "time_limit" not in explicit and plan.has_only_default_faults:
-        plan.round_limit = defaults.ROUND_LIMIT
 
 
 def adopt_round_length(plan: Plan, folder: Path) -> None:

@@ -92,7 +92,7 @@ RunTarget = Annotated[
 ]
 Nemesis = Annotated[
     list[str],
-    value("FAULTS", "Random faults, such as partition,kill, or `default` for the usual ones. See `splitbrain list faults`."),
+    value("FAULTS", "Random faults (partition,kill), or episodes (default, or default,-power). See `splitbrain list faults`."),
 ]
 Schedule = Annotated[
     str,
@@ -100,7 +100,9 @@ Schedule = Annotated[
 ]
 FinalWait = Annotated[float, value("SECONDS", "Maximum wait for lagging replicas; if given, used in full while nodes differ.", group=LOAD)]
 MaxTraffic = Annotated[float, value("MB", "End the load after this much traffic of the clients.", group=BY_URL)]
-TIME_LIMIT_HELP = f"Duration of the fault phase (default: {defaults.TIME_LIMIT:g}), or of an application's trials (default: no limit)."
+TIME_LIMIT_HELP = (
+    f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; default episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit)."
+)
 RUN_HELP = """Test a system under faults and check its consistency.
 
 Exit codes: 0 valid, 1 invalid, 2 unknown.

@@ -102,6 +102,8 @@ class Setup(NamedTuple):
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)
         known.setdefault("elections", self.has_elections(len(nodes)))
+        if plan.has_only_default_faults and not plan.admission.fails_over:
+            known["elections"] = False  # each episode would wait in vain for a new primary
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
             unsuitable = {find("faults", name).effect: why for name, why in plan.admission.unsuitable.items()}
             known["unpromised"] = {**unsuitable, **self.target.unpromised()}

@@ -45,6 +45,7 @@ class Admission(msgspec.Struct, frozen=True):
     hazards             what faults could destroy there; None if nothing has found that out
     masked_set_up       for a series on copies: the set-up command without the passwords that its first copy has shown
     unsuitable          fault -> why a run on this system injects it only if the user names it
+    fails_over          False if the survey has found nothing that would replace a failed primary
     """
 
     inspected: bool = False
@@ -55,6 +56,7 @@ class Admission(msgspec.Struct, frozen=True):
     hazards: Hazards | None = None
     masked_set_up: str = ""
     unsuitable: dict[str, str] = {}
+    fails_over: bool = True
 
 
 class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):

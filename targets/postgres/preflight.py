@@ -117,6 +117,7 @@ async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
         trouble=_find_problem(nodes, states, primaries),
         workload="" if all(states[node.name].waits for node in primaries) and not tests_failover else "set",  # writes may be lost
         faults=DEFAULT_FAULTS,
+        fails_over=bool(manager.name),
         schedule="abandoned-primary" if tests_failover else "",
     )
     if options.get("unlogged"):  # a crash empties such tables

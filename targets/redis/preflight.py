@@ -98,6 +98,7 @@ def _build_survey(infos: InfoByNode, key_count: int, destructive: Mapping[str, s
         workload="set" if may_lose_writes else "register",  # a set shows every lost write, but is read only at the end
         schedule="abandoned-primary" if down_ms else "",
         faults=DEFAULT_FAULTS,
+        fails_over=bool(down_ms),
     )
 
 

@@ -56,8 +56,13 @@ class FailingOver(PlainTarget):
 def run_schedule(folder, target_class, schedule, time_limit=0.3):
     """Return the faults and the events of a run."""
     (folder / "drill.toml").write_text(schedule)
+    return asyncio.run(run_faults(folder, target_class, time_limit=time_limit, schedule=str(folder / "drill.toml")))
+
+
+async def run_faults(folder, target_class, **settings):
+    """Return the faults and the events of a run whose plan has these settings."""
     events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 10, "T": 0.1, "store": LaggingDatabase(0)}
-    plan = Plan("plain", workload="set", rate=50.0, healthy=0.1, time_limit=time_limit, schedule=str(folder / "drill.toml"))
+    plan = Plan("plain", workload="set", rate=50.0, healthy=0.1, **settings)
     target, cluster = target_class(options), with_defaults(SimpleNamespace(nodes=NODES, plane=PartitioningBackend()), ClusterDefaults)
     workload = SetWorkload(WorkloadContext([node.name for node in NODES], 3, "", {}, "", 1))
 
@@ -68,5 +73,5 @@ def run_schedule(folder, target_class, schedule, time_limit=0.3):
     view = SimpleNamespace(on_op=lambda op: None, say=print)
     driver = LoadDriver(setup, Running(target, cluster, access), workload, events, view, folder, asyncio.Event())
     driver.settle_s = 0.1 + 3 * target.steps_down_s
-    asyncio.run(driver.run(lambda: await_recovery(target, cluster, access, events)))
+    await driver.run(lambda: await_recovery(target, cluster, access, events))
     return fault_intervals(read_history(folder / "history.jsonl")), events.seen

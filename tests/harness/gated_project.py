@@ -182,8 +182,9 @@ def by_hand(project, fault):
 
 
 def by_bare_run(project, fault):
-    project.survey = project.survey._replace(faults=(fault,))
-    project.run("")
+    """As an earlier release planned it."""
+    Path("bare.toml").write_text(tomli_w.dumps({"target": "etcd", "nemesis": [fault], "chosen_faults": [fault]}))
+    project.run("bare.toml")
 
 
 def by_mix(project, fault, **more):

@@ -39,11 +39,17 @@ def get_first_fault(project):
 
 
 @pytest.mark.parametrize("schedule", ["", "abandoned-primary", "split-in-two"])
-def test_a_bare_run_adds_kills_and_power_cuts_and_begins_with_a_blackout(project, schedule):
+def test_a_bare_run_adds_kills_and_power_cuts_and_has_an_early_blackout(project, schedule):
     project.survey = project.survey._replace(schedule=schedule)
     project.run("", **COPY)
-    assert project.injected == {"partition", "kill", "power"}
-    assert get_first_fault(project) == ("power", "all")
+    assert project.injected >= {"partition", "kill", "power"}
+    assert project.driver.episodes[:2] == ["isolate-primary", "uneven-blackout"]
+
+
+def test_the_blackout_comes_first_if_a_failover_could_take_all_the_time(project):
+    project.survey = project.survey._replace(failover_s=30.0)
+    project.run("", **COPY)
+    assert project.driver.episodes[0] == "uneven-blackout"
 
 
 @pytest.mark.parametrize("elections", [False, True])
@@ -63,8 +69,8 @@ def test_without_power_cuts_the_blackout_is_a_kill(project, reason, monkeypatch)
     else:
         monkeypatch.setitem(MECHANISMS, "disk:power", Mechanism("disk:power", works=False))
     project.run("", **COPY)
-    assert project.injected == {"partition", "kill"}
-    assert get_first_fault(project) == ("kill", "all")
+    assert project.injected & {"kill", "power"} == {"kill"}
+    assert project.driver.episodes[1] == "uneven-blackout"
 
 
 def test_a_copy_is_refused_only_if_the_run_could_not_work(project):

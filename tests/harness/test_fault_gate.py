@@ -143,7 +143,8 @@ def test_a_system_file_gets_the_default_faults_of_look(project, monkeypatch):
     Path("db.toml").write_text(SYSTEM_FILE)
     project.run("db.toml")
     (system,) = look.inspect_project(project.plan.attach, {}, "db.toml").systems
-    assert project.injected == set(system.faults) == {"partition", "pause"} and list(project.driver.left_out) == ["kill"]
+    assert {"partition", "pause"} == set(system.faults) <= project.injected <= HARMLESS
+    assert "kill" in project.driver.left_out
 
 
 @pytest.mark.parametrize(("answer", "yes", "injected"), [("y\n", False, {"kill"}), ("\n", False, set()), ("n\n", True, {"kill"})])

@@ -170,13 +170,12 @@ def test_suggested_command_spells_out_all_automatic_choices():
     )
     assert one.nodes[0].role == "replica"
     plan = Plan(target="", compose="my shop", time_limit=60, target_options={"password": "env:PW"})
-    shows = "--workload set --schedule abandoned-primary -o password=env:PW -o T=7 --time-limit 60"
+    shows = "--workload set --nemesis default -o password=env:PW -o T=7 --time-limit 60"
     assert format_run_command(plan, one) == f"splitbrain run redis --compose 'my shop' {shows}"
     assert plan.target == "" and plan.target_options == {"password": "env:PW"}
-    drawn = found(faults=["partition", "pause"])
-    assert "--nemesis partition,pause " in format_run_command(plan, drawn)
+    assert "--time-limit" not in format_run_command(Plan(target="", compose="shop", round_limit=300), one)
     assert format_risky_command(plan, one, ["kill"]) == f"splitbrain run redis --compose 'my shop' {shows}".replace(
-        "--schedule abandoned-primary", "--nemesis kill"
+        "--nemesis default", "--nemesis kill"
     )
 
 
@@ -196,7 +195,7 @@ def test_suggested_command_has_no_secrets_or_foreign_options():
 
 def test_suggested_command_names_no_fault_that_was_withheld():
     plan, suggested = Plan(target="", compose="shop"), ["partition", "kill"]
-    assert "--nemesis partition " in format_run_command(plan, found(suggested=suggested, faults=["partition"]))
+    assert "--nemesis default " in format_run_command(plan, found(suggested=suggested, faults=["partition"]))
     assert "--nemesis default " in format_run_command(plan, found(suggested=suggested, faults=[]))
 
 

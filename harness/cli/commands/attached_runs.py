@@ -93,7 +93,12 @@ def admit_attached_run(plan: Plan, system: SystemReport | None, confirmed: bool,
     # An unhealthy system may have shown only a part of itself, so the run's process inspects it again once it is ready.
     warned = (survey.risk, *survey.warnings) if survey.risk and not confirmed else ()
     plan.admission = Admission(
-        inspected=not system.wrong, confirmed=confirmed, warned=warned, hazards=hazards, unsuitable=system.not_default
+        inspected=not system.wrong,
+        confirmed=confirmed,
+        warned=warned,
+        hazards=hazards,
+        unsuitable=system.not_default,
+        fails_over=system.fails_over,
     )
 
 

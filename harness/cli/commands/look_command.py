@@ -30,7 +30,6 @@ from splitbrain.harness.cli.diagnostics.look import (
     can_name_in_nemesis,
     inspect_hosts,
     inspect_project,
-    list_schedule_faults,
     probe_possible_faults,
     probe_project,
     select_only_system,
@@ -41,9 +40,12 @@ from splitbrain.harness.clusters.docker.images import require_helper_image
 from splitbrain.harness.clusters.entry_points import parse_via
 from splitbrain.harness.clusters.kubernetes.selection import open_namespace, select_pods
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.hazards import assess_survey
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.fault import load_fault_class
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.system_files import has_toml_suffix
@@ -52,7 +54,6 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
 
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
-COPY_TIME_LIMIT_S = 60.0  # a copy of a cluster must recover from its blackout before the other faults begin
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 
 
@@ -126,7 +127,6 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
 
 def _add_system_commands(plan: Plan, system: SystemReport) -> None:
     """Fill in the commands that test the system: directly, and through each port of each entry point."""
-    plan = msgspec.structs.replace(plan, time_limit=_fit_time_limit(plan, system))
     system.command = format_fault_command(plan) if plan.ssh else format_run_command(plan, system)
     for entry in system.entry_points:
         plans = [msgspec.structs.replace(plan, via=f"{entry.service}:{port}") for port in entry.ports]
@@ -135,10 +135,8 @@ def _add_system_commands(plan: Plan, system: SystemReport) -> None:
 
 def _fit_time_limit(plan: Plan, system: SystemReport) -> float:
     """Return the plan's time limit, or a longer one if its schedule waits for a failover that would come too late."""
-    if plan.compose_files and len(system.nodes) > 1 and not plan.nemesis and not plan.schedule:
-        plan = msgspec.structs.replace(plan, time_limit=max(plan.time_limit, COPY_TIME_LIMIT_S))
-    margin = FAILOVER_MARGINS.get(plan.schedule or system.schedule)
-    if plan.nemesis or margin is None or "T" in plan.target_options:
+    margin = FAILOVER_MARGINS.get(plan.schedule)
+    if margin is None or "T" in plan.target_options:
         return plan.time_limit
     return max(plan.time_limit, float(math.ceil(margin * (system.failover_s or 0))))
 
@@ -301,29 +299,19 @@ def _complete_plan(plan: Plan, system: SystemReport) -> None:
     plan.workload = plan.workload or system.workload
     if system.failover_s is not None:
         plan.target_options.setdefault("T", system.failover_s)
-    choose_default_faults(plan, system)
+    choose_default_faults(plan)
 
 
-def choose_default_faults(plan: Plan, system: SystemReport | None, may_extend_time: bool = False) -> None:
-    """Give a plan without faults those that `look` lists, and mark them as Splitbrain's choice."""
-    if plan.nemesis or plan.schedule:
-        return
-    if system is not None and may_extend_time:
-        plan.time_limit = _fit_time_limit(plan, system)
-    if system is None or (system.wrong and not system.answered):  # the run's process inspects it, and its gate then leaves out what it must
+def choose_default_faults(plan: Plan) -> None:
+    """Give a plan without faults those of `--nemesis default`. The run's gate leaves out what it must."""
+    if not plan.nemesis and not plan.schedule:
         plan.nemesis = ["default"]
-    elif system.schedule:
-        plan.schedule, plan.chosen_faults = system.schedule, list_schedule_faults(system.schedule)
-    else:
-        plan.nemesis, plan.chosen_faults = list(system.faults), list(system.suggested)
 
 
 def format_run_command(plan: Plan, system: SystemReport) -> str:
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     completed = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
     _complete_plan(completed, system)
-    if completed.chosen_faults and not completed.nemesis and not completed.schedule:
-        completed.nemesis = ["default"]  # all were withheld; with a named target and no faults, the verdict would not say so
     parts = ["splitbrain", "run", system.target]
     options = {
         **_list_pod_options(plan),
@@ -336,14 +324,16 @@ def format_run_command(plan: Plan, system: SystemReport) -> str:
         "--workload": completed.workload,
         "--max-outage": completed.max_outage,
     }
-    for option, value in {**options, "--schedule": completed.schedule, "--nemesis": completed.nemesis}.items():
+    for option, value in {**options, "--schedule": completed.schedule, "--nemesis": completed.nemesis_words}.items():
         # These two options take a comma-separated list. Other lists, such as labels, repeat their option.
         for each in [",".join(value)] if option in ("--containers", "--nemesis") else [value] if isinstance(value, str) else value:
             parts += [option, each] if each else []
     if completed.service:
         parts += ["--service", ",".join(completed.service)]
     parts += format_target_options(load_target_class(system.target), completed.target_options)
-    return shlex.join([*parts, "--time-limit", f"{completed.time_limit:g}"])
+    if not completed.is_measured_in_episodes:
+        parts += ["--time-limit", f"{completed.time_limit:g}"]
+    return shlex.join(parts)
 
 
 def format_risky_command(plan: Plan, system: SystemReport, kinds: Sequence[str]) -> str:
@@ -418,6 +408,11 @@ def _select_offered(plan: Plan, kinds: Iterable[str]) -> list[str]:
     return [kind for kind in kinds if can_name_in_nemesis(kind) and (plan.namespace or kind != "delete")]
 
 
+def _omit_damaging_faults(kinds: Iterable[str]) -> list[str]:
+    """Return the faults that do not damage files on purpose. Nobody should paste a command that does that to existing data."""
+    return [kind for kind in kinds if Consequence.DAMAGES_FILES not in load_fault_class(kind).consequences]
+
+
 def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectReport) -> Iterator[str]:
     if system.wrong:
         yield f"cannot start a run: {system.wrong}"
@@ -429,7 +424,11 @@ def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectRe
     if system.failover_s is not None:
         is_assumed = any("-o T=" in text for text in system.hidden)
         yield f"failover time: about {system.failover_s:g} s{'' if is_assumed else ', according to its settings'}"
-    yield f"default faults: {system.schedule or ', '.join(system.faults) or 'none'}"
+    yield f"default faults: the episodes of --nemesis default, each once, for at most {defaults.ROUND_LIMIT / 60:g} minutes"
+    if system.schedule:
+        yield f"a shorter test that suits this system: --schedule {system.schedule}"
+    elif system.faults:
+        yield f"a shorter test that suits this system: --nemesis {','.join(system.faults)}"
     if system.not_default:
         yield escape_line(_describe_omitted(system))
     if detection.not_tried:
@@ -454,7 +453,10 @@ def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectRe
         by_reason: dict[str, list[str]] = {}
         for kind in losing:
             by_reason.setdefault(system.losing[kind], []).append(kind)
-        yield from (f"  {', '.join(kinds)}: {why}\n    {format_risky_command(plan, system, kinds)}" for why, kinds in by_reason.items())
+        for why, kinds in by_reason.items():
+            yield f"  {', '.join(kinds)}: {why}"
+            if offered := _omit_damaging_faults(kinds):
+                yield f"    {format_risky_command(plan, system, offered)}"
     yield f"\n  {system.command}"
     for entry in system.entry_points:
         choice = "; choose the port that accepts writes" if len(entry.ports) > 1 else ""

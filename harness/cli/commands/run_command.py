@@ -22,10 +22,11 @@ from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS, build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan, split_urls
-from splitbrain.harness.cli.default_faults import measure_in_episodes, separate_exclusions
+from splitbrain.harness.cli.default_faults import separate_exclusions
 from splitbrain.harness.cli.options import check_budget, check_seed, normalize_labels, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file, print_expectations
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
@@ -111,6 +112,8 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     """Return the plan and whether the commands in its schedule may run."""
     options, explicit = _expand_stored_run(options, explicit)
     plan = plan_from_options(options, explicit)
+    if not is_plan_file(str(options["target"])) and "time_limit" not in explicit:
+        plan.round_limit = defaults.ROUND_LIMIT
     if plan.compose_files:
         check_names(plan)
     resources.enter_context(provide_copy(plan))
@@ -125,14 +128,15 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
 
         system = apply_detected_settings(plan) if plan.target else choose_target(plan, may_extend_time="time_limit" not in explicit)
         if is_system_file(str(options["target"])) and "nemesis" not in explicit:  # --nemesis "" asks for no faults
-            choose_default_faults(plan, system, may_extend_time="time_limit" not in explicit)
+            choose_default_faults(plan)
         may_reduce_clients = "concurrency" not in explicit and not is_plan_file(str(options["target"]))
         admit_attached_run(plan, system, bool(options.get("yes")), may_reduce_clients)
     if not is_plan_file(str(options["target"])):  # a plan file is complete
         if not plan.urls:
             _apply_measured_failover(plan)
         _vary_sql_by_default(plan)
-        measure_in_episodes(plan, explicit)
+    if not plan.has_only_default_faults:  # only now are the faults of a detected system known
+        plan.round_limit = 0.0
     if is_system_file(plan.target):
         print_expectations(plan)
     return plan, bool(options["allow_commands"]) or not _is_replay(plan, str(options["target"]))

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import math
 import re
 import sys
 import time
@@ -20,10 +19,10 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.cli.commands.run_command import validate_plan
+from splitbrain.harness.cli.default_faults import separate_exclusions
 from splitbrain.harness.cli.options import normalize_labels, parse_duration_option, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError, format_error
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.protocols.target import node_names
@@ -36,7 +35,7 @@ from splitbrain.harness.experiments.repeats import Rate
 from splitbrain.harness.experiments.search.behaviour import describe_feature
 from splitbrain.harness.experiments.search.corpus import SearchRun
 from splitbrain.harness.experiments.search.coverage import describe_coverage
-from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
+from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings, fit_time_limit
 from splitbrain.harness.experiments.search.shrinking import find_pending_shrinks, get_case_paths, read_shrink_progress, shrink_all
 from splitbrain.harness.experiments.search.workloads import list_other_workloads
 from splitbrain.harness.run.fault_notices import announce_series, confirm_named_faults
@@ -49,7 +48,7 @@ from splitbrain.harness.store.runs import report_write_errors
 SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
 # The plan fields that may differ when a search is resumed.
 CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults", "allowed_faults", "reuse_images")
-MIN_EPISODES_T = 20  # the default length of a run with episodes, in failover times, if that is more than a run's own default
+
 QUARTERS = 4
 
 
@@ -129,11 +128,13 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
     if series is not None:
         announce_series(setup)
         confirm_named_faults(setup, options.yes)
-    if not is_from_plan and "time_limit" not in options.explicit and setup.schedule(setup.nodes or node_names(plan.nodes)).episodes:
-        plan.time_limit = max(defaults.TIME_LIMIT, float(math.ceil(MIN_EPISODES_T * setup.failover_s)))
+    has_episodes = bool(setup.schedule(setup.nodes or node_names(plan.nodes)).episodes)
+    fits_time_limit = has_episodes and not is_from_plan and "time_limit" not in options.explicit
+    if fits_time_limit:
+        plan.time_limit = fit_time_limit(setup.failover_s)
     folder = Path(plan.store) / f"search-{options.name or _name_search(plan)}"
     other_workloads = list_other_workloads(plan) if takes_turns else ()
-    return SearchSettings(plan, folder, jobs, options.random, other_workloads, series, capacity, confirmed)
+    return SearchSettings(plan, folder, jobs, options.random, other_workloads, series, capacity, confirmed, fits_time_limit)
 
 
 def _name_search(plan: Plan) -> str:
@@ -185,6 +186,7 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
         replay = Replay(Path(target))
         plan = replay.plan
         plan.schedule, plan.nemesis = "", plan.nemesis or ["default"]
+        plan.round_limit = 0.0  # the runs of a search are measured in seconds
         plan.set_up = plan_options.get("set_up") or plan.set_up  # it is stored without its passwords
         replay.confirm(options.allow_code)
     else:
@@ -196,6 +198,7 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
         plan.service, plan.containers = split_list_option(plan_options["service"]), split_list_option(plan_options["containers"])
         plan.profile, plan.without = split_list_option(plan_options["profile"]), split_list_option(plan_options["without"])
         plan.label = normalize_labels(plan_options["label"])
+        separate_exclusions(plan)
         locate_files(plan)
     if is_system_file(target):
         check_origin(target, options.allow_code)

@@ -48,7 +48,7 @@ from splitbrain.harness.store.resolve import supports_workload
 
 BROKEN_PREFIX, REPAIR_HINT = "it is already unhealthy: ", "repair it first, or name a target to test it as it is"
 FAILOVER_SCHEDULE, COPY_SCHEDULE = "abandoned-primary", "crash-and-failover"  # the second is the first after a power cut and a kill
-COPY_FAULTS = ("kill", "power")  # what the default adds on a copy
+COPY_FAULTS = ("kill", "power")  # what is also suggested on a copy
 INSPECT_TIMEOUT_S = 20.0
 EXAMPLE_PREFIX = "RUN_ID-"
 NO_ANSWER = re.compile(r"answer|refused|reset|closed")  # in the errors of targets about a node that is down
@@ -67,7 +67,7 @@ class NodeRow(msgspec.Struct):
 class SystemReport(msgspec.Struct):
     """A system detected in the project, with its target, its containers, and the result of the target's `survey`.
 
-    faults      the default faults, unless there is a `schedule`; `suggested` also has those that the gate withholds
+    faults      the faults for a short test, unless there is a `schedule`; `suggested` also has those that the gate withholds
     hazards     what faults could destroy; `losing` and `avoided` follow from it
     holds       a description of the existing data
     losing      kind of fault -> the existing data that it could destroy; such faults are only injected if requested by name
@@ -82,10 +82,10 @@ class SystemReport(msgspec.Struct):
     serving     the number of nodes that get clients
     started     when the last of its containers was started, as Unix time; 0 if that is unknown
     entry_points  the proxies and routers that may be in front of it
-    not_default  fault -> why the default on a copy does not add it
+    not_default  fault -> why the default leaves it out, although it endangers no data
     unpromised  the faults that the system need not survive
 
-    `reaches`, `hidden`, `risk`, `free_connections` and `connections_per_client` are those of the `Survey`.
+    `reaches`, `hidden`, `risk`, `fails_over`, `free_connections` and `connections_per_client` are those of the `Survey`.
     """
 
     target: str
@@ -122,6 +122,7 @@ class SystemReport(msgspec.Struct):
     hazards: Hazards = msgspec.field(default_factory=Hazards)
     not_default: dict[str, str] = {}
     unpromised: list[str] = []
+    fails_over: bool = True
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
@@ -318,7 +319,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
     report.suggested, report.schedule, report.failover_s = list(survey.faults), survey.schedule, survey.failover_s
     if len(report.nodes) == 1:  # one node has no peers to be partitioned from
         report.suggested = ["clients" if kind == "partition" else kind for kind in report.suggested]
-    report.holds = survey.holds
+    report.holds, report.fails_over = survey.holds, survey.fails_over
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
@@ -330,9 +331,9 @@ def _apply_promises(report: SystemReport, target: Target, survey: Survey, is_cop
     unpromised = {name: reasons[fault.effect] for name, fault in load_faults().items() if fault.effect in reasons}
     report.unpromised = list(unpromised)
     report.suggested = [kind for kind in report.suggested if kind not in unpromised]
+    report.not_default = _find_unsuitable_faults(survey, unpromised, is_copy)
     if not is_copy:
         return
-    report.not_default = {kind: why for kind, why in {**survey.unsuitable, **unpromised}.items() if kind in COPY_FAULTS}
     added = [kind for kind in COPY_FAULTS if kind not in report.not_default]
     if report.schedule == FAILOVER_SCHEDULE and not report.not_default:
         report.schedule = COPY_SCHEDULE
@@ -341,6 +342,16 @@ def _apply_promises(report: SystemReport, target: Target, survey: Survey, is_cop
         report.suggested += filter(can_name_in_nemesis, scheduled)
         report.schedule = ""
     report.suggested = list(dict.fromkeys([*report.suggested, *added]))
+
+
+def _find_unsuitable_faults(survey: Survey, unpromised: Mapping[str, str], is_copy: bool) -> dict[str, str]:
+    """Return the usual faults that the default must leave out on this system, each with the reason."""
+    reasons = {**survey.unsuitable, **unpromised}
+    if is_copy:
+        return {kind: reasons[kind] for kind in COPY_FAULTS if kind in reasons}
+    if survey.faults:  # its author may have omitted one because the system would not recover from it
+        reasons = {kind: "the target does not suggest it here" for kind in DEFAULT_FAULTS if kind not in survey.faults} | reasons
+    return {kind: reasons[kind] for kind in DEFAULT_FAULTS if kind in reasons}
 
 
 def _judge_copy(report: SystemReport, containers: Sequence[Container]) -> None:
@@ -359,6 +370,7 @@ def _judge_system(report: SystemReport, containers: Sequence[Container]) -> None
     report.hazards = report.hazards.add_containers(containers)
     withheld = judge_faults(faults, report.hazards).withheld
     report.faults = [kind for kind in report.suggested if kind not in withheld]
+    report.not_default = {kind: why for kind, why in report.not_default.items() if kind not in withheld}
     if report.schedule and any(kind in withheld for kind in list_schedule_faults(report.schedule)):
         report.schedule = ""
 

@@ -40,7 +40,22 @@ from splitbrain.harness.store.runs import list_stored_runs
 FORMULA_PREFIXES = ("=", "+", "-", "@")  # first characters of a spreadsheet formula
 SILENT_NS = 2_000_000_000  # a node with no ok operation for this long is shown as unresponsive
 # Fields of a plan that have a column, or are no option. The seed is random unless given, so it would only be noise.
-NOT_LISTED = frozenset({"target", "workload", "nemesis", "schedule", "own_faults", "promised", "steps", "store", "seed", "ssh_password"})
+NOT_LISTED = frozenset(
+    {
+        "target",
+        "workload",
+        "nemesis",
+        "excluded_faults",
+        "round_limit",
+        "schedule",
+        "own_faults",
+        "promised",
+        "steps",
+        "store",
+        "seed",
+        "ssh_password",
+    }
+)
 FLAGS = {"check_timeout": "--timeout", "check_memory_mb": "--memory"}  # fields that are not named after their option
 SECRET_NAME = re.compile("pass|secret|token", re.IGNORECASE)
 LIVE_FILES = ("events.jsonl", "history.jsonl", TRIALS_FILE)  # a run in progress keeps writing to one of these
@@ -103,7 +118,7 @@ class Listing:
 def _read_row(folder: Path) -> Row:
     try:
         plan, kind = read_plan(find_plan(folder), locate=False), identify_run(folder)
-        faults = kind.faults or ", ".join(plan.nemesis) or Path(plan.schedule).name
+        faults = kind.faults or ", ".join(plan.nemesis_words) or Path(plan.schedule).name
         plan_cells, options = (Path(plan.target).name, plan.workload or kind.checker, faults, plan.seed), list_options(plan)
     except (SplitbrainError, OSError):
         plan_cells, options = ("", "", "", 0), ()

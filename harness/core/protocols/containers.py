@@ -135,8 +135,8 @@ class Survey(NamedTuple):
     losing      like `endangered_by`, but by the name of a fault; it also covers the faults that have all of that one's consequences
     trouble     why the system is already broken before any fault; "" if it works
     workload    the workload that suits its configuration; "" for the target's first
-    faults      suitable kinds of faults, used if no schedule is given; those that endanger data are left out
-    schedule    the most effective schedule of such faults; "" if there is none
+    faults      suitable kinds of faults; if it omits partition, pause or kill, so does the default on a running system
+    schedule    the most effective schedule of such faults, which `look` suggests as a short test; "" if there is none
     warnings    one sentence for each limit that a run may reach (memory, quotas)
     unsafe      why a run's own writes would harm existing data or its replication; if set, no run begins
     way_out     the hint for `unsafe` or `trouble`; "" for the general one
@@ -148,7 +148,8 @@ class Survey(NamedTuple):
     endangered_by  `Consequence` of a fault -> the data that it might destroy; such faults must be requested by name. If there is data,
                 damaged files, replaced nodes and skewed clocks count without being listed; "" rules a consequence out
     safe_on_copy  `unsafe` only protects others, and the run itself would work; a disposable copy is then tested all the same
-    unsuitable  "kill" or "power" -> why the default on a copy must not add that fault to `faults`; it can still be named
+    unsuitable  "kill" or "power" -> why the default must leave that fault out; it can still be named
+    fails_over  False if nothing would replace a failed primary; the default then plays no episodes that wait for that
     """
 
     roles: Mapping[str, str] = {}
@@ -171,6 +172,7 @@ class Survey(NamedTuple):
     endangered_by: Mapping[str, str] = {}
     safe_on_copy: bool = False
     unsuitable: Mapping[str, str] = {}
+    fails_over: bool = True
 
 
 def parse_start_time(text: object) -> float:

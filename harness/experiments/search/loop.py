@@ -6,6 +6,7 @@ Each run is a separate process. Each result is stored at once in the corpus (`co
 from __future__ import annotations
 
 import contextlib
+import math
 import shutil
 import threading
 import time
@@ -16,6 +17,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_USAGE, LostError
 from splitbrain.harness.core.undecided import Undecided, select_commonest
 from splitbrain.harness.core.util.formatting import escape_line, format_count
@@ -45,13 +47,19 @@ from splitbrain.harness.store.toml_file import load_toml
 MAX_HISTORY_AGE_S = 10.0  # a run whose history has grown within this time has clients at work
 MAX_FAILED_RUNS = 10  # runs in a row without any results, after which the search stops
 MAX_KEPT_UNDECIDED = 10  # folders of runs without a verdict, one for each reason; the commonest reason always has one
+MIN_EPISODES_T = 20  # the default length of a run with episodes, in failover times, if that is more than a run's own default
+
+
+def fit_time_limit(failover_s: float) -> float:
+    """Return the time limit of a search's runs with episodes, if the user has given none."""
+    return max(defaults.TIME_LIMIT, float(math.ceil(MIN_EPISODES_T * failover_s)))
 
 
 class SearchSettings(NamedTuple):
     """The settings of a search. `folder` holds all its files. `random` uses only random schedules, as a baseline.
 
     `other_workloads` take turns with the plan's own. `series` guards the runs on an attached cluster. On copies, `capacity` may replace
-    `jobs`, and `confirmed` gives the runs --yes.
+    `jobs`, and `confirmed` gives the runs --yes. With `fits_time_limit`, their length follows the measured failover time.
     """
 
     plan: Plan
@@ -62,6 +70,7 @@ class SearchSettings(NamedTuple):
     series: AttachedSeries | None = None
     capacity: Capacity | None = None
     confirmed: bool = False
+    fits_time_limit: bool = False
 
     @property
     def named(self) -> frozenset[str]:
@@ -117,7 +126,8 @@ class SearchLoop:
                 result = ChildResult(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
                 workload = str(load_toml(path.parent / "plan.toml").get("workload", "")) if (path.parent / "plan.toml").is_file() else ""
                 unknown = NextSchedule(GeneratedSchedule((), "left by an earlier search"))
-                self._record_run(self.last_number, unknown, results.seed, workload, result, path.parent)
+                plan = msgspec.structs.replace(self.search.plan, seed=results.seed, workload=workload)
+                self._record_run(self.last_number, unknown, plan, result, path.parent)
 
     def run(self, deadline: float, is_done: Callable[[], bool] = lambda: False) -> None:
         """Search until time.monotonic() reaches the deadline, or the callback returns True.
@@ -158,12 +168,20 @@ class SearchLoop:
                 if is_done():
                     return
                 self.last_number += 1
+                self._refit_time_limit()
                 next_schedule = self.chooser.choose(self.last_number)
                 workload = choose_workload(self.workloads, self.turns, next_schedule.strategy)
                 self.turns.append((workload, next_schedule.strategy))
                 plan = self._state_failover_time(switch_workload(self.search.plan, workload))
                 task = partial(self._run_one, self.last_number, next_schedule, plan)
             yield task
+
+    def _refit_time_limit(self) -> None:
+        """Let the next schedules and runs be as long as the measured failover time requires."""
+        failover_s = self.chooser.measured_failover_s
+        if self.search.fits_time_limit and failover_s is not None:
+            self.chooser.plan = msgspec.structs.replace(self.search.plan, time_limit=fit_time_limit(failover_s))
+            self.search = self.search._replace(plan=self.chooser.plan)
 
     def _state_failover_time(self, plan: Plan) -> Plan:
         """Return the plan with the failover time that earlier runs measured, so that this run does not measure it again.
@@ -187,7 +205,7 @@ class SearchLoop:
         lasting_damage = self._await_recovery(number, find_run_folder(result, plan))
         if result.folder is not None:
             self.failed = 0
-            self._record_run(number, next_schedule, seed, plan.workload, result, result.folder, must_keep=lasting_damage is not None)
+            self._record_run(number, next_schedule, plan, result, result.folder, must_keep=lasting_damage is not None)
         elif not self._drop_refused_choice(next_schedule, plan, result):
             self._handle_failure(number, next_schedule, plan, result)
         if lasting_damage is not None:
@@ -263,14 +281,14 @@ class SearchLoop:
             self.on_run(row, [])
 
     def _record_run(
-        self, number: int, next_schedule: NextSchedule, seed: int, workload: str, result: ChildResult, folder: Path, must_keep: bool = False
+        self, number: int, next_schedule: NextSchedule, plan: Plan, result: ChildResult, folder: Path, must_keep: bool = False
     ) -> None:
         """Add a finished run to the corpus. Keep its folder only for a new finding, or a new reason to have no verdict."""
-        row = SearchRun(number, next_schedule.parent, next_schedule.how, [], seed, [], 0, 0.0, result.results["valid"])
+        row = SearchRun(number, next_schedule.parent, next_schedule.how, [], plan.seed, [], 0, 0.0, result.results["valid"])
         row.broken, row.first_s = list(result.results["broken"]), find_first_violation_s(result)
         row.crashes = name_crashes(result.results)
         row.reason = result.undecided.reason if result.undecided else ""
-        row.workload, row.strategy, row.time_limit = workload, next_schedule.strategy, self.search.plan.time_limit
+        row.workload, row.strategy, row.time_limit = plan.workload, next_schedule.strategy, plan.time_limit
         observe_run(row, folder, next_schedule, self.chooser.moves)
         for text in result.results.get("left_behind", ()):
             self.say(f"warning: run {number}: {escape_line(text)}")  # its folder may be removed, so nothing else would report it

@@ -111,7 +111,7 @@ class ScheduleChooser:
             self.moves = discover_moves(msgspec.structs.replace(self.plan, nodes=count))
 
     def _apply_measured_failover(self, moves: Moves) -> Moves:
-        return moves._replace(failover_s=self.measured_failover_s or moves.failover_s)
+        return moves._replace(failover_s=self.measured_failover_s or moves.failover_s, limit_s=self.plan.time_limit)
 
     def _take_turn(self, number: int, moves: Moves, rng: Random) -> NextSchedule:
         """Choose for a system with episodes. They also take the turn of a strategy that does not apply."""
