@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -33,7 +32,7 @@ from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Overlap
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.points import TRACER_LOST
-from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, EpisodeStage
+from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED, SERVED, EpisodeStage
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
@@ -55,7 +54,9 @@ from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.run.node_follower import NodeFollower, can_move_clients
 from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
+from splitbrain.harness.run.progress_watcher import ProgressWatcher
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
+from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.run.stalls import watch_stalls
 from splitbrain.harness.store.events import EventLog
@@ -68,7 +69,6 @@ FACTS_EVERY_S = 0.1  # polling interval if the schedule waits for an event, such
 POLLS_PER_FAILOVER, MIN_POLL_S = 12, 0.05  # for episodes, which scale with the failover time
 STORE_EVERY_NS = 2 * SECOND
 PHASES = ("", "healthy", "fault", "heal", "recover", "settle", "final")
-QUIET_SHARE = 1 / 3  # the last part of settling has no load, so that the latest writes are replicated before the final reads
 SLACK_S = 120.0  # grace after healthy + time limit + settle; then everything is stopped, even if something hangs
 
 
@@ -92,7 +92,7 @@ class LoadDriver:
         self.serving, self.threads = list(workload.context.nodes), workload.context.concurrency
         self.routes = routes or ClientRoutes(running, self.serving)
         failovers_s = 2 * setup.failover_s if self.plan.nemesis or self.plan.schedule else 0.0  # a run without faults causes none
-        self.settle_s = max(3.0, failovers_s, self.target.settle_s)
+        self.settle_s = max(MIN_SETTLE_S, failovers_s, self.target.settle_s)  # evidence may end it sooner
         self.fixed_load = self.target.fixed_load  # the load is the user's choice, and ends at the time limit
         self.conditions = workload.conditions()
         self.backends: list[str] = []  # nodes without clients that the clients' nodes connect to
@@ -112,6 +112,8 @@ class LoadDriver:
         self.primaries = PrimaryWatcher(running, events, self.active_faults)
         self.rejoins = RejoinWatcher(running, events, self.active_faults, self.primaries)
         events.listeners.append(self.rejoins.on_event)
+        self.progress = ProgressWatcher(running, self.active_faults, self.primaries, workload.read_only, events.now)
+        self.pending_failovers = PendingFailovers(setup.failover_s)
         self.follower = NodeFollower(running, events, self._follow_nodes)
         events.listeners.insert(0, self.follower.on_event)  # first, so that the live view knows the name of a new node
         self.fault_workers: dict[Thread, Any] = {}
@@ -153,6 +155,10 @@ class LoadDriver:
         # Start the background tasks that notify the schedule of events, or end the load early.
         watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
         watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
+        evidence = [fact for fact, _ in driver.facts() if fact in (SERVED, RECOVERED) and self._may_probe()]
+        watchers += [asyncio.create_task(self.progress.watch(fact, interpreter.notify)) for fact in evidence]
+        self.settling = Settling(max(MIN_SETTLE_S, self.target.settle_s), self.settle_s, lambda: self.healer.healed_s, self._check_settled)
+        watchers.append(asyncio.create_task(self.settling.watch()))
         watchers.append(asyncio.create_task(self._stop_on_interrupt()))
         if isinstance(self.workload, Workload) and self.workload.may_reconnect:
             restarts = ClientRestarts(self.clients, self.serving, self.primaries.claims.is_deposed)
@@ -319,10 +325,10 @@ class LoadDriver:
         if driver.is_single_round:
             wait_for_faults = sleep_until(lambda: self.player.is_finished)
             schedule = EndWhen(lambda: self.player.is_finished, schedule)
-        settle_under_load_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
+        settle_under_load = gen.sleep(0.0) if self.fixed_load else self.settling.prolong_load
         settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last
         faults = gen.any_of(
-            _on_nemesis([wait_for_faults, HEAL_ALL, AWAIT_RECOVERY, gen.sleep(settle_under_load_s), settled]),
+            _on_nemesis([wait_for_faults, HEAL_ALL, AWAIT_RECOVERY, settle_under_load, settled]),
             schedule,
         )
         # A backstop in case something hangs.
@@ -338,12 +344,24 @@ class LoadDriver:
             await interpreter.run(_on_nemesis(remaining), self.healer.limit_s + SLACK_S)
         if self.failures is not None and not (self.stop.is_set() or self.healer.lost) and (error := self.failures.find_error()) is not None:
             raise error
-        # An interruption does not shorten the settling, because the final reads depend on it.
-        settled_at = (self.healer.healed_s or time.monotonic()) + self.settle_s
-        await asyncio.sleep(max(self.settle_s * QUIET_SHARE, settled_at - time.monotonic()))
+        await self.settling.wait_quietly()
         # The wait for the replicas needs a connection too. And old connections may all lead to a primary that never stepped down.
         for client in self.clients if self.was_paused or self._has_deposed_primary() else ():
             client.retire()
+
+    def _may_probe(self) -> bool:
+        """Return whether the nodes may be polled. By URL, each probe would be a login. A fixed load allows no further requests."""
+        return not self.plan.urls and not self.fixed_load
+
+    async def _check_settled(self) -> bool:
+        """Return whether there is evidence that more time for settling would change nothing."""
+        if not self._may_probe() or self.healer.unrecovered or self.rejoins.is_waiting() or self.current_phase != "settle":
+            return False
+        if self.pending_failovers.is_possible(self.primaries.claims.get_ranks(), list_data_nodes(self.cluster)):
+            return False
+        if self.is_loading and self.client_recovery.list_awaited(self.events.now() - round(MIN_SETTLE_S * SECOND)):
+            return False  # some requests have begun to fail again, and the checker needs to see for how long
+        return await self.progress.check_recovered(needs_writes=self.is_loading)
 
     def _has_deposed_primary(self) -> bool:
         return any(map(self.primaries.claims.is_deposed, self.running.names))
@@ -362,6 +380,7 @@ class LoadDriver:
             measures_failover=is_assumed and self.primaries.has_hook,
             has_deposed_primary=self._has_deposed_primary,
             has_absent_nodes=self.rejoins.is_waiting,
+            has_served=self.progress.has_served,
         )
         self.player = self.driver.make_player(stage)
         if self.player is None:
@@ -409,6 +428,7 @@ class LoadDriver:
         if self.failures is not None:
             self.failures.observe(op)
         self.final.observe(op)
+        self.progress.observe(op)
         if self.player is not None:
             self.player.observe(op)
         if op.is_client:
@@ -417,8 +437,8 @@ class LoadDriver:
         self.driver.triggers.observe(op)
         self.impatient_clients.observe(op)
         for lifted in self.active_faults.observe(op):
-            # A URL's server never left, and each probe would be a login. A fixed load allows no further requests.
-            if not self.plan.urls and not self.fixed_load:
+            self.pending_failovers.note_lifted(lifted)
+            if self._may_probe():
                 self.rejoins.begin(lifted)
         # The main nemesis thread records only the final heal and the wait for recovery.
         if op.process == NEMESIS and op.type == INVOKE:
@@ -449,6 +469,7 @@ class LoadDriver:
             return  # with a single URL there is no other primary to see, and each poll would be a login
 
         def on_change() -> None:
+            self.progress.note_change()
             interpreter.notify("primary-changed")
             if self.player is not None:
                 self.player.note_new_primary()

@@ -335,9 +335,10 @@ class ScheduleDriver:
         return {kind: list(self.faults[kind].provokes) for kind in self.asked if kind in self.clearance.permitted}
 
     def facts(self) -> set[tuple[str, Any]]:
-        """Return the facts that the run must poll and pass to the generator: ("ready", node) or ("primary-changed", "")."""
+        """Return the facts that the run must poll and pass to the generator, such as ("ready", node) or ("primary-changed", "")."""
         conditions = [each for line in self.lines for each in (*line.when, *line.until)]
-        return {(fact.what, fact.of) for fact in required_facts(conditions)}
+        evidence = {(each, "") for line in self.lines for each in (line.after_evidence, line.linger_evidence) if each}
+        return {(fact.what, fact.of) for fact in required_facts(conditions)} | evidence
 
     def threads(self) -> list[str]:
         """Return the names of the nemesis threads, one for each line."""

@@ -28,12 +28,13 @@ from splitbrain.nemeses.schedule.tempo import FailoverTimer, WriteMeter
 
 SECOND = 1_000_000_000
 CALM_POLL_S = 0.02
-MIN_CALM_T = 0.3  # also keeps episodes whose faults are all skipped from spinning
+MIN_CALM_T = 0.3  # unless the primary has served enough before that
 MAX_REJOIN_WAIT_T = 3.0  # a node that is slower than this gets its next fault while it recovers
 MAX_RECOVERY_WAIT_T, MIN_RECOVERY_WAIT_S = 6.0, 20.0  # Redis Sentinel demotes on a timer of 10 s or more, whatever T is
 CALM_WRITES = 10
 OPENING_WRITES, MAX_OPENING_SHARE = 25, 0.2  # before the first episode: the writes to wait for, and the share of the time limit for that
 MIN_WRITE_SHARE, MAX_EXTRA_CALM_T = 0.2, 3.0  # a run with a smaller share of the healthy writes gets up to this much more calm
+AMPLE_WRITES = 300  # a calm with this many needs no more, whatever the share
 SLOW_FAILOVER_FACTOR = 3.0  # the first episode is repeated with this multiple of an assumed T, if it caused no failover
 ESTIMATE_MARGIN, ESTIMATE_STEP_S = 1.25, 10  # for the time limit that would cover all episodes
 TYPICAL_EPISODE_T = 7.0  # with its calm; the estimate for a run in which none was completed
@@ -149,21 +150,26 @@ class EpisodePlayer:
     async def _await_calm(self) -> None:
         """Wait until the last episode has had its consequence, and the system serves again."""
         stage, failover_s, began_ns = self._stage, self.failover_s, self._stage.now()
+        ample_writes = self._writes.count + AMPLE_WRITES
         needed_writes = self._writes.count + CALM_WRITES if self._writes.has_load else 0
 
         async def wait_until(is_met: Callable[[], bool], limit_s: float) -> None:
             while not is_met() and stage.now() - began_ns < limit_s * SECOND:
                 await asyncio.sleep(CALM_POLL_S)
 
+        def has_enough_writes() -> bool:
+            return self._writes.count >= ample_writes or self._writes.compute_share(stage.now()) >= MIN_WRITE_SHARE
+
         def has_recovered() -> bool:
             return self._writes.count >= needed_writes and not stage.has_deposed_primary()
 
-        await asyncio.sleep(MIN_CALM_T * failover_s)
+        await asyncio.sleep(CALM_POLL_S)  # keeps episodes without any fault from spinning
+        await wait_until(stage.has_served, MIN_CALM_T * failover_s)
         await wait_until(lambda: not stage.has_absent_nodes(), MAX_REJOIN_WAIT_T * failover_s)
         await wait_until(has_recovered, max(MIN_RECOVERY_WAIT_S, MAX_RECOVERY_WAIT_T * failover_s))
         # Faults find nothing without writes to lose. So a run that has had too few gets a longer calm.
         recovery_s = (stage.now() - began_ns) / SECOND
-        await wait_until(lambda: self._writes.compute_share(stage.now()) >= MIN_WRITE_SHARE, recovery_s + MAX_EXTRA_CALM_T * failover_s)
+        await wait_until(has_enough_writes, recovery_s + MAX_EXTRA_CALM_T * failover_s)
 
     def summarize(self, left_out: Mapping[str, Sequence[str]]) -> dict[str, Any]:
         """Return the record of what was played. `left_out` maps the episodes that could not be played to the faults that they lack."""

@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
 from splitbrain.harness.core.op import FACT, FAIL, INVOKE, NEMESIS, Op
+from splitbrain.harness.core.protocols.schedule import RECOVERED, SERVED
 from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent
 from splitbrain.nemeses.schedule.line import Line
 
@@ -139,6 +140,8 @@ class ScheduleGenerator(Generator):
         """Return the generator after an event: a client's operation, a polled fact, or one of the schedule's own operations."""
         if isinstance(event.process, int):
             return self._on_client_completion(event) if self.counting and event.type != INVOKE else self
+        if event.process == FACT and event.f in (SERVED, RECOVERED):
+            return self._on_evidence(event.f, event.time)
         if event.process == FACT:
             return self._on_events([ScheduleEvent(event.f, event.value or "")], event.time)
         if not event.process.startswith(NEMESIS + ":"):
@@ -212,6 +215,22 @@ class ScheduleGenerator(Generator):
                 # This event is the "since" of a count, so count from zero.
                 generator = generator._with_state(line_index, state._replace(seen=0))
         return generator
+
+    def _on_evidence(self, evidence: str, time: int) -> ScheduleGenerator:
+        """End the first of the waits that accept this evidence. The others need new evidence after that step, so they keep their order."""
+        waits = []
+        for line_index, (line, state) in enumerate(zip(self.lines, self.states, strict=True)):
+            if state is None or state.due == NEVER:
+                continue
+            is_delayed = state.mode == WAITING and line.after_evidence == evidence
+            is_lingering = state.mode == HOLDING and state.ended and line.linger_evidence == evidence
+            if is_delayed or is_lingering:
+                waits.append((state.due, line_index, state))
+        if not waits:
+            return self
+        due, line_index, state = min(waits)
+        window_start = self.start + round(self.lines[line_index].window[0] * 1e9)
+        return self._with_state(line_index, state._replace(due=min(due, max(time, window_start))))
 
     def _on_client_completion(self, event: Op) -> ScheduleGenerator:
         """Count a client's completion for the lines that wait for a number of completions."""

@@ -22,6 +22,7 @@ from splitbrain.harness.core.durations import is_time, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.protocols.schedule import RECOVERED, SERVED
 from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.conditions import Condition, PointCondition, ScheduleEvent, parse_condition
 from splitbrain.nemeses.schedule.parameters import canonicalize_parameter, check_selection, parse_parameters
@@ -68,6 +69,7 @@ class Line(msgspec.Struct, frozen=True):
     when     conditions, any of which starts it `after` seconds later, as often as that happens within `window`
     until    conditions, any of which ends its fault early
     linger   how long its fault stays after one of those came true
+    after_evidence, linger_evidence  the fact that ends that wait early, or ""
     times    the maximum number of repetitions; 0 means no limit
     seed     determines, together with the repetition, the samples of its random values
     loose    true if a mix or a search generated it, so that the user did not ask for this particular line
@@ -91,6 +93,8 @@ class Line(msgspec.Struct, frozen=True):
     max_outage: float | None = None
     linger: RandomTime = 0.0
     is_left_out: bool = False
+    after_evidence: str = ""
+    linger_evidence: str = ""
 
     @property
     def point(self) -> PointCondition | None:
@@ -211,6 +215,8 @@ def _parse_line(
             )
         return Condition(text.strip(), _parse_point(text, fault, f"{location}: when", line_indexes, line_count, context))
 
+    raw, after_evidence = _split_evidence(raw, "after", location)
+    raw, linger_evidence = _split_evidence(raw, "linger", location)
     window_end, until = _parse_until(raw, location, context)
     has_when = _has_when(raw, location)
     lasts = parse_random_time(raw["for"], context.failover_s, f"{location}: for") if "for" in raw else None
@@ -234,6 +240,8 @@ def _parse_line(
         seed=seed if _has_random_values(raw) else "",
         max_outage=_parse_max_outage(raw, location, context),
         linger=_parse_linger(raw, until, location, context),
+        after_evidence=after_evidence,
+        linger_evidence=linger_evidence,
     )
 
 
@@ -243,6 +251,16 @@ def _canonicalize(spec: Any, line_indexes: Mapping[str, int], context: ScheduleC
     if not context.nodes:  # a service may yet turn out to be called `leader`
         return spec
     return node_selectors.replace_synonyms(spec, {*context.nodes, *line_indexes})
+
+
+def _split_evidence(raw: Mapping[str, Any], key: str, location: str) -> tuple[Mapping[str, Any], str]:
+    """Split a wait such as "1T or recovered". Return the line with only the time under that key, and the evidence or ""."""
+    time, separator, evidence = " ".join(str(raw.get(key, "")).split()).partition(" or ")
+    if not separator:
+        return raw, ""
+    if evidence not in (SERVED, RECOVERED):
+        raise UsageError(f"{location}: {key}: {evidence!r} cannot end a wait", way_out=f'write "1T or {SERVED}" or "1T or {RECOVERED}"')
+    return {**raw, key: time}, evidence
 
 
 def _parse_linger(raw: Mapping[str, Any], until: Sequence[str], location: str, context: ScheduleContext) -> RandomTime:

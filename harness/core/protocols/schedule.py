@@ -10,6 +10,7 @@ from splitbrain.harness.core.aliases import Aliases
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
+SERVED, RECOVERED = "served", "recovered"  # the facts that may end a line's `after` or `linger` early
 EPISODE_EVENT = "episode"  # an episode begins: {"name", "T"}; in a single round also "number", "total" and the estimate "left_s"
 EPISODES_EVENT = "episodes"  # after the last one; it has these fields, of which the last two are optional:
 EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "measured_failover_s")
@@ -77,6 +78,7 @@ class EpisodeStage(NamedTuple):
     measures_failover    the target does not state its failover time, but names its primary
     has_deposed_primary  returns whether a node still claims a role that another has taken over
     has_absent_nodes     returns whether a node has not rejoined since a fault
+    has_served           returns whether the primary has served for long enough since the last fault
     """
 
     start_ns: int
@@ -88,3 +90,4 @@ class EpisodeStage(NamedTuple):
     measures_failover: bool
     has_deposed_primary: Callable[[], bool]
     has_absent_nodes: Callable[[], bool]
+    has_served: Callable[[], bool] = lambda: False
