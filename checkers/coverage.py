@@ -29,7 +29,7 @@ from splitbrain.checkers.enough_ops import find_missing_ops
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, find_workload_gaps
 from splitbrain.checkers.gaps import Gap
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
-from splitbrain.harness.check.failovers import find_failovers
+from splitbrain.harness.check.failovers import find_all_failovers
 from splitbrain.harness.check.idle_faults import NOT_MEASURED, describe_idle_fault
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.check.operator_commands import COMMAND, explain_untested_commands, list_commands
@@ -350,5 +350,5 @@ def _measure_strength(intervals: Sequence[FaultInterval], history: History, cont
     return {
         "ok_per_node_during": during,
         "contended_keys": count_contended_keys(history),
-        "primary_changes": len(find_failovers(context.events, intervals)),
+        "primary_changes": len(find_all_failovers(context.events, intervals)),
     }

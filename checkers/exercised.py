@@ -12,7 +12,9 @@ from itertools import islice
 from typing import Any
 
 from splitbrain.checkers.gaps import Gap, describe_gap
+from splitbrain.harness.check.final_refusals import find_excused_followers
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
 from splitbrain.harness.core.util.formatting import format_count
@@ -43,7 +45,8 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
             count, text, too_few_clients = _count_capped(find_overlaps(ops, condition)), _describe_overlap(condition), threads == 1
         else:
             load_nodes = get_entry_nodes(context) or context.nodes
-            across_nodes = len(load_nodes) > 1
+            only_leader_reads = any(event.get("event") == LEADER_READS_EVENT for event in context.events)
+            across_nodes = len(load_nodes) > 1 and not only_leader_reads
             ops = _select(history, condition.writes, condition.reads, final_start(context) if condition.under_load else NEVER)
             count, text = _count_capped(find_reads_after_writes(ops, condition, across_nodes)), _describe_read(condition, across_nodes)
             too_few_clients = 0 < threads < len(load_nodes)
@@ -71,11 +74,15 @@ def final_start(context: CheckContext) -> int:
 
 
 def nodes_without_final(f: str, least: int, history: History, context: CheckContext) -> list[str]:
-    """Return the nodes on which `f` succeeded fewer than `least` times in the final phase."""
+    """Return the nodes on which `f` succeeded fewer than `least` times in the final phase, except followers that refuse it."""
     outline = history.outline
     per_node = outline.counted(outline.node[outline.of_clients(OK) & outline.named(f) & (outline.time >= final_start(context))])
     retired = {node for event in context.events if event.get("event") == "retired" for node in event["nodes"]}
-    return [node for node in context.nodes if per_node.get(node, 0) < least and node not in retired]
+    missing = [node for node in context.nodes if per_node.get(node, 0) < least and node not in retired]
+    if not missing:
+        return []
+    excused = find_excused_followers(history.where((outline.process >= 0) & outline.named(f) & (outline.time >= final_start(context))))
+    return [node for node in missing if node not in excused]
 
 
 def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:

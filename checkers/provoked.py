@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.checkers.exercised import NEVER
 from splitbrain.checkers.gaps import Gap, describe_gap
-from splitbrain.harness.check.failovers import find_failovers
+from splitbrain.harness.check.failovers import find_all_failovers, may_hide_failovers
 from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import OK
@@ -40,7 +40,8 @@ def find_fault_gaps(
             faults.setdefault(interval.kind, []).append(interval)
     goals = [(kind, goal) for kind in sorted(faults) for goal in declared.faults.get(kind, ())]
     if declared.elections and (failover_goals := {kind: goal for kind, goal in goals if isinstance(goal, Failover)}):
-        yield from _find_failover_gaps(failover_goals, faults, find_failovers(context.events, intervals), declared.failover_hint, context)
+        failovers = find_all_failovers(context.events, intervals)
+        yield from _find_failover_gaps(failover_goals, faults, failovers, declared.failover_hint, context)
     for kind, goal in goals:
         if text := _describe_unmet(goal, kind, faults[kind], history, context):
             yield describe_gap(text, goal.hint, goal.essential)
@@ -82,6 +83,8 @@ def _find_failover_gaps(
             if is_primary_observable
             else f"{longest}, which may be too short, since a failover takes {failover_s:g} s or more"
         )
+        if may_hide_failovers(context.events):
+            text = f"several nodes lead at once, so a failover{during} could not be confirmed"
         own_hint = next((goals[kind].hint for kind in kinds if goals[kind].hint), "")
         yield describe_gap(text, own_hint or hint, any(goals[kind].essential for kind in kinds))
 

@@ -4,7 +4,8 @@ Only these names are public and stable. Every module below `splitbrain` is priva
 
     a target     Target, Client, ErrorTable, Result, Definite, Indefinite, Access, Node, Site, Recipe, Wheel, Service, Option, Membership,
                  Compacted; its consistency model: Promise, OBJECTS, TRANSACTIONS; detection in containers: Container, Instance, Survey;
-                 connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk
+                 connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk;
+                 its replication: NotLeader, Shard, SnapshotLogs
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.errors import Compacted as Compacted
     from splitbrain.harness.core.errors import Definite as Definite
     from splitbrain.harness.core.errors import Indefinite as Indefinite
+    from splitbrain.harness.core.errors import NotLeader as NotLeader
     from splitbrain.harness.core.errors import SetupError as SetupError
     from splitbrain.harness.core.errors import Unsupported as Unsupported
     from splitbrain.harness.core.errors import UsageError as UsageError
@@ -70,6 +72,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
     from splitbrain.harness.core.protocols.promise import Promise as Promise
+    from splitbrain.harness.core.protocols.shards import Shard as Shard
+    from splitbrain.harness.core.protocols.snapshots import SnapshotLogs as SnapshotLogs
     from splitbrain.harness.core.protocols.status import Holds as Holds
     from splitbrain.harness.core.protocols.status import HoldsOverTime as HoldsOverTime
     from splitbrain.harness.core.protocols.status import NeverDecreases as NeverDecreases
@@ -145,6 +149,7 @@ _HOME = {
     "OBJECTS": "splitbrain.harness.core.protocols.promise",
     "OneLeaderPerTerm": "splitbrain.harness.core.protocols.status",
     "OneVotePerTerm": "splitbrain.harness.core.protocols.status",
+    "NotLeader": "splitbrain.harness.core.errors",
     "Op": "splitbrain.harness.core.op",
     "Option": "splitbrain.harness.core.options",
     "Outcome": "splitbrain.harness.core.protocols.fault",
@@ -166,7 +171,9 @@ _HOME = {
     "Server": "splitbrain.harness.core.urls",
     "Service": "splitbrain.harness.core.protocols.target",
     "SetupError": "splitbrain.harness.core.errors",
+    "Shard": "splitbrain.harness.core.protocols.shards",
     "Site": "splitbrain.harness.core.protocols.target",
+    "SnapshotLogs": "splitbrain.harness.core.protocols.snapshots",
     "StatusInvariant": "splitbrain.harness.core.protocols.status",
     "Survey": "splitbrain.harness.core.protocols.containers",
     "TRANSACTIONS": "splitbrain.harness.core.protocols.promise",

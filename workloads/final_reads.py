@@ -23,6 +23,7 @@ from splitbrain.harness.core.generators import (
     time_limit,
     until_ok,
 )
+from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 
 MAX_TRIES = 20  # a node that refuses is retried for about 15 s (the worker backs off to a second), then it has no final read
@@ -84,7 +85,7 @@ class _KeyReads(Generator):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE:
             return self
-        if event.type == OK:
+        if event.type == OK or is_not_leader(event.error):  # the node may still lead the next key's group
             return replace(self, position=self.position + 1, failures=0, failing_since=None)
         failures = self.failures + 1
         position = self.position if failures % self.tries else self.position + 1

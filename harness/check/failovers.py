@@ -11,6 +11,22 @@ from typing import Any
 
 from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
 
+GROUPS_EVENT = "leader-groups"  # {"followed", "count"}: `primary-changed` is about this one of several groups
+GROUP_FAILOVER_EVENT = "group-failover"  # {"leaders": group -> its new leader}, for the other groups
+
+
+def find_all_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[FaultInterval]) -> list[int]:
+    """Return the times of `find_failovers` and of the failovers in groups that the run did not follow, ascending."""
+    others = [event["time"] for event in events if event.get("event") == GROUP_FAILOVER_EVENT for _ in event["leaders"]]
+    return sorted([*find_failovers(events, intervals), *others])
+
+
+def may_hide_failovers(events: Sequence[Mapping[str, Any]]) -> bool:
+    """Return whether the run began with several primaries of unknown groups, so that one could take over from another unseen."""
+    if any(event.get("event") in (GROUPS_EVENT, "shards") for event in events):
+        return False
+    return len(next((event["primaries"] for event in events if event.get("event") == "primary-changed"), ())) > 1
+
 
 def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[FaultInterval]) -> list[int]:
     """Return, for each failover, when the new primary was first seen (ns since the start of the run)."""

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.check.failovers import GROUP_FAILOVER_EVENT
 from splitbrain.harness.check.inside import collect_inside_facts
 from splitbrain.harness.check.run_failures import CRASHED, HOOK_FAILED
 from splitbrain.harness.core.overload import describe_overload
@@ -62,7 +63,7 @@ def _is_undisturbed(results: Results, events: Events) -> bool:
     if results.example is not None and results.example.before < results.example.of:  # a script's faults are not in the coverage
         return False
     # Only attached systems have `overrides`. Like servers reached by URL, they may have restarted unseen.
-    kinds = ("unexpected-exit", "exit-by-others", "overrides")
+    kinds = ("unexpected-exit", "exit-by-others", "overrides", GROUP_FAILOVER_EVENT)
     return not any(event["event"] in kinds or (event["event"] == "primary-changed" and event.get("before")) for event in events)
 
 

@@ -74,6 +74,10 @@ class Definite(Exception):
     ext: object = None  # if set, it becomes the completion's `ext`
 
 
+class NotLeader(Definite):
+    """Raised by a client: the node did nothing, because only the leader serves this request. Completes `fail`."""
+
+
 class Compacted(Definite):
     """Raised by a client's watch: the requested changes were compacted away. Those after the revision `after` still exist."""
 

@@ -10,8 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults
 from splitbrain.harness.core.protocols.target import Node, Target
+
+SAMPLE_KEYS = 16  # for which `holders` is asked, before the run has any
 
 
 def get_non_target_nodes(cluster: ClusterDefaults) -> Mapping[str, str]:
@@ -37,6 +40,28 @@ def list_data_nodes(cluster: Cluster) -> list[str]:
         for node in cluster.nodes
         if node.name not in get_non_target_nodes(cluster) and (node.instance is None or node.instance.serves)
     ]
+
+
+def list_controllers(target: Target, cluster: Cluster) -> list[str]:
+    """Return the target's nodes that hold no data: controllers, witnesses, arbiters and Sentinels."""
+    nodes = make_target_site(cluster).nodes
+    return [node.name for node in nodes if not _holds_data(target, node, nodes)]
+
+
+def _holds_data(target: Target, node: Node, nodes: Sequence[Node]) -> bool:
+    declared = target.holds_data(node)
+    if declared is not None:
+        return declared
+    return target.serves(node) or _has_storage_nodes(target, nodes)
+
+
+def _has_storage_nodes(target: Target, nodes: Sequence[Node]) -> bool:
+    """Return whether `holders` names a node without clients. Any such node may then hold keys that the sample lacks."""
+    try:
+        holders = {name for number in range(SAMPLE_KEYS) for name in list_node_names(target.holders(f"sample-r{number}", nodes))}
+    except Exception:  # it may understand only the workload's keys, and then no node can be ruled out
+        return True
+    return any(node.name in holders and not target.serves(node) for node in nodes)
 
 
 def make_target_site(cluster: ClusterDefaults) -> Any:

@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
+from splitbrain.harness.core.followers import ask_ready, learn_starting_refusals
 from splitbrain.harness.core.masking import mask
-from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
+from splitbrain.harness.core.node_roles import get_non_target_nodes, list_serving_nodes, make_target_site
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Target
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
@@ -40,7 +41,11 @@ class EventSink(Protocol):
 async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
     """Wait until all nodes are ready. After the target's `ready_timeout`, raise SetupError with a node's last reply."""
     deadline = _start_ready_timeout(target)
-    not_ready = await _poll_all(target, cluster, access, deadline)
+    learner = asyncio.create_task(learn_starting_refusals(target, lambda: list(map(access, list_serving_nodes(target, cluster)))))
+    try:
+        not_ready = await _poll_all(target, cluster, access, deadline)
+    finally:
+        learner.cancel()
     if not_ready:
         limit_s = round(deadline.limit_s, 3)
         # A service that has exited is the likeliest reason why the others wait.
@@ -185,7 +190,7 @@ async def _poll_until_ready(
         tries += 1
         limit_s = min(scale_limit(PROBE_TIMEOUT_S), max(0.1, left_s))
         try:
-            answer = await asyncio.wait_for(call_hook(target.ready, access), limit_s)
+            answer = await asyncio.wait_for(ask_ready(target, access), limit_s)
         except TimeoutError:  # a last try that was cut short is less informative than the one before
             answer = last_reply if tries > 1 and limit_s < PROBE_TIMEOUT_S else "it did not answer"
         except SetupError:

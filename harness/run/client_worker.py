@@ -18,7 +18,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from splitbrain.harness.core.errors import Definite, Indefinite, summarize_error
+from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, summarize_error
 from splitbrain.harness.core.op import FAIL, INFO, Op
 from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.workload import Workload
@@ -53,6 +53,7 @@ class ClientWorker:
         self.client: Any = None
         self.connected_node = node  # the node that the client is connected to
         self.fastest_open_s = math.inf  # the shortest time that a client took to open
+        self.rename_error: Callable[[str], str] = str  # marks the refusals of followers
         self.backoff_s = 0.0
         self.max_backoff_s = BACK_OFF_MAX_S
         self.not_before = 0.0  # time.monotonic() before which no client is opened
@@ -189,7 +190,7 @@ class ClientWorker:
         )
 
     def _make_completion(self, op: Op, type_: str, error: str) -> Op:
-        return Op(-1, 0, op.process, type_, op.f, op.value, error, op.node, op.ext)
+        return Op(-1, 0, op.process, type_, op.f, op.value, self.rename_error(error), op.node, op.ext)
 
     def retire(self) -> bool:
         """Close the client in the background, so that the next operation opens a new one.
@@ -234,6 +235,8 @@ class ClientWorker:
 
 def _describe_error(error: BaseException) -> str:
     """Summarize an operation's error. If it looks like a bug in the user's client, add the file and the line."""
+    if isinstance(error, NotLeader):  # checkers know it by this name, which a subclass would replace
+        return summarize_error(NotLeader(str(error)))
     location = locate_in_user_code(error) if isinstance(error, (*PROGRAMMING_ERRORS, TypeError, AttributeError, LookupError)) else ""
     return summarize_error(error) + (f" ({location})" if location else "")
 

@@ -12,7 +12,7 @@ from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.node_roles import list_data_nodes, list_serving_nodes
+from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes, list_serving_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Target
@@ -49,7 +49,16 @@ class FinalPhase:
         if can_dump_replicas(target) and not self._plan.urls:  # a dump may scan all keys, which a production system must be spared
             data_nodes = [access(name) for name in list_data_nodes(cluster)]
             self._convergence = ConvergenceMonitor(target, data_nodes, self._workload.context.prefix, self._events.now)
+            self._convergence.controllers = list_controllers(target, cluster)
+            self._report_assumed_controllers(self._convergence)
             self._watcher = asyncio.create_task(self._convergence.watch())
+
+    def _report_assumed_controllers(self, convergence: ConvergenceMonitor) -> None:
+        """Say which nodes are not compared only because they serve no clients. They might be storage nodes behind a proxy."""
+        left_out = [node for node in convergence.nodes if node.name in convergence.controllers]
+        if assumed := [node.name for node in left_out if self._running.target.holds_data(node) is None]:
+            says = f"nodes without clients ({', '.join(assumed)}) were not compared as replicas: `holds_data` can say if they have data"
+            self._events.emit("untested", {"says": says})
 
     def follow_nodes(self) -> None:
         """Compare and read the nodes that the cluster has now."""

@@ -23,6 +23,7 @@ from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import format_missing_elements
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
@@ -117,12 +118,16 @@ class FinalAnswers:
                 self._fields[read_id] = {"f": op.f, "value": op.value}
                 self._open[op.process] = read_id, op.node
                 self.given.setdefault(read_id, {}).setdefault(op.node, None)
-        elif (pending := self._open.pop(op.process, None)) is not None and op.type == OK:
-            self.given[pending[0]][pending[1]] = hash(_canonical_json(_sort_lists(op.value)))
+        elif (pending := self._open.pop(op.process, None)) is not None:
+            read_id, node = pending
+            if op.type == OK:
+                self.given[read_id][node] = hash(_canonical_json(_sort_lists(op.value)))
+            elif is_not_leader(op.error):
+                self.given[read_id][node] = NOT_LEADER
 
     def find_disagreements(self) -> dict[Hashable, dict[str, Hashable]]:
         """Return the reads that nodes answered differently, or that only some of them answered."""
-        return {read_id: dict(by_node) for read_id, by_node in self.given.items() if len(set(by_node.values())) > 1}
+        return {read_id: dict(by_node) for read_id, by_node in self.given.items() if _is_disputed(set(by_node.values()))}
 
     def build_retries(self, disputed_reads: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
         """Return a generator that repeats these reads on each node, distributed over the threads."""
@@ -165,6 +170,13 @@ async def repeat_final_reads(
         if disputed != previously_disputed:
             last_progress = time.monotonic()
     return FinalWaitResult("reads", round(time.monotonic() - begun, 2), limit_s, IN_SYNC)
+
+
+def _is_disputed(answers: set[Hashable]) -> bool:
+    """Return whether a read must be repeated. A follower's refusal differs from nothing, but the leader must have answered."""
+    if NOT_LEADER in answers and answers <= {NOT_LEADER, None}:
+        return True
+    return len(answers - {NOT_LEADER}) > 1
 
 
 def _is_read_only_txn(value: Any) -> bool:

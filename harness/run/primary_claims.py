@@ -51,6 +51,10 @@ class PrimaryClaims:
         self._usual_count = 1  # of the primaries among nodes that compete for the role
         self._fell_silent: set[str] = set()  # former claimants that have not answered since
 
+    def follow_one_group(self) -> None:
+        """Take all claims as rivals for one role, whichever other shards their nodes have."""
+        self._shard_of = {}
+
     def is_deposed(self, node: str) -> bool:
         """Return whether the node still claims a role that another has taken over."""
         return node in self._claims and self._claims[node].is_superseded and len(self._find_rivals(node)) >= self._usual_count

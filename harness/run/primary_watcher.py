@@ -7,11 +7,14 @@ import logging
 from collections.abc import Callable, Sequence
 
 from splitbrain.harness.check.dead_answers import ROLE_ANSWER
+from splitbrain.harness.check.failovers import GROUP_FAILOVER_EVENT, GROUPS_EVENT
 from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.shards import list_shards
+from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.role_poll import CURRENT_POLL, RolePoll
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -30,9 +33,11 @@ MAX_OPEN_POLLS = 4
 class PrimaryWatcher:
     """Knows the primaries. `on_change` is called when another node has claimed the role."""
 
-    def __init__(self, running: Running, events: EventLog, active: ActiveFaults) -> None:
+    def __init__(self, running: Running, events: EventLog, active: ActiveFaults, seed: int = 0) -> None:
         self._running, self._events, self._active = running, events, active
         self.claims = PrimaryClaims(events, active, [shard.nodes for shard in list_shards(running.target)])
+        self._groups = LeaderGroups(seed)
+        self._has_announced_group = False
         self.has_hook = can_name_primary(running.target)
         self.on_change: Callable[[], None] = lambda: None
         self.problem = ""  # why the latest poll may have missed a primary
@@ -75,28 +80,40 @@ class PrimaryWatcher:
         # A busy machine gets longer timeouts, unless every poll would spend them on a node that is down.
         asked, details = self._events.now(), RolePoll(patience if self._active.down else scale_limit(patience))
         down = self._active.down
-        claimants = await self._call_hook(details)
+        answer, claimants = await self._call_hook(details)
         self._record_dead_answers(asked, details, down)
         if self._is_watching and asked >= self._latest_asked:  # else a later poll has overtaken this one
             self._latest_asked = asked
+            self._record_groups(answer)
             answered = {node: time - self._events.origin_ns for node, time in details.answered.items()}
             claimed = {node: answered.get(node, self._events.now()) for node in claimants}
             self.claims.update(Sighting(asked, claimed, frozenset(answered.keys() - claimants), frozenset(details.silent)))
             self._record_change(sorted(claimants))
         return claimants
 
+    def _record_groups(self, answer: Leaders) -> None:
+        """Record which group the run follows, and the failovers of the others."""
+        if answer and self._groups.followed is not None and not self._has_announced_group:
+            self._has_announced_group = True
+            self.claims.follow_one_group()
+            self._events.emit(GROUPS_EVENT, {"followed": self._groups.followed, "count": len(answer)})
+        if leaders := self._groups.find_other_failovers(answer):
+            self._events.emit(GROUP_FAILOVER_EVENT, {"leaders": leaders})
+
     def _record_dead_answers(self, asked: int, details: RolePoll, down: set[str]) -> None:
         """Record the answers of nodes that were down when they were asked. The check decides whether their heal had begun."""
         for node in sorted(down & details.direct & details.answered.keys()):
             self._events.emit(ROLE_ANSWER, {"node": node, "asked": asked, "at": details.answered[node] - self._events.origin_ns})
 
-    async def _call_hook(self, details: RolePoll) -> list[str]:
+    async def _call_hook(self, details: RolePoll) -> tuple[Leaders, list[str]]:
+        """Return the hook's answer, and the claimants in it that the run follows."""
         site = make_target_site(self._running.cluster)
         # A hook that asks one node after the other first waits for those that are down.
         limit_s = PRIMARIES_LIMIT_S * (scale_limit(PATIENCE) if self._active.down else details.patience)
         token = CURRENT_POLL.set(details)
         try:
-            claimants = list(await asyncio.wait_for(call_hook(self._running.target.primaries, site), limit_s))
+            answer = await asyncio.wait_for(call_hook(self._running.target.primaries, site), limit_s)
+            claimants = self._groups.select(answer)
         except TimeoutError:
             self.problem = "the poll for the primary timed out"
         except Exception as error:  # the target's code may fail while its nodes are broken
@@ -105,13 +122,13 @@ class PrimaryWatcher:
         else:
             unexplained = sorted(details.silent - self._active.down)
             self.problem = f"{', '.join(unexplained)} did not answer the poll for the primary" if unexplained else ""
-            return claimants
+            return answer, claimants
         finally:
             CURRENT_POLL.reset(token)
         log.info("primaries: %s", self.problem)
         details.answered.clear()  # what they answered is lost
         details.silent.update(node.name for node in site.nodes)
-        return []
+        return [], []
 
     def _report_bug(self, error: Exception) -> None:
         bug = describe_hook_bug("primaries", error)

@@ -15,12 +15,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.check.primary_terms import TERM_ENDED
+from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.active_faults import ActiveFault, ActiveFaults
 from splitbrain.harness.run.attached_load import SERVER_FULL
 from splitbrain.harness.run.primary_watcher import PrimaryWatcher
@@ -32,7 +32,7 @@ PAUSE_SHARE, MAX_PAUSE_S = 0.01, 2.0  # in a long wait, the pause between two pr
 async def probe_node(running: Running, node: str, limit_s: float) -> str | None:
     """Ask the target once whether the node serves. Return None if so, else why not."""
     try:
-        reply = await asyncio.wait_for(call_hook(running.target.ready, running.access(node)), scale_limit(limit_s))
+        reply = await asyncio.wait_for(ask_ready(running.target, running.access(node)), scale_limit(limit_s))
     except Exception as error:  # the target's code may fail while its nodes are broken
         return f"{type(error).__name__}: {error}"
     return None if reply is None else str(reply)

@@ -7,12 +7,15 @@ It has these forms:
     primary, primary-or-one             the current primary; the latter falls back to one random node
     all-primaries                       every node that claims to be primary
     one-replica                         one node that holds data and is not primary
+    all-controllers                     the target's nodes that hold no data
     role:db, n2, ["n1", "n2"]           nodes by role or by name
     NAME                                the nodes that the line with this name affected last
     A and B (or A, B)                   the union; a size in it is sampled from the nodes that the other parts leave
     others of A                         all nodes except A, and except services that do not run the target
     one of A                            that many of A, as in "one of others of NAME"
     primary of A                        the current primary among A, as in "primary of others of NAME"
+
+An episode means followers by "others", so there it selects controllers only if no other node is left.
 
 Nodes may also be given by the user's own names (`aliases.py`), which `canonicalize_selector` replaces first.
 """
@@ -47,11 +50,13 @@ SIZES: Mapping[str, Callable[[int], int]] = {
 PRIMARIES = ("primary", "primary-or-one", "all-primaries")
 ONE_REPLICA = "one-replica"
 SYNONYMS = {"leader": "primary", "replica": ONE_REPLICA}  # not keywords, since services and lines often have these names
+CONTROLLERS = "all-controllers"
 UNION_SEPARATOR = re.compile(r"\s+and\s+|\s*,\s*")
 SELECTOR_FORMS = (
     *SIZES,
     "any",
     *PRIMARIES,
+    CONTROLLERS,
     *SYNONYMS,
     "role:NAME",
     "a node's name",
@@ -138,12 +143,12 @@ def simplify_selector(spec: Any, node_count: int) -> str | None:
 
 def is_keyword(name: str) -> bool:
     """Return True if the name is a selector keyword, and therefore cannot be the name of a line."""
-    return name in SIZES or name in ("any", "others", "of", "and", ONE_REPLICA, *PRIMARIES)
+    return name in SIZES or name in ("any", "others", "of", "and", ONE_REPLICA, CONTROLLERS, *PRIMARIES)
 
 
 def _is_known(name: str, nodes: Sequence[str], line_names: Collection[str]) -> bool:
     is_reserved_or_line = (
-        name in SIZES or name in ("any", ONE_REPLICA) or name in PRIMARIES or name.startswith("role:") or name in line_names
+        name in SIZES or name in ("any", ONE_REPLICA, CONTROLLERS, *PRIMARIES) or name.startswith("role:") or name in line_names
     )
     return is_reserved_or_line or (bool(name) and (not nodes or name in nodes) and " " not in name)
 
@@ -158,7 +163,7 @@ def _split_selector(spec: str) -> list[list[str]]:
     return [*prefixes, [name.strip() for name in UNION_SEPARATOR.split(" ".join(words))]]
 
 
-async def resolve_selector(spec: Any, view: View) -> list[str]:
+async def resolve_selector(spec: Any, view: View, is_episode: bool = False) -> list[str]:
     """Return the nodes that a selector currently matches. Raise NoNodesSelected if there are none."""
     if not isinstance(spec, str):
         return [node for node in view.nodes if node in spec] or _raise_no_nodes(f"none of {spec} is a node")
@@ -174,6 +179,8 @@ async def resolve_selector(spec: Any, view: View) -> list[str]:
     for (prefix,) in reversed(prefixes):
         if prefix == "others":
             others = [node for node in view.nodes if node not in selected and node not in view.spared]
+            if is_episode:
+                others = _prefer_data_nodes(others, view)
             selected = others or _raise_no_nodes(f"{spec}: there are no other nodes")
         elif prefix in PRIMARIES:
             selected = await _select_primaries(prefix, view, selected)
@@ -182,6 +189,14 @@ async def resolve_selector(spec: Any, view: View) -> list[str]:
                 f"{spec}: {prefix} of {len(selected)} nodes selects no node"
             )
     return selected
+
+
+def _prefer_data_nodes(nodes: list[str], view: View) -> list[str]:
+    """Return the nodes without the controllers, unless that leaves none."""
+    controllers = set(view.controllers)
+    if controllers & view.claim_ranks().keys():  # the primary is one of them, and so are its followers
+        return nodes
+    return [node for node in nodes if node not in controllers and node not in view.spared] or nodes
 
 
 def _is_random(name: str) -> bool:
@@ -198,6 +213,8 @@ async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) 
     if _is_random(name):
         nodes = [node for node in nodes if node not in already_chosen and node not in view.spared] or nodes
         return _sample_nodes(view, name, nodes) or _raise_no_nodes(f"{name} of {len(nodes)} nodes selects no node")
+    if name == CONTROLLERS:
+        return view.controllers or _raise_no_nodes("every node of the target holds data")
     if name in PRIMARIES:
         return await _select_primaries(name, view, nodes)
     if name.startswith("role:"):
@@ -210,6 +227,7 @@ async def _resolve_name(name: str, view: View, already_chosen: Collection[str]) 
 async def _select_replica(view: View, already_chosen: Collection[str]) -> list[str]:
     """Return a random node that is not primary, and is no Sentinel, arbiter or proxy."""
     with_data = view.nodes if view.cluster is None else list_data_nodes(view.cluster)
+    with_data = _prefer_data_nodes(list(with_data), view)
     others = await resolve_selector("others of primary", view)
     replicas = [node for node in others if node in with_data] or _raise_no_nodes("only primaries hold data, so there is no replica")
     return _sample_nodes(view, "one", [node for node in replicas if node not in already_chosen] or replicas)
@@ -229,7 +247,7 @@ async def _select_primaries(spec: str, view: View, among: list[str]) -> list[str
     except NoNodesSelected:
         if spec != "primary-or-one":
             raise
-        return _sample_nodes(view, "one", among)
+        return _sample_nodes(view, "one", _prefer_data_nodes(among, view))
     if spec == "all-primaries":
         return [node for node in among if node in claimants]
     ranks = view.claim_ranks()

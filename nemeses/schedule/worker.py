@@ -101,7 +101,7 @@ class NemesisWorker:
             if not request["target"] and not works_without_selector(fault):
                 raise NoNodesSelected("no target nodes were given")
             if request["target"] and not targets:
-                targets = await resolve_selector(request["target"], view)
+                targets = await resolve_selector(request["target"], view, is_episode="episode" in request)
             self.active_faults[op.index] = fault  # registered first, so that an interrupted injection can be healed
             outcome = await fault.inject(self.plane, str(op.index), targets, request["params"], view)
         except (NoNodesSelected, Unsupported) as refusal:

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.durations import AssumedSeconds
-from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.errors import NotLeader, SetupError, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
@@ -74,7 +74,7 @@ class Program(Target):
                 return f"{client.program} answers `ready` with false"
         except TimeoutError:
             return f"{client.program} has not answered `open`{client.format_startup_stderr()}"
-        except SetupError:
+        except (SetupError, NotLeader):
             raise
         except Exception as error:  # any error that the program reports
             return str(error) or type(error).__name__

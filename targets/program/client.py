@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.formatting import escape_line
@@ -117,7 +117,8 @@ def parse_answer(line: bytes, request_id: int, program: str) -> Any:
     if answer.get("id") != request_id:
         raise Indefinite(f"{program} answered request {answer.get('id')!r} instead of {request_id}")
     if "fail" in answer:
-        raise Definite(str(answer["fail"]))
+        refusal = NotLeader if answer.get("not_leader") is True else Definite
+        raise refusal(str(answer["fail"]))
     if "ok" not in answer:
         raise Indefinite(str(answer.get("info", "an answer without ok, fail or info")))
     return Result(answer["ok"], answer["ext"]) if "ext" in answer else answer["ok"]

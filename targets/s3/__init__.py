@@ -108,6 +108,10 @@ class S3(Database):
         """Return which of SeaweedFS's servers the node runs."""
         return start.ROLES[min(index, len(start.ROLES) - 1)]
 
+    def holds_data(self, node: Node) -> bool:
+        """Return True: the objects are on servers without an S3 endpoint too."""
+        return True
+
     def serves(self, node: Node) -> bool:
         """Return whether the node has an S3 endpoint."""
         return node.instance.serves if node.instance is not None else node.role not in ("storage", "filer")

@@ -23,7 +23,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENT_FAULTS
-from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import assume_data
 from splitbrain.harness.core.options import Option
@@ -32,6 +32,7 @@ from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -121,9 +122,14 @@ class DescribedSystem(FileTarget):
             return None
         try:
             (await self._runner.perform(step, access, key=f"{access.site.run_id}-unwritten")).require(OK, MISSING)
+        except NotLeader:  # the harness then asks whether another node leads
+            raise
         except (Definite, Indefinite) as error:
             return f"`{step.name}` of {self.path.name} got {error}"
         return None
+
+    def snapshot_logs(self) -> SnapshotLogs | None:
+        return self.file.snapshot_logs
 
     def explain_no_primary(self) -> NoPrimary | None:
         """Return why no primary can be named, or None if the file has a step for it."""

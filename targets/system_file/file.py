@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.durations import AssumedSeconds, parse_seconds
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.scenarios.bodies import check_files
@@ -21,7 +22,19 @@ from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_port, read_step, read_texts
 
 DOCS_PAGE = "docs/reference/system-files.md"
-SETTINGS = ("services", "port", "tls", "headers", "env", "consistency", "failover_s", "majority_outage_s", "data", "unpromised")
+SETTINGS = (
+    "services",
+    "port",
+    "tls",
+    "headers",
+    "env",
+    "consistency",
+    "failover_s",
+    "majority_outage_s",
+    "data",
+    "unpromised",
+    "snapshot_logs",
+)
 TLS_FILES = ("ca", "cert", "key")
 DEFAULT_FAILOVER_S = 5.0
 
@@ -45,6 +58,7 @@ class SystemFile(NamedTuple):
     cleanup: Sequence[Step]
     data: Sequence[str] = ()  # the folders in which the nodes keep their data
     unpromised: Sequence[str] = ()  # the faults that the system need not survive
+    snapshot_logs: SnapshotLogs | None = None
 
     @property
     def steps(self) -> list[Step]:
@@ -91,6 +105,7 @@ def read_system_file(path: Path) -> SystemFile:
             cleanup=steps["cleanup"],
             data=_read_data_folders(table),
             unpromised=_read_unpromised(table),
+            snapshot_logs=_read_snapshot_logs(table),
         )
     for step in file.steps:
         with _report_at(f"{path.name}: `{step.name}`"):
@@ -157,6 +172,17 @@ def _read_unpromised(table: Mapping[str, Any]) -> list[str]:
         if name not in list_registered("faults"):
             raise StepError(f"has {name!r} in `unpromised`, which is no fault", f"available: {', '.join(list_registered('faults'))}")
     return names
+
+
+def _read_snapshot_logs(table: Mapping[str, Any]) -> SnapshotLogs | None:
+    if "snapshot_logs" not in table:
+        return None
+    given = get_typed(table, "snapshot_logs", {})
+    check_keys(given, ("taken", "installed"))
+    taken, installed = _read_list(given, "taken", "saved snapshot"), _read_list(given, "installed", "installed snapshot")
+    if not all(text.strip() for text in (*taken, *installed)):
+        raise StepError("has an empty text in `snapshot_logs`, which every line would match", "give a part of the line, or remove it")
+    return SnapshotLogs(taken, installed)
 
 
 def _read_tls(table: Mapping[str, Any], folder: Path) -> dict[str, Path] | None:

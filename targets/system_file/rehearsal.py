@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.system_file.client import CasFileClient, UnreadableReply
@@ -97,7 +97,8 @@ class Rehearsal:
             hint = f"""the answer was {error.reply.describe()}; set {error.part} = "JSON.PATH" or {error.part}.regex = '(...)' in `read`"""
             return self._file.make_error(str(error), hint)
         if isinstance(error, Definite):
-            return self._file.make_error(f"{subject} was refused: {error}", hint or 'if only the primary serves it, add on = "primary"')
+            hint = hint or 'if only the primary serves it, add on = "primary", or declare that answer as `not_leader`'
+            return self._file.make_error(f"{subject} was refused: {error}", hint)
         if not isinstance(error, UndeclaredReply):
             return self._file.make_error(f"{subject} got {error}", "check `port` and `tls`, and that the cluster is healthy")
         if error.reply.code in READ_REDIRECTS:
@@ -183,7 +184,7 @@ class Rehearsal:
 
         async def read() -> None:
             try:
-                found = await client.read(key)
+                found = await self._read_or_ask_leader(client, key)
             except UnreadableReply as error:
                 if expected is None:
                     raise UndeclaredReply(error.reply) from error
@@ -193,6 +194,16 @@ class Rehearsal:
                 raise self._file.make_error(problem, hint or (missing_hint if expected is None else usual_hint))
 
         await self._insist(f"{subject}, {when},", read, missing_hint if expected is None else "")
+
+    async def _read_or_ask_leader(self, client: CasFileClient, key: str) -> int | None:
+        """Read a key with this client or, if its node is a follower that refuses, with the first that is served."""
+        try:
+            return await client.read(key)
+        except NotLeader:
+            for other in self._clients:
+                with contextlib.suppress(NotLeader):
+                    return await other.read(key)
+            raise
 
     async def _check_overwrite(self, written: Written) -> None:
         key, value, client = written

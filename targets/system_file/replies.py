@@ -16,6 +16,7 @@ from splitbrain.harness.scenarios.templates import StepError, fill_text, shorten
 from splitbrain.targets.system_file.placeholders import follow_path, look_up
 
 OK, FAIL, MISSING, CONFLICT, UNDECLARED = "ok", "fail", "missing", "conflict", ""
+NOT_LEADER = "not_leader"  # a refusal, like FAIL
 MAX_QUOTED_CHARS = 140
 
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.target import Access, Node
@@ -23,7 +23,7 @@ from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command,
 from splitbrain.targets.system_file.file import SystemFile
 from splitbrain.targets.system_file.key_log import KeyLog
 from splitbrain.targets.system_file.placeholders import encode_base64, look_up
-from splitbrain.targets.system_file.replies import FAIL, OK, UNDECLARED, Reply, classify
+from splitbrain.targets.system_file.replies import FAIL, NOT_LEADER, OK, UNDECLARED, Reply, classify
 from splitbrain.targets.system_file.steps import PRIMARY, Step
 from splitbrain.targets.system_file.web import fill_request, redirect_request, send_request
 
@@ -42,6 +42,8 @@ class StepResult(NamedTuple):
         """Unless the outcome is one of these, raise Definite for a declared refusal, and Indefinite for anything else."""
         if self.outcome in outcomes:
             return
+        if self.outcome == NOT_LEADER:
+            raise NotLeader(self.reply.describe())
         if self.outcome == FAIL:
             raise Definite(self.reply.describe())
         raise UndeclaredReply(self.reply)
@@ -89,7 +91,7 @@ class Runner:
         has_served = False
         try:
             result = await self._perform_here(step, access._replace(node=primary), given)
-            has_served = result.outcome not in (FAIL, UNDECLARED)
+            has_served = result.outcome not in (FAIL, NOT_LEADER, UNDECLARED)
             return result
         finally:
             if not has_served:

@@ -10,7 +10,7 @@ from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.templates import METHODS, HttpTemplate, StepError, fill_text, parse_step, shorten_value
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, check_command, split_command
 from splitbrain.targets.system_file.placeholders import check_names, list_names, qualify
-from splitbrain.targets.system_file.replies import CONFLICT, FAIL, MISSING, OK, Extractor, Pattern
+from splitbrain.targets.system_file.replies import CONFLICT, FAIL, MISSING, NOT_LEADER, OK, Extractor, Pattern
 
 OWN, PRIMARY, ALL = "own", "primary", "all"  # values of `on`
 # Servers and programs give these codes for any error, also for a timeout after which the write takes effect.
@@ -37,9 +37,9 @@ class Kind(NamedTuple):
 
 
 KINDS = {
-    "write": Kind((OK,), (FAIL,), ("key", "value"), places=(OWN, PRIMARY)),
-    "read": Kind((OK, MISSING), (FAIL, "value", "version"), ("key",), places=(OWN, PRIMARY)),
-    "cas": Kind((OK, CONFLICT), (FAIL,), ("key", "value"), ("old", "version"), (OWN, PRIMARY)),
+    "write": Kind((OK,), (FAIL, NOT_LEADER), ("key", "value"), places=(OWN, PRIMARY)),
+    "read": Kind((OK, MISSING), (FAIL, NOT_LEADER, "value", "version"), ("key",), places=(OWN, PRIMARY)),
+    "cas": Kind((OK, CONFLICT), (FAIL, NOT_LEADER), ("key", "value"), ("old", "version"), (OWN, PRIMARY)),
     "primary": Kind((OK,)),
     "ready": Kind(optional=(OK,)),
     "setup": Kind(optional=(OK,), places=("any", PRIMARY, ALL)),
@@ -166,7 +166,7 @@ def _collect_names(part: Any) -> frozenset[str]:
 
 def _read_outcomes(name: str, table: Mapping[str, Any], unit: str) -> dict[str, list[Pattern]]:
     outcomes: dict[str, list[Pattern]] = {}
-    for outcome in (OK, FAIL, MISSING, CONFLICT):
+    for outcome in (OK, FAIL, NOT_LEADER, MISSING, CONFLICT):
         given = table.get(outcome, [])
         patterns = [_read_pattern(outcome, each, unit) for each in (given if isinstance(given, list) else [given])]
         if not patterns and outcome in KINDS[name].required:

@@ -113,6 +113,7 @@ class ConvergenceMonitor:
     def __init__(self, target: Target, accesses: Sequence[Access], prefix: str, now: Callable[[], int]) -> None:
         self.target, self.accesses, self.prefix, self.now = target, accesses, prefix, now
         self.nodes = [access.node for access in accesses]
+        self.controllers: Sequence[str] = ()  # these are not dumped, but `holders` still gets all nodes
         self.result = ConvergenceResult()
         self.active_faults: dict[Any, Any] = {}  # active faults: index of the invocation -> process
         self.heal: HealedPeriod | None = None  # the last one; None before the first fault
@@ -193,7 +194,8 @@ class ConvergenceMonitor:
 
     async def _compare(self) -> list[Difference]:
         heal, begun_s, at_s = self.current_heal, time.monotonic(), self.now() / 1e9
-        snapshot = await snapshot_replicas(self.target, self.accesses, self.prefix, DUMP_TIMEOUT_S)
+        replicas = [access for access in self.accesses if access.node.name not in self.controllers]
+        snapshot = await snapshot_replicas(self.target, replicas, self.prefix, DUMP_TIMEOUT_S)
         self.result.record_sizes(at_s, self.now() / 1e9, snapshot.dumps)
         differences = await asyncio.to_thread(
             find_differences, snapshot.dumps, self.target, self.nodes

@@ -24,6 +24,7 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 
@@ -154,7 +155,8 @@ def find_differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[
     differences = []
     # Compare each key among the nodes that should hold it. An empty list counts as null, like a missing key.
     for key in sorted(set().union(*dumps.values()) - _find_equal_keys([*dumps.values()])):
-        holders = target.holders(key, nodes)
+        declared = target.holders(key, nodes)
+        holders = None if declared is None else list_node_names(declared)
         if holders is None and target.identical_replicas:
             holders = list(dumps)
         values = {node: dump.get(key) for node, dump in dumps.items() if (key in dump if holders is None else node in holders)}

@@ -13,6 +13,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.core.node_roles import list_controllers
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.conditions import FaultCondition
@@ -116,6 +117,11 @@ class View(NamedTuple):
     def spared(self) -> frozenset[str]:
         """The nodes that can only be selected by name."""
         return self.apart.difference(self.backends())
+
+    @property
+    def controllers(self) -> list[str]:
+        """The target's nodes that hold no data."""
+        return [] if self.running is None else list_controllers(self.running.target, self.running.cluster)
 
     @property
     def proxies(self) -> list[str]:

@@ -26,6 +26,8 @@ from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, sel
 from splitbrain.harness.core.protocols.recipe import Recipe as Recipe
 from splitbrain.harness.core.protocols.recipe import Service as Service
 from splitbrain.harness.core.protocols.recipe import Wheel as Wheel
+from splitbrain.harness.core.protocols.shards import Shard
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.urls import Server, Url
 
@@ -54,6 +56,9 @@ class Node(msgspec.Struct, frozen=True):
         """Return all of the target's ports on this node: the detected ones, or else those of `usual` (`Target.ports`)."""
         detected = self.instance.ports if self.instance is not None else {}
         return sorted(set((detected or usual).values()))
+
+
+Leaders = Sequence[str] | Mapping[Any, str | Sequence[str] | None]  # what `Target.primaries` returns
 
 
 def node_names(count: int) -> list[str]:
@@ -208,6 +213,8 @@ class Target:
     servers     set by the harness: the servers that the user's URLs name
     variables   set by the harness: option -> the `env:NAME` that its value came from
     url_arguments  set by the harness in a run by URL: the arguments that lead `heal` to the same data, without secrets
+    follower_refusals  set by the harness: the `Definite` errors that `ready` raised on the followers of the healthy system
+    shards      if its keys are divided among shards: a `Shard` for each, to be set in `set_up`
     reforms     True if its cluster needs an operator after faults: `form_cluster` is then called again after the final heal
     fixed_load  True if the load is exactly what the plan says, and ends at the time limit
     network     only if its nodes have no sockets: the network that carries their messages, on the local cluster only
@@ -235,6 +242,8 @@ class Target:
     servers: Sequence[Server] = ()
     variables: Mapping[str, str] = {}
     url_arguments: Sequence[str] = ()
+    follower_refusals: frozenset[str] = frozenset()
+    shards: Sequence[Shard] = ()
     reforms: bool = False
     fixed_load: bool = False
     network: Any = None
@@ -276,6 +285,13 @@ class Target:
     def serves(self, node: Node) -> bool:
         """Return whether clients talk to this node. Only such nodes get load and final reads, but faults can affect all."""
         return node.instance is None or node.instance.serves
+
+    def holds_data(self, node: Node) -> bool | None:
+        """Return False for a controller or a witness, which is neither compared as a replica nor taken for a follower.
+
+        With None, that is every node that serves no clients, unless `holders` names such nodes.
+        """
+        return None
 
     @classmethod
     def recognise(cls, container: Container) -> Instance | None:
@@ -369,9 +385,16 @@ class Target:
         """
         return None
 
-    async def primaries(self, site: Site) -> Sequence[str]:
-        """Return the names of the nodes that claim to be primary now; () if the system has no primaries."""
+    async def primaries(self, site: Site) -> Leaders:
+        """Return the names of the nodes that claim to be primary now; () if the system has no primaries.
+
+        If each partition or Raft group has its own, return a dict: group -> its leader, all that claim to be, or None.
+        """
         return ()
+
+    def snapshot_logs(self) -> SnapshotLogs | None:
+        """Return what its nodes print about snapshots, so that a verdict can say if none was reached. None means that it is unknown."""
+        return None
 
     async def node_status(self, access: Access) -> Mapping[str, Any] | None:
         """Return what a node reports about itself now, as JSON values: {"boot": its pid, "term": 3, "commit": 812}; None if it has none.

@@ -27,6 +27,8 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported, summarize_error
+from splitbrain.harness.core.followers import ask_ready
+from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
 from splitbrain.harness.core.op import INVOKE, NEMESIS
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
@@ -137,7 +139,7 @@ class CrashRunner:
         while True:
             with contextlib.suppress(Exception):  # the target's code may fail in any way during an election
                 asking = call_hook(self.target.primaries, make_target_site(self.cluster))
-                if leaders := await asyncio.wait_for(asking, scale_limit(PROBE_TIMEOUT_S)):
+                if leaders := LeaderGroups().select(await asyncio.wait_for(asking, scale_limit(PROBE_TIMEOUT_S))):
                     return next((node for node in reversed(self.serving) if (node in leaders) == (role == "leader")), "")
             if time.monotonic() > deadline:
                 return ""
@@ -501,7 +503,7 @@ class CrashRunner:
 
     async def _is_ready(self) -> bool:
         with contextlib.suppress(Exception):  # the probe after a restart reports the error
-            return await asyncio.wait_for(call_hook(self.target.ready, self.access(self.node)), scale_limit(PROBE_TIMEOUT_S)) is None
+            return await asyncio.wait_for(ask_ready(self.target, self.access(self.node)), scale_limit(PROBE_TIMEOUT_S)) is None
         return False
 
     async def read(self) -> None:
