@@ -218,6 +218,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     """Add what the run tested, and what happened when its anomalies arose."""
     from splitbrain.harness.check.fixes import select_fixes
     from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
+    from splitbrain.harness.check.unreached import list_unreached
     from splitbrain.harness.store.plan import read_plan
 
     context, folder = case.context, Path(case.path)
@@ -268,6 +269,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
             results.known = match_known_finding(read_plan(folder / "plan.toml"), results)
     if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
         mark_cut_short(results, results.cut_short)
+    with _note_if_fails("the list of what was not reached", results.incomplete):
+        results.unreached = list_unreached(results, context.events, folder / "logs")
     with _note_if_fails("the search for SQL statements", results.incomplete):
         annotate_statements(case.history, context.events, results)
 

@@ -17,6 +17,7 @@ from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.harness.report.example import describe_brief_example, get_missing_item, tell_anomaly
 from splitbrain.harness.report.expectation import describe_expected, describe_failure
 from splitbrain.harness.report.summary import OTHERS_LABEL, Part
+from splitbrain.harness.report.unreached import UNREACHED_LABEL, limit_unreached
 from splitbrain.harness.report.violations import (
     Violations,
     breaks_model,
@@ -31,6 +32,7 @@ from splitbrain.harness.report.violations import (
 from splitbrain.harness.store.results import Results
 
 MAX_COST_ROWS = 3
+MAX_UNREACHED = 3
 
 
 def build_brief_parts(results: Results) -> list[tuple[str, str]]:
@@ -39,7 +41,7 @@ def build_brief_parts(results: Results) -> list[tuple[str, str]]:
         parts = summary.collect_parts(results, (_describe_invalid, summary.describe_alerts))
     else:
         parts = [(label, _count_episodes(results) if label == "episodes" else text) for label, text in summary.build_summary_parts(results)]
-    whole = summary.add_cost_table(parts, results, MAX_COST_ROWS)
+    whole = summary.add_cost_table(limit_unreached(parts, MAX_UNREACHED), results, MAX_COST_ROWS)
     if results.valid is not True or _fits(whole):
         return whole
     return next(filter(_fits, _shorten_valid(parts, results)), whole)
@@ -47,6 +49,11 @@ def build_brief_parts(results: Results) -> list[tuple[str, str]]:
 
 def _shorten_valid(parts: list[tuple[str, str]], results: Results) -> Iterator[list[tuple[str, str]]]:
     """Yield ever shorter forms of a valid verdict. Each has all its caveats, and the longest outage."""
+    if UNREACHED_LABEL in dict(parts):  # its first step says more than the general advice
+        parts = limit_unreached(parts, 1)
+        yield summary.add_cost_table(parts, results, MAX_COST_ROWS)
+        parts = [(label, text) for label, text in parts if label != summary.NEXT_STEP_LABEL]
+        yield summary.add_cost_table(parts, results, MAX_COST_ROWS)
     for rows in reversed(range(1, MAX_COST_ROWS)):
         yield summary.add_cost_table(parts, results, rows)
     yield summary.add_cost_table([(label, text) for label, text in parts if label != "inside"], results, 1)

@@ -43,6 +43,7 @@ from splitbrain.harness.report.maelstrom_terms import name_wait_option
 from splitbrain.harness.report.meanings import describe_model, name_guarantee
 from splitbrain.harness.report.panels.commands import condense_commands
 from splitbrain.harness.report.statements import SQL_LABEL, summarize_sql
+from splitbrain.harness.report.unreached import UNREACHED_LABEL, describe_unreached
 from splitbrain.harness.report.violations import (
     Violations,
     breaks_model,
@@ -360,6 +361,7 @@ def _describe_valid(results: Results) -> Iterator[Part]:
     yield "inside", describe_what_held(results)
     allowed = ", ".join(f"{type_} ×{count:,}" for type_, count in results.counts.items())
     yield "allowed", f"anomalies that were found, but are permitted here: {allowed}" if allowed else ""
+    yield UNREACHED_LABEL, describe_unreached(results)
     yield from _describe_coverage(results)
     yield NEXT_STEP_LABEL, advise_on_valid_run(results)
 

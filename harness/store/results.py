@@ -11,6 +11,7 @@ import msgspec
 
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.reach import Unreached
 from splitbrain.harness.core.verdict import (
     SCHEMA_VERSION,
     Anomaly,
@@ -65,6 +66,7 @@ class Results(msgspec.Struct):
     left_behind        what the run changed and could not restore, such as a container that is still down; one sentence each
     cut_short          if it ended early: when and why
     several_primaries  when more nodes than usual claimed to be primary
+    unreached          if valid: what the run did not reach, the most valuable first, each with the step that would
     warnings           failures outside the test itself, and data that nodes reported dropping by design
     """
 
@@ -103,6 +105,7 @@ class Results(msgspec.Struct):
     reasons: list[Reason] = []
     incomplete: list[str] = []
     services: dict[str, str] = {}
+    unreached: list[Unreached] = []
 
     @property
     def names(self) -> dict[str, str]:

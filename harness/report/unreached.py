@@ -1,0 +1,24 @@
+"""Says what a valid run did not reach, and the step that would reach each."""
+
+from __future__ import annotations
+
+from splitbrain.harness.store.results import Results
+
+UNREACHED_LABEL = "not reached"
+
+
+def describe_unreached(results: Results) -> list[str]:
+    """Return a line for each subject that no other part of the verdict names, the most valuable first."""
+    return [f"{each.says}: {each.step}" for each in results.unreached if not each.is_told]
+
+
+def limit_unreached(parts: list[tuple[str, str]], most: int) -> list[tuple[str, str]]:
+    """Return the parts of a verdict with only the first of those lines, and a count of the others."""
+    return [(label, _keep_lines(text, most) if label == UNREACHED_LABEL else text) for label, text in parts]
+
+
+def _keep_lines(text: str, most: int) -> str:
+    lines = text.split("\n")
+    if len(lines) <= most:
+        return text
+    return "\n".join(lines[:most]) + f" (and {len(lines) - most} more)"
