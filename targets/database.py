@@ -47,6 +47,11 @@ TIDY_TIMEOUT_S, URL_ROLE_TIMEOUT_S = 5.0, 1.5
 TIMED_OUT_SHARE = 0.9  # a query that fails after this much of its timeout has timed out, whatever its library calls that
 
 
+def build_snapshot_option(effect: str) -> Option:
+    """Return the option `frequent_snapshots`. With a server's own thresholds, a run would end before its first snapshot."""
+    return Option(True, f"servers that the run starts {effect}; false (as in crash sweeps): they keep their own defaults")
+
+
 class Database(Target):
     """A target for a third-party database or message broker, which a run can either start or attach to.
 

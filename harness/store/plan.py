@@ -88,6 +88,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     steps: list[dict[str, Any]] = []  # for a directed run: replaces load and faults (harness/run/steps.py)
     crash: dict[str, Any] = {}  # for a run with one crash of a sweep: replaces load and faults (crashes.py)
     target_options: dict[str, Any] = {}
+    frequent_snapshots: bool = True  # if false, so is the default of the target's option of this name
     workload_options: dict[str, Any] = {}
     compose: str = ""  # a running project; `locate_compose_files` moves files from here to the next field
     compose_files: list[str] = []  # this and the next three describe a disposable copy, as in `CopySource`
@@ -262,6 +263,8 @@ def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
         # The plans that earlier releases stored list every key, so the default value there was not the user's choice.
         is_listed_default = "check_memory_mb" in given and given["final_wait"] == defaults.FINAL_WAIT
         given.setdefault("full_final_wait", not is_listed_default)
+    if "check_memory_mb" in given:  # a stored plan lists every key, so one without this key is from before frequent snapshots
+        given.setdefault("frequent_snapshots", False)
     if type(given.get("max_outage")) in (int, float):
         given["max_outage"] = str(given["max_outage"])
     if type(given.get("concurrency")) is int:

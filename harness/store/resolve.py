@@ -42,6 +42,8 @@ def make_target(plan: Plan) -> Target:
     _reject_masked_options(plan)
     register_secrets(password for value in plan.workload_options.values() for password in find_passwords(str(value)))
     given = plan.target_options
+    if not plan.frequent_snapshots and not plan.attach and "frequent_snapshots" in cls.options:
+        given = {"frequent_snapshots": False, **given}
     target = create_target_for_urls(cls, given, plan.urls) if plan.urls else cls(read_target_options(cls, given))
     target.variables = {name: value for name, value in plan.target_options.items() if str(value).startswith("env:")}
     if plan.urls:

@@ -24,7 +24,15 @@ from splitbrain.targets.consul import detect, fixes, preflight, start
 from splitbrain.targets.consul.client import ConsulClient
 from splitbrain.targets.consul.connection import ROOT, get_run_folder, load_library, use_agent
 from splitbrain.targets.consul.url import read_consul_url
-from splitbrain.targets.database import IMAGE_OPTION, TIDY_TIMEOUT_S, Database, choose_recipe, filter_servers, find_run_ids
+from splitbrain.targets.database import (
+    IMAGE_OPTION,
+    TIDY_TIMEOUT_S,
+    Database,
+    build_snapshot_option,
+    choose_recipe,
+    filter_servers,
+    find_run_ids,
+)
 from splitbrain.targets.tls import TLS_OPTIONS
 
 STATUS_TIMEOUT_S = 0.5  # a paused or partitioned server does not count as primary, so there is no need to wait for it
@@ -60,6 +68,7 @@ class Consul(Database):
             "consistent", "consistency mode of reads. default: a deposed leader may answer; stale: any server answers", READ_MODES
         ),
         "image": IMAGE_OPTION,
+        "frequent_snapshots": build_snapshot_option("take a snapshot every 100 entries, and keep 100 for followers"),
         "token": Option("", "ACL token, as env:NAME (read from the environment variable NAME)", secret=True),
         **TLS_OPTIONS,
         "ready_timeout": Option(60.0, "timeout in seconds for the whole cluster to become ready"),

@@ -30,5 +30,7 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         "limits": {"http_max_conns_per_client": 10000},  # all clients have one address
         "disable_update_check": True,
     }
+    if options["frequent_snapshots"]:
+        settings |= {"raft_snapshot_threshold": 100, "raft_snapshot_interval": "1s", "raft_trailing_logs": 100}
     command = [site.program("consul"), "agent", f"-config-file={site.conf(node)}/consul.json"]
     return Service(command, files={"consul.json": json.dumps(settings, indent=1)})

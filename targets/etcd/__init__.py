@@ -1,6 +1,6 @@
 """etcd: the key-value store behind Kubernetes, one member on each node.
 
-Runs       etcd with its defaults (heartbeat 100 ms, election 1 s, fsync before each ack)
+Runs       etcd with its defaults (heartbeat 100 ms, election 1 s, fsync before each ack), but with frequent snapshots
 Ready      a linearizable read through the member succeeds, so it has a leader and a quorum
 Primary    the member whose status names itself as leader; a partitioned leader does so until its election timeout
 Options    version=3.4.23 (Debian) | 3.5.1 (PyPI; loses acknowledged writes on kill -9 under load, etcd issue 13766) | 3.5.16 (Debian 13);
@@ -24,7 +24,7 @@ from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Wheel
-from splitbrain.targets.database import PASSWORD_OPTION, Database, filter_servers
+from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option, filter_servers
 from splitbrain.targets.etcd import attached, fixes
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient
 from splitbrain.targets.etcd.container_members import ContainerMembers
@@ -79,7 +79,7 @@ class Etcd(Database):
         "unsafe_no_fsync": Option(False, "acknowledge writes without fsync; a power cut then loses acknowledged writes"),
         "fencing": Option(True, "check a lock holder's fencing token on each write; false: the holder trusts its lease"),
         "snapshot_count": Option(
-            0, "Raft entries between snapshots; a member over 5,000 entries behind is sent one; 0: etcd's default of 100,000"
+            0, "Raft entries between snapshots; a member over 5,000 entries behind is sent one; 0: as frequent_snapshots says"
         ),
         "compaction": Option(0, "history retention in seconds; older revisions are compacted; 0: never compact"),
         "progress": Option(
@@ -89,6 +89,7 @@ class Etcd(Database):
         ),
         "multiplexed": Option(0, "number of idle watches that share a stream with each watch, as in an application with many watches"),
         "log_level": Option("info", "debug: log each step, so that a schedule can wait for it", ("info", "debug")),
+        "frequent_snapshots": build_snapshot_option("take a snapshot every 100 entries"),
         "user": Option("", "user name"),
         "password": PASSWORD_OPTION,
         **TLS_OPTIONS,
@@ -180,6 +181,8 @@ class Etcd(Database):
             arguments["unsafe-no-fsync"] = "true"
         if self.opt["snapshot_count"]:
             arguments["snapshot-count"] = str(self.opt["snapshot_count"])
+        elif self.opt["frequent_snapshots"]:
+            arguments["snapshot-count"] = "100"
         if self.opt["progress"] == "periodic":
             arguments["experimental-watch-progress-notify-interval"] = "100ms"  # the minimum; the default is ten minutes
         if self.opt["log_level"] != "info":

@@ -23,7 +23,15 @@ from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids, require_primaries
+from splitbrain.targets.database import (
+    IMAGE_OPTION,
+    PASSWORD_OPTION,
+    Database,
+    build_snapshot_option,
+    choose_recipe,
+    find_run_ids,
+    require_primaries,
+)
 from splitbrain.targets.mongodb import collection, detect, fixes, preflight, reach, sharded_preflight, sharding, start, topology
 from splitbrain.targets.mongodb.client import DocumentClient, MongoClient, RouterOnlyClient
 from splitbrain.targets.mongodb.connection import PORT, load_library
@@ -53,6 +61,7 @@ class Mongodb(Database):
         "topology": Option("replica-set", "standalone: one server, without transactions", ("replica-set", "standalone")),
         "version": Option(start.VERSIONS[-1], f"any MongoDB version that conda-forge has, such as {start.VERSIONS[0]}"),
         "image": IMAGE_OPTION,
+        "frequent_snapshots": build_snapshot_option("write a checkpoint every 5 s"),
         "user": Option("", "user name"),
         "password": PASSWORD_OPTION,
         "auth_database": Option("admin", "database in which the user is defined (authSource)"),

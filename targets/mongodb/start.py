@@ -41,6 +41,8 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         raise UsageError("standalone MongoDB servers do not replicate", way_out="add --nodes 1, or omit -o topology=standalone")
     argv = [site.program("mongod"), "--dbpath", site.data(node), "--bind_ip", site.listen(node), "--port", str(PORT), "--nounixsocket"]
     argv += ["--quiet", "--wiredTigerCacheSizeGB", "0.25", "--setParameter", "diagnosticDataCollectionEnabled=false"]
+    if options["frequent_snapshots"]:
+        argv += ["--syncdelay", "5"]  # the time between checkpoints; it does not affect the journal
     if options["topology"] == "replica-set":
         argv += ["--replSet", SET_NAME, "--oplogSize", "256"]
         # Since 5.0, a member that is asked to stop keeps running for 15 s by default. Earlier ones reject the parameter.

@@ -23,7 +23,14 @@ from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause, serving_nodes
+from splitbrain.targets.database import (
+    PASSWORD_OPTION,
+    REQUEST_ERRORS,
+    TIDY_TIMEOUT_S,
+    answers_after_pause,
+    build_snapshot_option,
+    serving_nodes,
+)
 from splitbrain.targets.postgres import detect, fixes, preflight, start, tables, topology
 from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
 from splitbrain.targets.postgres.connection import PORT, load_library
@@ -59,6 +66,7 @@ class Postgres(SqlDatabase):
         "replication": Option("asynchronous", "how the standbys replicate from n1", start.REPLICATION_MODES),
         "commit": Option("on", "synchronous_commit setting; mixed: clients alternate between on and off", start.COMMIT_MODES),
         "fsync": Option(True, "fsync setting; false: a power cut may lose all data"),
+        "frequent_snapshots": build_snapshot_option("write a checkpoint every 30 s"),
         "user": Option("", "user name (default: postgres)"),
         "password": PASSWORD_OPTION,
         "database": Option("", "database in which the run creates its schema (default: same as the user name)"),
@@ -74,7 +82,7 @@ class Postgres(SqlDatabase):
     settle_s: float = 1.0
 
     usual_settings: ClassVar[Mapping[str, Any]] = {"isolation": "read-committed"}
-    start_options: ClassVar[Sequence[str]] = ("replication", "commit", "fsync")
+    start_options: ClassVar[Sequence[str]] = ("replication", "commit", "fsync", "frequent_snapshots")
     _prefix_format = ""  # what the names of a run's tables begin with, with {} for the run's name; "" until `survey` has asked
 
     client_type = PostgresClient

@@ -80,6 +80,8 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         "wal_retrieve_retry_interval": "500ms",
         "max_standby_streaming_delay": "100ms",
     }
+    if options["frequent_snapshots"]:
+        settings["checkpoint_timeout"] = "30s"  # the least that the server accepts
     primary_address = "" if node.name == first.name else site.address(first)
     others = " ".join(site.address(other) for other in site.nodes if other.name != node.name)
     flags = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]

@@ -21,7 +21,7 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site, Target
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, serving_nodes
+from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, build_snapshot_option, serving_nodes
 from splitbrain.targets.rabbitmq import detect, fixes, limits, preflight, start, topology
 from splitbrain.targets.rabbitmq.client import QUEUE_TYPES, Publisher, QueueRegistry, RabbitClient
 from splitbrain.targets.rabbitmq.connection import DELIVERY_LIMIT, DOCS_URL, load_library
@@ -83,6 +83,7 @@ class RabbitMQ(Database):
         "partitions": Option(
             "pause_minority", "cluster_partition_handling: how nodes react to a network partition", start.PARTITION_HANDLING_MODES
         ),
+        "frequent_snapshots": build_snapshot_option("move their Raft log into segments every 128 kB"),
         "user": Option("", "user name (default: guest)"),
         "password": PASSWORD_OPTION,
         "vhost": Option("", "virtual host of the run's queues (default: /)"),

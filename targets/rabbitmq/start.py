@@ -53,6 +53,8 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         "log.console": "true",
         "log.console.level": "info",
     }
+    if options["frequent_snapshots"]:
+        settings["raft.wal_max_size_bytes"] = 128 * 1024
     env = {
         "COOKIE": site.run_id,
         "HOME": data,

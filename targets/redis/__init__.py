@@ -21,7 +21,15 @@ from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, answers_after_pause, find_run_ids, serving_nodes
+from splitbrain.targets.database import (
+    PASSWORD_OPTION,
+    TIDY_TIMEOUT_S,
+    Database,
+    answers_after_pause,
+    build_snapshot_option,
+    find_run_ids,
+    serving_nodes,
+)
 from splitbrain.targets.redis import detect, fixes, start, topology
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
@@ -76,6 +84,7 @@ class Redis(Database):
         "wait": Option(0, "number of replicas that must have a write before it is acknowledged (WAIT)"),
         "min_replicas": Option(0, "minimum number of replicas for the primary to accept writes (min-replicas-to-write)"),
         "down_after": Option(1.0, "seconds without a reply before Sentinels or the cluster consider a primary down"),
+        "frequent_snapshots": build_snapshot_option("rewrite their append-only file from 16 kB on"),
         "user": Option("", "user name"),
         "password": PASSWORD_OPTION,
         "sentinel_user": Option("", "user name for the Sentinels"),

@@ -75,6 +75,8 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         "repl-ping-replica-period": 1,
         "replica-announce-ip": site.address(node),
     }
+    if options["frequent_snapshots"]:
+        settings["auto-aof-rewrite-min-size"] = "16kb"  # `save` stays, since it decides how much a crash loses
     cluster_addresses = []  # given only to n1, which creates the Redis Cluster from them
     if options["topology"] == "cluster":
         settings |= {

@@ -16,7 +16,7 @@ from typing import ClassVar
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
-from splitbrain.targets.database import PASSWORD_OPTION, Database
+from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option
 from splitbrain.targets.tls import TLS_OPTIONS
 from splitbrain.targets.zookeeper import detect, fixes, preflight, start, topology
 from splitbrain.targets.zookeeper.client import ZookeeperClient
@@ -63,6 +63,7 @@ class Zookeeper(Database):
             ("quorum", "sync", "plain"),
         ),
         "fsync": Option(True, "sync the transaction log; false sets forceSync=no, and a power cut may lose acknowledged writes"),
+        "frequent_snapshots": build_snapshot_option("take a snapshot every 50 to 100 transactions"),
         "user": Option("", "user name (digest authentication)"),
         "password": PASSWORD_OPTION,
         **TLS_OPTIONS,

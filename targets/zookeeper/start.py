@@ -38,6 +38,8 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
         "minSessionTimeout": 2 * TICK_MS,
         "4lw.commands.whitelist": "srvr, conf",
     }
+    if options["frequent_snapshots"]:
+        settings |= {"snapCount": 100, "preAllocSize": 64}  # in kB: each snapshot begins a new log, of 64 MB by default
     if len(site.nodes) > 1:
         for other in site.nodes:
             host = site.listen(node) if other.name == node.name else site.address(other)

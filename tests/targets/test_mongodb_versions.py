@@ -9,7 +9,9 @@ from splitbrain.targets.mongodb import start
 
 
 def build_command(version):
-    return str(start.build_service(MagicMock(), MagicMock(), {"topology": "replica-set", "version": version}).argv)
+    return str(
+        start.build_service(MagicMock(), MagicMock(), {"topology": "replica-set", "version": version, "frequent_snapshots": True}).argv
+    )
 
 
 @pytest.fixture(autouse=True)

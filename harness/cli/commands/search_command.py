@@ -222,6 +222,7 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         stored.workload_options = {name: implied[name] for name in plan.workload_options if name in implied} | stored.workload_options
         if stored.allowed_faults == sorted(stored.nemesis):  # an earlier release stored the harmless faults in place of `default`
             stored.nemesis = plan.nemesis
+        plan.frequent_snapshots = stored.frequent_snapshots  # a search of an earlier release continues as it began
         if stored.set_up == mask_set_up(plan):
             stored.set_up = plan.set_up
         compared = (name for name in STORED_FIELDS if name not in CHANGEABLE_FIELDS)

@@ -78,6 +78,7 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, T
         raise UsageError("a sweep of crash points deletes its nodes' data, so it cannot use a running system", way_out=hint)
     plan = msgspec.structs.replace(given, nemesis=[], schedule="", steps=[], crash={}, keep=False, rate=1000.0, concurrency="1")
     plan.time_limit, plan.seed, plan.store, plan.stop_on_anomaly = 2.0, options["seed"], options["store"], options["stop_on_anomaly"]
+    plan.frequent_snapshots = False  # they would multiply the crash points; `maintenance()` reaches that code once
     for field in explicit.intersection(PLAN_OPTIONS):
         setattr(plan, field, options[field])
     plan.target_options = {**plan.target_options, **parse_key_values(options["option"], "-o")}
