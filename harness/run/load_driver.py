@@ -36,6 +36,7 @@ from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.reach import REACH_EVENT
 from splitbrain.harness.run.active_faults import ActiveFaults
 from splitbrain.harness.run.attached_load import FailureWatch, is_any_server_full, recover_without_clients
 from splitbrain.harness.run.call_log import store_calls
@@ -50,11 +51,13 @@ from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
 from splitbrain.harness.run.impatient_clients import ImpatientClients
 from splitbrain.harness.run.interpreter import SECOND, Interpreter
+from splitbrain.harness.run.leader_routes import LeaderRoutes
 from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.run.node_follower import NodeFollower, can_move_clients
 from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
 from splitbrain.harness.run.progress_watcher import ProgressWatcher
+from splitbrain.harness.run.reach import describe_reach
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
 from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
 from splitbrain.harness.run.setup import Setup
@@ -109,7 +112,7 @@ class LoadDriver:
         self.sparse_prefix = workload.sparse_prefix if isinstance(workload, Workload) else ""
         self.client_recovery = ClientRecovery(events.now, self.plan.op_timeout, setup.failover_s, self.sparse_prefix)
         self.active_faults = ActiveFaults()
-        self.primaries = PrimaryWatcher(running, events, self.active_faults)
+        self.primaries = PrimaryWatcher(running, events, self.active_faults, self.plan.seed)
         self.rejoins = RejoinWatcher(running, events, self.active_faults, self.primaries)
         events.listeners.append(self.rejoins.on_event)
         self.progress = ProgressWatcher(running, self.active_faults, self.primaries, workload.read_only, events.now)
@@ -143,6 +146,8 @@ class LoadDriver:
         if self.fixed_load:
             self.events.emit("fixed-load", {})
         self.events.emit("other-workloads", {"names": list_other_workloads(self.target, self.workload.name)})
+        reach = describe_reach(self.target, self.plan, member_count, driver.passed_over)
+        self.events.emit(REACH_EVENT, msgspec.to_builtins(reach))
         if self.sparse_prefix:
             self.events.emit("sparse-keys", {"prefix": self.sparse_prefix})
         if shards := list_shards(self.target):
@@ -242,6 +247,7 @@ class LoadDriver:
             ClientWorker(self.workload, partial(open_client, {}), self.routes.choose_node(i), blocking, on_client_op)
             for i in range(self.threads)
         ]
+        self.leader_routes = LeaderRoutes(self.target, self.workload, self.routes, self.clients, self.events)
         workers: dict[Thread, Any] = dict(enumerate(self.clients))
         self.fault_workers = driver.workers(self.plane, view)
         workers.update(self.fault_workers)
@@ -424,6 +430,7 @@ class LoadDriver:
     def _observe(self, op: Op) -> None:
         """Handle each recorded op: update the live view, the phases around a heal, and the recorded schedule."""
         self.view.on_op(op)
+        self.leader_routes.observe(op)
         self.client_recovery.observe(op)
         if self.failures is not None:
             self.failures.observe(op)
