@@ -25,7 +25,7 @@ from splitbrain.harness.core.protocols.status import BOOT, StatusSample
 Series = list[StatusSample]
 # By the `effect` of a fault. One that is in neither set, such as a user's command, may have done anything to any node.
 HARMLESS_EFFECTS = frozenset({"links", "flap", "reset", "shape", "dns", "clients", "clock", "pause"})
-HARMLESS_EFFECTS |= {"disk:slow", "limit:cpu", "limit:scheduling"}
+HARMLESS_EFFECTS |= {"disk:slow", "limit:cpu", "limit:scheduling", "maintenance"}
 RESTARTING_EFFECTS = frozenset({"process", "version", "delete", "limit:memory", "limit:fds"})
 RESTARTING_EFFECTS |= {"disk:power", "disk:eio", "disk:full", "disk:call"}
 

@@ -4,16 +4,16 @@ Each such exit (a panic, a failed assertion, an out-of-memory kill) is reported 
 A process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
 while its disk was dead or full, or after its files were damaged, because a careful service stops then. One that outlasted a full disk or a
 resource limit may have begun to stop, and gets 2 s to finish. The verdict is `unknown` if the only exits are kills while the whole
-machine was out of memory.
+machine was out of memory. A node that leaves the cluster may exit or abort, but not with a segmentation fault or the like.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.checkers.crashes import Crash, CrashEvidence
-from splitbrain.harness.check.intervals import format_fault_phrase
+from splitbrain.harness.check.intervals import fault_intervals, format_fault_phrase
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
@@ -29,6 +29,8 @@ MAX_EXAMPLES, MAX_KINDS = 8, 20
 MAX_HEADLINE_QUOTE_CHARS = 100
 STOPPING_NS = 2_000_000_000
 KILLED_CODE = 137  # of a container, after SIGKILL
+TRAP_SIGNALS = (4, 7, 8, 11)  # Linux's SIGILL, SIGBUS, SIGFPE and SIGSEGV
+TRAP_CODES = frozenset(code for number in TRAP_SIGNALS for code in (-number, 128 + number))  # of a process, and of a container
 
 
 class UnexpectedExit:
@@ -41,7 +43,9 @@ class UnexpectedExit:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with a reason and an anomaly for each different crash. Repeats fill the anomalies up to 8."""
-        exits = list(_find_unexcused_exits(context.events))
+        has_trap = any(event.get("event") == CRASH and event.get("code") in TRAP_CODES for event in context.events)
+        removals = {str(fault.invoked) for fault in fault_intervals(history) if fault.kind == "membership"} if has_trap else set()
+        exits = list(_find_unexcused_exits(context.events, removals))
         if not exits:
             return Verdict(True)
         shortages = [event for event in context.events if event.get("lacks") == MEMORY]
@@ -104,8 +108,8 @@ def _describe_exit(event: Mapping[str, Any]) -> str:
     return "; ".join(filter(None, parts))
 
 
-def _find_unexcused_exits(events: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
-    """Yield the exit events that no fault excuses."""
+def _find_unexcused_exits(events: Iterable[Mapping[str, Any]], removals: Collection[str] = ()) -> Iterator[Mapping[str, Any]]:
+    """Yield the exit events that no fault excuses. `removals` has the ids of the membership faults."""
     excuses: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
     stopping: dict[str, int] = {}  # node -> the time until which it may still exit from an error that a fault caused
     for event in events:
@@ -118,5 +122,8 @@ def _find_unexcused_exits(events: Iterable[Mapping[str, Any]]) -> Iterator[Mappi
         elif event.get("event") == "unexpected-exit":
             node = event.get("node", "")
             was_stopping = node in stopping and event["time"] <= stopping.pop(node)
-            if not was_stopping and not any(node in nodes for nodes, _ in excuses.values()):
+            excusing = {token for token, (nodes, _) in excuses.items() if node in nodes}
+            if event.get("code") in TRAP_CODES:
+                excusing.difference_update(removals)
+            if not was_stopping and not excusing:
                 yield event

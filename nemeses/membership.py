@@ -31,6 +31,7 @@ from splitbrain.harness.core.protocols.containers import Launch
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.node_changes import Basis
+from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import ContainerMembership, Node, Target
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.util.user_code import call_hook
@@ -153,6 +154,9 @@ class MembershipChange:
         self.node: Node = next(node for node in running.cluster.nodes if node.name == name)
         self.out_since = time.monotonic()
         self.has_left = False
+        self._was_out = False  # a view has lacked the node, perhaps only after `leave` gave up
+        self._is_undecided = False  # the removal was requested, and may still take effect
+        self._sponsor = ""  # the member that the started node has yet to be introduced to
         self.removal_done = asyncio.Event()  # set when the removal has finished or failed; joining waits for it
 
     async def views(self) -> dict[str, frozenset[str]]:
@@ -215,11 +219,13 @@ class MembershipChange:
             "took_ms": round((time.monotonic() - start) * 1e3, 1),
         }
         if after is None:
+            self._is_undecided = True
             why = f"{name} is still in the membership list after {RESOLVE_S:g} s" + (
                 f"; {via} reported: {error_text}" if error_text else ""
             )
             return Outcome("unknown", why, evidence)
         self.has_left, self.out_since = True, time.monotonic()
+        self._was_out = True
         await self.plane.kill(self.token, [name])
         return Outcome("injected", evidence={**evidence, "after": sorted(after)})
 
@@ -240,12 +246,17 @@ class MembershipChange:
     async def join(self) -> UndoEvidence:
         """Let the node join again, unless it is still a running member, and return the evidence."""
         await self.removal_done.wait()
+        if self._is_undecided:
+            await self._finish_removal()
         name, deadline = self.node.name, time.monotonic() + JOIN_S
         out_s, why, joined = time.monotonic() - self.out_since, "no member responds", False
         while not joined and time.monotonic() < deadline:
             members = await self.agreed_view()
-            if members is not None and name in members and (await self.running.cluster.status(name)).running:
-                joined, why = True, ""  # it was never removed
+            if members is not None and name not in members:
+                self._was_out = True
+            elif members is not None and (not self._was_out or (await self.running.cluster.status(name)).running):
+                # It was never removed, or has rejoined. A member that another fault keeps down must not lose its data.
+                joined, why = True, ""
                 break
             if members is not None:
                 try:
@@ -254,7 +265,7 @@ class MembershipChange:
                 except Exception as error:  # an error in the target's hook: fetch the views and try again
                     why = str(error) or type(error).__name__
             await asyncio.sleep(POLL_INTERVAL_S)
-        problem = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why
+        problem = await self._await_service(deadline) if joined else why
         report: dict[str, NodeEvidence] = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
         evidence: UndoEvidence = {
             "exercised": self.has_left and not problem,
@@ -264,12 +275,32 @@ class MembershipChange:
         }
         return {**evidence, "why": f"{name} did not rejoin: {problem}"} if problem else evidence
 
+    async def _finish_removal(self) -> None:
+        """Repeat a removal that another fault has interrupted. It could otherwise take effect after the node was taken to have stayed."""
+        await self._remove(time.monotonic() + RESOLVE_S)
+        if await self.wait_for_view(is_in=False, seconds=RESOLVE_S) is not None:
+            self._was_out, self._is_undecided = True, False
+
+    async def _await_service(self, deadline: float) -> str:
+        """Tell a new node to join, and wait until it serves. Return why it does not, or ""."""
+        introduce = with_defaults(self.members, MembershipDefaults).introduce
+        while self._sponsor:
+            try:
+                await call_hook(introduce, self.running.access(self.node.name), self.running.access(self._sponsor).node)
+                self._sponsor = ""
+            except Exception as error:  # the target's hook may fail in any way until the node listens
+                if time.monotonic() > deadline:
+                    return f"`introduce` failed: {str(error) or type(error).__name__}"
+                await asyncio.sleep(POLL_INTERVAL_S)
+        return await self.running.serves(self.node.name, max(1.0, deadline - time.monotonic()))
+
     async def _add_and_start(self, via: str) -> bool:
         """Announce the node to the member `via`, wipe its data and start it. Return True if it started."""
         name, cluster = self.node.name, self.running.cluster
         await cluster.kill([name])
         target = await call_hook(self.members.join, self.running.access(via), self.node, cluster.runs(name))
         await self._wipe(target)
+        self._sponsor = via
         started = await self.plane.start([name])
         return bool(started["in_place"])
 

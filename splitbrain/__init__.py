@@ -3,6 +3,7 @@
 Only these names are public and stable. Every module below `splitbrain` is private and may move.
 
     a target     Target, Client, ErrorTable, Result, Definite, Indefinite, Access, Node, Site, Recipe, Wheel, Service, Option, Membership,
+                 UnsweptAction,
                  Compacted; its consistency model: Promise, OBJECTS, TRANSACTIONS; detection in containers: Container, Instance, Survey;
                  connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk;
                  its replication: NotLeader, Shard, SnapshotLogs
@@ -69,6 +70,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.fault import View as View
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
+    from splitbrain.harness.core.protocols.maintenance import UnsweptAction as UnsweptAction
     from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
     from splitbrain.harness.core.protocols.promise import Promise as Promise
@@ -142,6 +144,7 @@ _HOME = {
     "Interruption": "splitbrain.harness.core.protocols.conditions",
     "Invariant": "splitbrain.checkers.invariant",
     "Judged": "splitbrain.harness.testing.calls",
+    "UnsweptAction": "splitbrain.harness.core.protocols.maintenance",
     "Membership": "splitbrain.harness.core.protocols.target",
     "Model": "splitbrain.harness.check.protocol",
     "NeverDecreases": "splitbrain.harness.core.protocols.status",

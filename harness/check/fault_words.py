@@ -23,6 +23,7 @@ PARTICIPLES = {
     "io_error": "hit by an I/O error",
     "kill": "killed",
     "loss": "on lossy links",
+    "maintenance": "under maintenance",
     "membership": "removed from the cluster",
     "memory": "short of memory",
     "partition": "partitioned",

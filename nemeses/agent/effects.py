@@ -144,6 +144,7 @@ class Effects:
             "pause": pause_mechanism(),
             "process": {"name": "signals, sent by the cluster", "works": True},
         }
+        mechanisms["maintenance"] = {"name": "the target's own actions, if it declares any", "works": True}
         mechanisms["command"] = {"name": "a shell, started by the cluster", "works": True}
         if request.get("links", True):
             backend: BlockingMechanism | None

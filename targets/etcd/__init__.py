@@ -21,6 +21,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
+from splitbrain.harness.core.protocols.maintenance import UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Wheel
@@ -220,8 +221,8 @@ class Etcd(Database):
             client.close()
 
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:
-        """Return compaction, which drops old revisions, and defragmentation, which rewrites the database file."""
-        return {"compaction": _compact, "defragmentation": _defragment}
+        """Return compaction, which drops old revisions, defragmentation, which rewrites the database file, and a change of leader."""
+        return {"compaction": _compact, "defragmentation": _defragment, "leadership-transfer": UnsweptAction(_transfer_leadership)}
 
     def membership(self) -> EtcdMembers:
         """Return the adapter for etcd's membership API."""
@@ -245,12 +246,26 @@ async def _is_leader(access: Access) -> bool:
 
 async def _compact(access: Access) -> None:
     with contextlib.closing(EtcdClient(access)) as client:
+        await client.open()
         await client.call("kv/compaction", {"revision": (await client.status())["header"]["revision"], "physical": True})
 
 
 async def _defragment(access: Access) -> None:
     with contextlib.closing(EtcdClient(access)) as client:
+        await client.open()
         await client.call("maintenance/defragment", {})
+
+
+async def _transfer_leadership(access: Access) -> None:
+    with contextlib.closing(EtcdClient(access)) as client:
+        await client.open()
+        status = await client.status()
+        own_id = status["header"]["member_id"]
+        members = (await client.call("cluster/member/list", {}))["members"]
+        voters = [member["ID"] for member in members if member["ID"] != own_id and not member.get("isLearner")]
+        if status.get("leader") != own_id or not voters:
+            raise Definite("it leads no other member")
+        await client.call("maintenance/transfer-leadership", {"targetID": voters[0]})
 
 
 def _format_url(host: str, port: int) -> str:

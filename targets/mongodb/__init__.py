@@ -15,9 +15,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
@@ -36,6 +37,7 @@ from splitbrain.targets.mongodb import collection, detect, fixes, preflight, rea
 from splitbrain.targets.mongodb.client import DocumentClient, MongoClient, RouterOnlyClient
 from splitbrain.targets.mongodb.connection import PORT, load_library
 from splitbrain.targets.mongodb.promises import PROMISES
+from splitbrain.targets.mongodb.reach import ask_if_allowed
 from splitbrain.targets.mongodb.url import read_servers
 from splitbrain.targets.tls import TLS_OPTIONS
 
@@ -158,6 +160,19 @@ class Mongodb(Database):
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has applied everything that the primary has written so far, else what it lacks."""
         return await topology.find_lag(access)
+
+    def maintenance(self) -> Mapping[str, Action]:
+        """Return a checkpoint, and a step-down, which only a primary with a current secondary accepts."""
+
+        def make_action(command: Mapping[str, Any]) -> Action:
+            async def send(access: Access) -> None:
+                async with topology.connect(access) as connection:
+                    if not await ask_if_allowed(connection, command):
+                        raise Definite(f"the server refused {next(iter(command))}")
+
+            return UnsweptAction(send)
+
+        return {"checkpoint": make_action({"fsync": 1}), "step-down": make_action({"replSetStepDown": 2, "secondaryCatchUpPeriodSecs": 1})}
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports, or its router's if the server refuses the login."""

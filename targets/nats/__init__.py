@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
 from splitbrain.harness.core.urls import Server, Url
@@ -134,8 +135,8 @@ class Nats(Database):
         return start.build_service(node, site, self.opt, self.joined)
 
     def membership(self) -> NatsMembers | None:
-        """Return the membership adapter, or None without the system account that it needs."""
-        return NatsMembers() if self.opt["admin"] else None
+        """Return the membership adapter, or None without the system account that it needs, or if a stream has only one replica."""
+        return NatsMembers() if self.opt["admin"] and self.opt["replicas"] != 1 else None
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if JetStream answers through this node and the run's streams are available, else the reason."""
@@ -157,6 +158,10 @@ class Nats(Database):
                 if replica["name"] == name and (not replica["current"] or replica.get("lag")):
                     problems.append(f"{replica.get('lag') or 'some'} messages behind the leader of {stream['config']['name']}")
         return "; ".join(problems) or None
+
+    def maintenance(self) -> Mapping[str, Action]:
+        """Return a transfer of the leadership of the run's streams."""
+        return {"step-down": UnsweptAction(topology.step_down)}
 
     async def version(self, access: Access) -> str:
         """Return the version from the server's INFO message."""

@@ -45,6 +45,18 @@ async def describe_run_streams(connection: NatsConnection, run: str) -> tuple[li
     return [each for each in results if isinstance(each, dict)], [each for each in results if isinstance(each, str)]
 
 
+async def step_down(access: Access) -> None:
+    """Make a server give up the leadership of the run's replicated streams. Raise Definite if it leads none."""
+    name = (await read_server_info(access))["server_name"]
+    async with connect(access) as connection:
+        described, _ = await describe_run_streams(connection, access.site.run_id)
+        led = [each for each in described if each.get("cluster", {}).get("leader") == name and each["cluster"].get("replicas")]
+        if not led:
+            raise Definite("it leads no replicated stream")
+        for stream in led:
+            await connection.api(f"STREAM.LEADER.STEPDOWN.{stream['config']['name']}")
+
+
 async def find_stream_leaders(site: Site, options: Mapping[str, Any]) -> list[Node]:
     """Return the nodes that claim to lead one of the run's streams."""
 

@@ -15,6 +15,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url, is_by_url
@@ -158,6 +159,18 @@ class Opensearch(Database):
         async with topology.connect(access) as connection:
             copies = await topology.list_copies(connection, topology.index_name(access.site.run_id))
         return next((f"a copy of the run's shard is {copy['state'].lower()}" for copy in copies if copy["state"] != "STARTED"), None)
+
+    def maintenance(self) -> Mapping[str, Action]:
+        """Return a flush, which trims the translog, and a merge of segments. Both concern only the run's index."""
+
+        def make_action(verb: str) -> Action:
+            async def send(access: Access) -> None:
+                async with topology.connect(access) as connection:
+                    await connection.ask("POST", f"/{topology.index_name(access.site.run_id)}/{verb}")
+
+            return UnsweptAction(send)
+
+        return {"flush": make_action("_flush"), "merge": make_action("_forcemerge")}
 
     async def version(self, access: Access) -> str:
         """Return the version that the node reports."""

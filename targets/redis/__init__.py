@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
@@ -33,6 +34,7 @@ from splitbrain.targets.database import (
 from splitbrain.targets.redis import detect, fixes, start, topology
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
+from splitbrain.targets.redis.maintenance import rewrite_data_file
 from splitbrain.targets.redis.preflight import check_permissions, inspect_redis
 from splitbrain.targets.redis.slots import ClusterClient, find_primary_of, find_shards
 from splitbrain.targets.redis.url import read_redis_url
@@ -254,6 +256,10 @@ class Redis(Database):
             )
         behind = int(primary_info["master_repl_offset"]) - int(own_info["slave_repl_offset"])
         return f"{behind} bytes behind the primary" if behind > 0 else None
+
+    def maintenance(self) -> Mapping[str, Action]:
+        """Return the rewrite of the append-only file or the snapshot."""
+        return {"rewrite": UnsweptAction(rewrite_data_file)}
 
     async def version(self, access: Access) -> str:
         """Return the version from INFO."""

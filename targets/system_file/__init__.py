@@ -18,6 +18,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -31,19 +32,21 @@ from splitbrain.harness.core.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.copies import DiskRequest
+from splitbrain.harness.core.protocols.maintenance import Action
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.system_file.client import CasFileClient, FileClient
-from splitbrain.targets.system_file.commands import Command
+from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command
 from splitbrain.targets.system_file.file import DOCS_PAGE, SystemFile, read_system_file
 from splitbrain.targets.system_file.housekeeping import Housekeeper
 from splitbrain.targets.system_file.preflight import check_nodes, is_member
 from splitbrain.targets.system_file.rehearsal import Rehearsal
 from splitbrain.targets.system_file.replies import MISSING, OK
 from splitbrain.targets.system_file.runner import Runner
+from splitbrain.targets.system_file.steps import Step
 
 WRITE_ONCE, REGISTER = "write-once", "register"
 HTTP_RATE, COMMAND_RATE = 50.0, 12.0  # operations a second; the final reads repeat each write once for each node
@@ -89,6 +92,14 @@ class DescribedSystem(FileTarget):
         if self.file.loads_by_command:
             reasons[CLIENT_FAULTS] = "its commands run inside the nodes, so clients have no link to cut"
         return reasons
+
+    def maintenance(self) -> Mapping[str, Action]:
+        return {name: partial(self._maintain, step) for name, step in self.file.maintenance.items()}
+
+    async def _maintain(self, step: Step, access: Access) -> None:
+        result = await self._runner.perform(step, access)
+        if result.outcome != OK:  # also an undeclared reply: a wrong path must not count as an action that was interrupted
+            raise Definite(result.reply.describe())
 
     def list_writes(self, prefix: str) -> Sequence[str]:
         return [f"keys that begin with {prefix}"] if self.file.cleanup else []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import posixpath
+import re
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -58,12 +59,14 @@ class SystemFile(NamedTuple):
     cleanup: Sequence[Step]
     data: Sequence[str] = ()  # the folders in which the nodes keep their data
     unpromised: Sequence[str] = ()  # the faults that the system need not survive
+    maintenance: Mapping[str, Step] = {}  # an operator's actions, by name
     snapshot_logs: SnapshotLogs | None = None
 
     @property
     def steps(self) -> list[Step]:
         """All of its steps."""
-        return [*filter(None, (self.write, self.read, self.cas, self.primary, self.ready)), *self.setup, *self.cleanup]
+        single = filter(None, (self.write, self.read, self.cas, self.primary, self.ready))
+        return [*single, *self.setup, *self.cleanup, *self.maintenance.values()]
 
     @property
     def loads_by_command(self) -> bool:
@@ -80,7 +83,7 @@ def read_system_file(path: Path) -> SystemFile:
     table = _load_table(path)
     with _report_at(path.name):
         check_keys(table, [*KINDS, *SETTINGS])
-        steps = {name: _read_steps(path, table, name) for name in KINDS}
+        steps = {name: _read_steps(path, table, name) for name in KINDS if name != "maintenance"}
         for name in ("write", "read"):
             if not steps[name]:
                 raise StepError(f"has no `{name}` step", f"a system file needs `write` and `read`: {DOCS_PAGE}")
@@ -105,6 +108,7 @@ def read_system_file(path: Path) -> SystemFile:
             cleanup=steps["cleanup"],
             data=_read_data_folders(table),
             unpromised=_read_unpromised(table),
+            maintenance=_read_actions(path, table),
             snapshot_logs=_read_snapshot_logs(table),
         )
     for step in file.steps:
@@ -140,6 +144,20 @@ def _read_steps(path: Path, table: Mapping[str, Any], name: str) -> list[Step]:
     is_sequence = name in ("setup", "cleanup") and isinstance(table[name], list)
     with _report_at(f"{path.name}: `{name}`"):
         return [read_step(name, each, headers, env) for each in (table[name] if is_sequence else [table[name]])]
+
+
+def _read_actions(path: Path, table: Mapping[str, Any]) -> dict[str, Step]:
+    given, hint = table.get("maintenance", {}), "write maintenance.snapshot = 'POST /snapshot'"
+    if not isinstance(given, dict) or given.keys() & {"http", "run"}:
+        raise StepError("needs a name for each step of `maintenance`", hint)
+    headers, env = read_texts(table, "headers"), read_texts(table, "env")
+    actions = {}
+    for name, step in given.items():
+        if not re.fullmatch(r"[\w-]+", name):
+            raise StepError(f"has {name!r} in `maintenance`, but a name has only letters, digits, - and _", hint)
+        with _report_at(f"{path.name}: `maintenance.{name}`"):
+            actions[name] = read_step("maintenance", step, headers, env)._replace(name=f"maintenance.{name}")
+    return actions
 
 
 def _read_services(table: Mapping[str, Any]) -> list[str]:

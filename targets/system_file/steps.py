@@ -42,6 +42,7 @@ KINDS = {
     "cas": Kind((OK, CONFLICT), (FAIL, NOT_LEADER), ("key", "value"), ("old", "version"), (OWN, PRIMARY)),
     "primary": Kind((OK,)),
     "ready": Kind(optional=(OK,)),
+    "maintenance": Kind(optional=(OK, FAIL)),
     "setup": Kind(optional=(OK,), places=("any", PRIMARY, ALL)),
     "cleanup": Kind(optional=(OK,), allows=("key",), places=("any", PRIMARY, ALL)),
 }

@@ -5,12 +5,15 @@ import copy
 from random import Random
 from types import SimpleNamespace
 
+import pytest
+
 from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.core.protocols.maintenance import UnsweptAction, list_swept_actions
 from splitbrain.harness.core.protocols.target import Node, Target
-from splitbrain.nemeses import membership
+from splitbrain.nemeses import maintenance, membership
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.rolling import Rolling
 from splitbrain.nemeses.shared import node_by_node as turns
@@ -271,3 +274,76 @@ async def test_slow_stops_stay_within_the_total_timeout(monkeypatch):
     view = SimpleNamespace(running=None)
     outcome = await turns.restart_in_turn(Plane(), "1", [["n1"], ["n2"], ["n3"]], {"by": "stop", "limit": 20.0, "pause": 0.0}, view)
     assert outcome.result == "injected" and now[0] <= turns.TOTAL_TIMEOUT_S
+
+
+async def test_a_new_node_is_told_to_join_once_it_runs():
+    world, fault, calls = FakeCluster(), Membership(), []
+
+    def introduce(access, member):
+        calls.append((access.node.name, member.name, access.node.name in world.up))
+        if len(calls) == 1:
+            raise ConnectionRefusedError
+
+    world.target.introduce = introduce
+    await fault.inject(world, "1", ["n2"], {"least": 2}, world.view())
+    assert (await fault.heal(world, "1")).result == "healed" and calls == [("n2", "n1", True)] * 2
+
+
+@pytest.mark.parametrize("is_repeat_heard", [False, True])
+async def test_after_an_interrupted_removal_a_node_is_wiped_only_once_it_is_out(monkeypatch, is_repeat_heard):
+    async def time_out(access, node):
+        raise Indefinite("no answer")
+
+    monkeypatch.setattr(membership, "RESOLVE_S", 0.0)
+    monkeypatch.setattr(membership, "JOIN_S", 0.1)
+    world, fault = FakeCluster(), Membership()
+    world.target.leave = time_out
+    assert (await fault.inject(world, "1", ["n2"], {"least": 2}, world.view())).result == "unknown"
+    if is_repeat_heard:
+        del world.target.leave
+    else:
+        world.up.discard("n2")
+        asyncio.get_running_loop().call_later(0.05, world.up.add, "n2")
+    await fault.heal(world, "1")
+    assert ("n2 becomes 1 wiped" in world.log) == is_repeat_heard
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome", "is_exercised"),
+    [
+        (None, "completed", True),
+        (Indefinite("cut"), "interrupted", True),
+        (Definite("no"), "refused", False),
+        (KeyError(1), "failed", False),
+    ],
+)
+async def test_the_outcome_of_a_maintenance_action_is_recorded(error, outcome, is_exercised):
+    def act(access):
+        if error:
+            raise error
+
+    world, fault = FakeCluster(), maintenance.Maintenance()
+    world.target.maintenance = lambda: {"snapshot": UnsweptAction(act)}
+    injected = await fault.inject(world, "1", ["n1"], {}, world.view())
+    evidence = (await fault.heal(world, "1")).evidence
+    assert injected.evidence["replay"] == {"action": "snapshot"}
+    assert (evidence["outcomes"]["n1"]["outcome"], evidence["exercised"]) == (outcome, is_exercised)
+
+
+async def test_actions_take_turns_and_none_outlives_its_fault(monkeypatch):
+    async def hang(access):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(maintenance, "ANSWER_WAIT_S", 0.01)
+    world, fault, names, tasks = FakeCluster(), maintenance.Maintenance(), [], asyncio.all_tasks()
+    world.target.maintenance = lambda: dict.fromkeys("abc", hang)
+    for token in "123":
+        await fault.inject(world, token, NODES, {}, world.view())
+        names.append((await fault.heal(world, token)).evidence["action"])
+    await asyncio.sleep(0)
+    assert sorted(names) == list("abc") and asyncio.all_tasks() == tasks
+    assert (await fault.inject(world, "4", NODES, {"action": "d"}, world.view())).result == "skipped"
+
+
+def test_a_sweep_leaves_out_marked_actions():
+    assert list_swept_actions({"compact": print, "transfer": UnsweptAction(print)}) == ["compact"]

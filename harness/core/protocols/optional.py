@@ -38,6 +38,14 @@ class SiteDefaults(Protocol):
         return self.endpoint(node, port)
 
 
+class MembershipDefaults(Protocol):
+    """The optional members of a `Membership`, which describes them."""
+
+    async def introduce(self, access: Any, member: Any) -> None:
+        """Do nothing: the new node joins by itself."""
+        return
+
+
 def with_defaults(extension: Any, defaults: type) -> Any:
     """Return an object or a class with the members of `defaults` that it lacks. It is never changed."""
     cls = extension if isinstance(extension, type) else type(extension)

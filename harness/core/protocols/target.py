@@ -151,6 +151,9 @@ class Membership(Protocol):
 
     Every call is sent to one node (`access`). Raising `Definite` means that nothing changed. After any other error the outcome is unknown,
     and `view` decides.
+
+    If a new node must itself be told to join, add `introduce(access, member)`. It is sent to that node once it has been started, with
+    the `Node` of a member, and is repeated until it raises no error.
     """
 
     async def view(self, access: Access) -> Sequence[str] | None:
@@ -446,7 +449,11 @@ class Target:
         return None
 
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:
-        """Return the actions that rewrite a node's files and keep its data, such as a compaction, by name. A sweep crashes them too."""
+        """Return an operator's actions that must keep the data, such as a compaction or a transfer of leadership, by name.
+
+        The default faults start one on all nodes at once, and interrupt it. A node that it does not apply to raises `Definite`.
+        A sweep crashes them too, except each `UnsweptAction`.
+        """
         return {}
 
     def unpromised(self) -> Mapping[str, str]:

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.sweep import Case, Sweep
@@ -169,7 +170,10 @@ class Campaign:
 
     def _list_activities(self, roles: Iterable[Role]) -> list[Crash]:
         """Return the activities other than the load, in the order in which they are learned."""
-        actions = [Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE) for name in self._runner.target.maintenance()]
+        actions = [
+            Crash("maintenance", action=name, warm_up=OPS_BEFORE_MAINTENANCE)
+            for name in list_swept_actions(self._runner.target.maintenance())
+        ]
         if len(self._runner.serving) == 1:
             # After a restart, an action may replace files that it only created before.
             actions += [replace(action, restarted=True) for action in actions]

@@ -33,6 +33,7 @@ from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_s
 from splitbrain.harness.core.op import INVOKE, NEMESIS
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Hit, PointBackend
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, await_ready, await_recovery, retry_hook
@@ -250,7 +251,7 @@ class CrashRunner:
             await load_until_point(self.session, self.watch, crash, self.node, self.stop)
             await self.check_again(outcome)
         if crash.during == "load" and crash.fault in ("torn", "reordered"):
-            tasks = [Crash("maintenance", action=name) for name in self.target.maintenance()]
+            tasks = [Crash("maintenance", action=name) for name in list_swept_actions(self.target.maintenance())]
         for task in (each for each in tasks if outcome.has_passed):
             await self.session.load(FEW_OPS)
             if problem := await self._act(task, CrashOutcome()):

@@ -1,0 +1,48 @@
+"""Decides where a run may act as the system's operator without being asked: by changing its members, or by starting maintenance."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.shards import list_shards
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.store.plan import Plan
+
+MEMBERSHIP, MAINTENANCE = "membership", "maintenance"  # each names a hook of the target, a fault and its effect
+
+
+def list_hooks(target: Target) -> frozenset[str]:
+    """Return those of the two that the target declares."""
+    has_membership = target.membership() is not None or target.container_membership() is not None
+    declared = {MEMBERSHIP: has_membership, MAINTENANCE: bool(target.maintenance())}
+    return frozenset(hook for hook, is_declared in declared.items() if is_declared)
+
+
+def restrict_mechanisms(mechanisms: Mapping[str, Mechanism], target: Target) -> Mapping[str, Mechanism]:
+    """Return a cluster's mechanisms. That of maintenance works only if the target has actions."""
+    if target.maintenance():
+        return mechanisms
+    return {**mechanisms, MAINTENANCE: Mechanism(MAINTENANCE, works=False, why=f"{target.name} declares no maintenance actions")}
+
+
+def find_reservations(plan: Plan, target: Target) -> dict[str, str]:
+    """Return effect -> why the gate permits it only if the user names it."""
+    if plan.is_borrowed:
+        return dict.fromkeys((MEMBERSHIP, MAINTENANCE), "on a system that the run did not start, it must be named")
+    why = _explain_unsafe_replacement(plan, target)
+    return {MEMBERSHIP: why} if why else {}
+
+
+def _explain_unsafe_replacement(plan: Plan, target: Target) -> str:
+    """Return why replacing a member could fail on a correct system, or ""."""
+    if plan.compose_files and target.container_membership() is None:
+        return f"{target.name} cannot tell a copy's members of a change"
+    if plan.compose_files and {"io_error", "io-error"} & set(plan.nemesis):
+        return "a copy's nodes cannot be replaced while their system calls are traced"
+    if any(len(shard.nodes) == 1 for shard in list_shards(target)):
+        return "a shard has only one node"
+    # An election passes over a member that lacks data. A quorum counts it at once.
+    if not target.elections and type(target).in_sync is Target.in_sync:
+        return f"{target.name} has no `in_sync`, so nothing shows when a new member has the data"
+    return ""
