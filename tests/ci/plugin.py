@@ -14,6 +14,7 @@ import pytest
 
 from tests.ci import durations, executed, retries, selection, skips, tracing
 from tests.ci.durations import strip_parameters
+from tests.ci.progress import Progress
 from tests.ci.settled import SETTLED_KEY, SettledRecorder
 
 FAILURES_KEY = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
@@ -38,6 +39,7 @@ def pytest_addoption(parser):
     parser.addoption("--shard", type=parse_shard, metavar="I/N", help="only the Ith of N shares of the selected tests, of about equal time")
     parser.addoption("--kubernetes", action="store_true", help="CI's tests on the Kubernetes lab; long ones by rotation or for a change")
     parser.addoption("--retry", action="store_true", help="only the tests that failed in the last run, if all of them may be retried")
+    parser.addoption("--resume", metavar="FILE", help="note each outcome in this file, and leave out the tests that it has as passed")
     parser.addoption("--no-skips", action="store_true", help="a test that skips because something is not installed fails")
     parser.addoption("--note-slow", action="store_true", help="store the times of this run in tests/durations.tsv")
     parser.addoption("--note-executed", action="store_true", help="store the source files that these tests call in tests/executed.tsv")
@@ -58,6 +60,8 @@ def pytest_configure(config):
     config.pluginmanager.register(Runner(config))
     if config.option.note_settled:
         config.pluginmanager.register(SettledRecorder(config))
+    if config.option.resume:
+        config.pluginmanager.register(Progress(config, Path(config.option.resume).absolute()))
     if config.option.shard:
         config.pluginmanager.register(Shard(*config.option.shard))
     if not hasattr(config, "workerinput"):

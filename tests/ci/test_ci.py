@@ -182,3 +182,28 @@ def test_no_file_imports_a_test_module_and_only_tests_import_from_tests():
     for path, names in imports.items():
         forbidden = r"tests\..*\btest_" if path.is_relative_to(TOP / "tests") else r"tests\b"
         assert not [name for name in names if re.match(forbidden, name)], path
+
+
+RESUMED = """
+def test_once(): assert FIRST
+def test_skipped(): pytest.skip("no Go here")
+def test_repaired(): assert not FIRST
+def test_interrupted():
+    if FIRST: raise KeyboardInterrupt
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", ["", "-p xdist.plugin -n 1 --dist loadgroup"], ids=["alone", "xdist"])
+def test_a_stopped_suite_goes_on_and_reports_all_sessions(tmp_path, options):
+    write_suite(tmp_path, RESUMED)
+    words = ["--all", "--resume=progress.jsonl", *options.split()]
+    stopped = run_pytest(tmp_path, *words)
+    assert stopped.returncode != 0 and "in all: 1 passed" in stopped.stdout, stopped.stdout + stopped.stderr
+    with (tmp_path / "progress.jsonl").open("a") as file:
+        file.write('{"id": "tests/te')
+    resumed = run_pytest(tmp_path, *words)
+    assert resumed.returncode == 0 and "3 passed, 0 failed, 1 skipped, 0 xfailed, 0 not run" in resumed.stdout
+    assert re.search(r"no Go here.*\n.*test_skipped", resumed.stdout) and re.search(r"earlier failure.*\n.*test_repaired", resumed.stdout)
+    assert run_pytest(tmp_path, *words, "-k", "once").returncode == 0
+    assert run_pytest(tmp_path, "--resume=pytest.ini").returncode == pytest.ExitCode.USAGE_ERROR
