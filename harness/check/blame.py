@@ -10,6 +10,7 @@ from splitbrain.harness.check.accesses import share_table
 from splitbrain.harness.store.trials import Message, Staleness, TrialRecord, normalize_table
 
 AGGREGATE = re.compile(r"SELECT\s+(COUNT|SUM|MAX|MIN|AVG)\s*\(", re.IGNORECASE)
+ROLLBACK_ANSWERS = ("error 40001", "error 40P01", "error 1213")  # serialization failures and deadlocks, in PostgreSQL and MySQL
 
 
 class StaleRead(NamedTuple):
@@ -46,7 +47,7 @@ def list_stale_reads(trial: TrialRecord) -> list[StaleRead]:
 def choose_stale_read(trial: TrialRecord, tables: Collection[str]) -> StaleRead | None:
     """Return the read to blame for wrong data in these tables. Return None if none was stale, or if it could be one of several tables."""
     wrong = [normalize_table(table) for table in tables]
-    candidates = [each for each in list_stale_reads(trial) if _may_be_cause(each, trial)]
+    candidates = [each for each in list_stale_reads(trial) if _may_be_cause(each, trial) and not _was_retried(each.read, trial)]
     # A request that is refused in turn leaves its later reads without a comparison. The read that refuses it is the cause.
     candidates = [each for each in candidates if each.staleness.is_proved] or candidates
     if aggregate := _find_used_aggregate(candidates, trial, wrong):
@@ -70,6 +71,13 @@ def _may_be_cause(candidate: StaleRead, trial: TrialRecord) -> bool:
         return True
     has_missed_row = candidate.read.answer.startswith("0 ")  # as a worker does that was started before the commit
     return has_missed_row or not _has_writer_overtaken(trial)
+
+
+def _was_retried(read: Message, trial: TrialRecord) -> bool:
+    """Return True if the server rolled a transaction back after this read, and the read was then sent again."""
+    later = [message for message in trial.messages if message.at_s > read.at_s and message.point.receiver == read.point.receiver]
+    rollback = next((message for message in later if message.answer in ROLLBACK_ANSWERS), None)
+    return rollback is not None and any(message.at_s > rollback.at_s and message.point.name == read.point.name for message in later)
 
 
 def _has_writer_overtaken(trial: TrialRecord) -> bool:

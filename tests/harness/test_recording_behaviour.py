@@ -356,3 +356,23 @@ def test_a_refusal_that_counts_an_attempt_does_not_pass_as_not_sent(monkeypatch,
 
     app = SqlApplication("CREATE TABLE cards (id INTEGER PRIMARY KEY, c1); INSERT INTO cards VALUES (1, 0)", verify=verify)
     assert app.test(monkeypatch, "verify wrong", "verify right", scope="races").valid is is_atomic
+
+
+@pytest.mark.parametrize("lines", [["buy"], ["buy", "get"]])
+@pytest.mark.parametrize("counts_again", [True, False])
+def test_a_retry_that_skips_an_id_and_stores_its_tries_is_no_race(monkeypatch, lines, counts_again):
+    async def buy(app, body):
+        [(count,)] = await app.sql("SELECT count(*) FROM t")
+        if not await app.sql("INSERT INTO t (id, c2, c3) VALUES (?, ?, ?) ON CONFLICT DO NOTHING", count + 1, count + 1, 1):
+            [(now,)] = await app.sql("SELECT count(*) FROM t")
+            await app.sql(
+                "INSERT INTO t (id, c2, c3) VALUES (?, ?, ?) ON CONFLICT DO NOTHING", now + 2, (now if counts_again else count) + 1, 2
+            )
+        return 204
+
+    async def get(app, body):
+        return [{"id": key, "number": number} for key, number in await app.sql("SELECT id, c2 FROM t")]
+
+    app = SqlApplication("CREATE TABLE t (id INTEGER PRIMARY KEY, c2, c3)", buy=buy, get=get)
+    results = app.test(monkeypatch, *lines, scope="races")
+    assert results.valid is counts_again, make_report(results).format(in_full=False)

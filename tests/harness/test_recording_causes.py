@@ -231,3 +231,14 @@ def test_no_row_lock_is_suggested_for_a_stale_cache(monkeypatch):
     recognize = Judge.recognize
     monkeypatch.setattr(Judge, "recognize", lambda judge, trial: recognize(judge, trial)._replace(name="cache-aside-race"))
     assert find_witness(monkeypatch, "pay", pay=pay_carelessly)[0]["fix"].startswith("fill the cache only if")
+
+
+@pytest.mark.parametrize(
+    ("answer", "repeated", "cause"),
+    [("error 40001", "posts", None), ("error 1213", "posts", None), ("error 40001", "tags", POST), ("1 row", "posts", POST)],
+)
+def test_a_read_that_was_rolled_back_and_repeated_is_no_cause(answer, repeated, cause):
+    race = build_race((POST, "posts", {}))
+    race.messages[1].answer = answer
+    race.messages.append(Message(Point("api", "db", f"SELECT {repeated}"), RELEASED_S + 1))
+    assert name_cause(race, "posts") == cause

@@ -212,9 +212,17 @@ class Comparison:
         for reference, without_ids in zip(self.possible, others, strict=True):
             if reference.requests.keys() == self.outcomes.keys():
                 places -= reference.facts.keys() - without_ids.keys()
+        if Ids.SKIPPED in relations:
+            places -= self._find_chance_matches()
         self.facts = _replace_ids(self.facts, own, places)
         pairs = zip(self.possible, others, strict=True)
         self.possible = [reference._replace(facts=_replace_ids(reference.facts, without_ids, places)) for reference, without_ids in pairs]
+
+    def _find_chance_matches(self) -> set[Place]:
+        """Return the columns that equal new keys only by chance, since they did not skip with them: 1 and 2 beside the ids 1 and 3."""
+        own = _collect_ids(self.changes)
+        orders = [_collect_ids(order.observation.changes or ()) for order in self.list_serial()]
+        return {place for place, ids in own.items() if all(len(ids) < len(usual.get(place, ())) for usual in orders)}
 
 
 def summarize_probes(probes: Sequence[Shown], differs: bool) -> Probed:
@@ -229,9 +237,14 @@ def _list_same_probes(probe: Shown, references: Sequence[Reference]) -> list[Sho
     return [each for reference in references for each in reference.observation.probes or () if each.number == probe.number]
 
 
+def _collect_ids(changes: Sequence[Change]) -> Facts:
+    """Return only the values that hold a new key, without it."""
+    return collect_facts(replace(change, values=change.without_ids) for change in changes if change.without_ids)
+
+
 def _collect_without_ids(changes: Sequence[Change]) -> Facts:
     """Return the facts of the places that hold a new key, without it."""
-    places = collect_facts(replace(change, values=change.without_ids) for change in changes if change.without_ids)
+    places = _collect_ids(changes)
     facts = collect_facts(replace(change, values=change.values | change.without_ids) for change in changes)
     return {place: facts[place] for place in places if place.column}
 
