@@ -357,3 +357,9 @@ def test_a_window_of_a_recovery_is_required_after_twelve_first_crashes(during, w
     added = [planning.recover(Crash(fault="kill", after=WRITE, aim=Aim(nth=nth)), recovery) for nth in range(1, 13)]
     assert [summarize(cases) for cases in added] == [[("kill", 20, False)] * windows] * 11 + [[("kill", 20, True)] * windows]
     assert all((case.plan.after, case.plan.before, case.plan.aim) == (make_pattern("unlink undo"), None, Aim()) for case in added[0])
+
+
+@pytest.mark.parametrize(("during", "is_followed"), [("first start", False), ("start-up", True)])
+def test_a_first_start_gets_no_kill_right_after_a_call_that_another_follows(during, is_followed):
+    cases = Planning("kill").learn([["unlink old", *APPEND]], Crash(during))
+    assert bool(select(cases, "kill", UNLINK, None)) is is_followed

@@ -104,7 +104,7 @@ class Planner:
     def add_points(self, activity: Crash, calls: Sequence[Call], outcome: CrashOutcome, invoked_at: Sequence[int] = ()) -> bool:
         """Add the cases for the new points among an activity's calls. Return whether there were any."""
         load = f"load {activity.role}"  # the roles differ under load; a node that starts or stops has none
-        phase = load if activity.during == "load" else f"{activity.during} {activity.action}"
+        phase = load if activity.during == "load" else f"{activity.during} {activity.action}".rstrip()
         gaps = self._learner.learn(
             calls, phase, outcome.beginnings, outcome.kinds, (load, outcome.loaded_ns) if outcome.loaded_ns else None
         )
