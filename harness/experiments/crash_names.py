@@ -9,12 +9,17 @@ from typing import Any
 from splitbrain.harness.report.crashes import CRASH
 
 
+def name_crash(kind: str) -> str:
+    """Return the name of the crash whose anomalies have this `kind`."""
+    return f"{CRASH}-{zlib.crc32(kind.encode()):08x}"
+
+
 def name_crashes(results: Mapping[str, Any]) -> dict[str, str]:
     """Return name -> description for the different crashes in a results.json, the earliest first. A name can be part of a file's name."""
     crashes: dict[str, str] = {}
     for anomaly in results.get("anomalies", ()):
         if anomaly["type"] == CRASH and (kind := anomaly.get("kind")):
-            crashes.setdefault(f"{CRASH}-{zlib.crc32(kind.encode()):08x}", anomaly.get("witness", {}).get("text", kind))
+            crashes.setdefault(name_crash(kind), anomaly.get("witness", {}).get("text", kind))
     return crashes
 
 

@@ -4,11 +4,16 @@ import json
 import tomllib
 from pathlib import Path
 
+import msgspec
 import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.crash_lines import find_crash_line
 from splitbrain.checkers.crashes import Crash
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.fix_check import Symptom
 from splitbrain.harness.report.brief_history import build_brief_parts
 from testkit.checkers.histories_availability import SimulatedRun
@@ -176,3 +181,13 @@ def test_a_line_that_arrives_just_after_the_exit_counts_but_a_later_fault_does_n
 
 def test_silent_exits_differ_by_their_code():
     assert Crash({"code": 1}).kind != Crash({"code": 139}).kind
+
+
+def test_explain_takes_the_name_of_one_crash(tmp_path, capsys):
+    results = check(tmp_path, [(8, OUTPUT["go-apply"]), (9, OUTPUT["go-vote"])], exits=[8, 9])
+    _, second = name_crashes(msgspec.to_builtins(results))
+    assert explain_command(tmp_path / "run", CheckRequest(), OutputOptions(anomaly=second)) == 1
+    explained = capsys.readouterr().out.partition("── 1 of 1")[2]
+    assert "m.go:5" in explained and "m.go:4" not in explained
+    with pytest.raises(UsageError, match=second):
+        explain_command(tmp_path / "run", CheckRequest(), OutputOptions(anomaly="unexpected-exit-00000000"))

@@ -22,7 +22,10 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import UntrustedCodeError
 from splitbrain.harness.core.util.formatting import escape_lines, format_times
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.experiments.crash_names import name_crash
 from splitbrain.harness.history.write import write_history
+from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix
@@ -55,15 +58,25 @@ def explain_command(path: Path, request: CheckRequest, output: OutputOptions) ->
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
     if case is None:
         return _explain_findings(make_report(results), request, output)
-    selected = [candidate for candidate in results.anomalies if output.anomaly in ("", candidate.type)]
+    selected = _select_anomalies(results, output.anomaly)
     if output.anomaly and not selected:
-        present = ", ".join(results.counts) or "none"
+        present = ", ".join(dict.fromkeys([*results.counts, *map(_name_anomaly, results.anomalies)])) or "none"
         raise UsageError(f"{path} has no anomaly {output.anomaly!r}", way_out=f"available: {present}")
     if output.minimize and selected:
         return _minimize(path, case, results, request, output, selected[0].type)
     print(_format_explanation(case, results, output.most, output.anomaly))
     _write_cycle_graphs(results, output, output.anomaly)
     return results.exit_code
+
+
+def _name_anomaly(anomaly: Anomaly) -> str:
+    """Return the name that `search` and `shrink` give an anomaly."""
+    return name_crash(anomaly.kind) if anomaly.type == CRASH and anomaly.kind else anomaly.type
+
+
+def _select_anomalies(results: Results, wanted: str) -> list[Anomaly]:
+    """Return the anomalies with this type or name, or all for ""."""
+    return [anomaly for anomaly in results.anomalies if wanted in ("", anomaly.type, _name_anomaly(anomaly))]
 
 
 def _explain_findings(report: RunReport, request: CheckRequest, output: OutputOptions) -> int:
@@ -115,7 +128,7 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
         return
     from splitbrain.harness.report.cycle_picture import format_dot
 
-    text = format_dot([candidate for candidate in results.anomalies if type_ in ("", candidate.type)][: output.most])
+    text = format_dot(_select_anomalies(results, type_)[: output.most])
     if not text:
         print(f"\n{output.dot} was not written: none of these anomalies is a cycle of transactions")
         return
@@ -128,7 +141,7 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
 
 
 def _format_explanation(case: Case, results: Results, max_anomalies: int, type_: str) -> str:
-    selected = [candidate for candidate in results.anomalies if type_ in ("", candidate.type)]
+    selected = _select_anomalies(results, type_)
     selected.sort(key=lambda anomaly: anomaly.type not in results.broken)  # those that make the verdict come first
     if not selected:
         return escape_lines(format_verdict(results, in_full=True))
