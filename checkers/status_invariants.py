@@ -215,7 +215,10 @@ def _build_anomaly(rule: Rule, violation: Comparison, since: int) -> Anomaly:
         "since": since,
         "time": max(first.answered, second.answered),
     }
-    return Anomaly(BROKEN_INVARIANT, f'"{rule.name}" is broken: {_describe_samples(rule, violation)}', kind=rule.name, witness=witness)
+    message = f'"{rule.name}" is broken: {_describe_samples(rule, violation)}'
+    if rule.kind == "one-vote" and _get_values(rule, first)[1] in (0, "0"):  # it may also be a node's id, so it is not ignored
+        message += '; if 0 means "no vote yet", report None instead'
+    return Anomaly(BROKEN_INVARIANT, message, kind=rule.name, witness=witness)
 
 
 def _describe_samples(rule: Rule, comparison: Comparison) -> str:

@@ -260,3 +260,9 @@ def test_damage_to_files_excuses_a_node_long_after_the_fault():
 def test_an_exit_within_a_long_fault_does_not_end_its_excuse():
     samples, exit_event = report("n1", 7, {"commit": 9}, {"commit": 0}), {"event": "unexpected-exit", "node": "n1", "time": 6 * SECOND}
     assert check(COMMIT, samples, inject("memory", ["n1"], 2, 9), [exit_event]).valid is True
+
+
+@pytest.mark.parametrize("first", [0, 1])
+def test_a_first_vote_for_zero_is_said_to_be_a_possible_placeholder(first):
+    (anomaly,) = check(sb.OneVotePerTerm(), report("n1", 1, {"term": 4, "vote": first}, {"term": 4, "vote": 2})).anomalies
+    assert ("None" in anomaly.message) == (first == 0)

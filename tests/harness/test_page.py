@@ -14,7 +14,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.report.page.faults import build_fault_table
 from splitbrain.harness.report.page.groups import group_anomalies
 from splitbrain.harness.report.page.plots import build_plots
-from splitbrain.harness.report.page.write import PAGE_FILE
+from splitbrain.harness.report.page.write import PAGE_FILE, load_template
 from splitbrain.harness.report.panel import RunData
 from splitbrain.harness.report.text import format_markdown_report
 from splitbrain.harness.store.results import combine_verdicts
@@ -172,3 +172,8 @@ def test_adjacent_bars_are_merged():
 
     bars = Bars(*map(np.array, ([1, 0, 0, 0, 1], [0.0, 5.0, 0.0, 1.1, 2.0], [9.0, 6.0, 1.0, 2.0, 3.0])))  # row, begin, end
     assert [each.tolist() for each in bars.merge_adjacent(0.5)] == [[0, 0, 1], [0.0, 5.0, 0.0], [2.0, 6.0, 9.0]]
+
+
+def test_no_text_reaches_a_page_with_its_control_characters(tmp_path):
+    template = load_template("page.html.jinja", tmp_path).environment.from_string("{{ text }} {{ picture | safe }}")
+    assert template.render(text="<\x1b\n\t", picture="<b>\x07</b>") == "&lt;\\x1b\n\t <b>\\x07</b>"

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
 PAGE_FILE = "report.html"
 PAGE_MARK = '<meta name="generator" content="Splitbrain report 5">'  # a stored page with another number is written again
 MAX_NARROW_PICTURE_PX = 470  # a picture up to this width leaves room for the cause and the next steps beside it
+CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 STALE_MTIME = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
 
 
@@ -78,10 +79,18 @@ def load_template(name: str, path: Path) -> jinja2.Template:
     """Return a template that extends skeleton.html.jinja, for the page of the run or file at this path."""
     import jinja2
 
-    templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.report.page", "."), autoescape=True)
+    loader = jinja2.PackageLoader("splitbrain.harness.report.page", ".")
+    templates = jinja2.Environment(loader=loader, autoescape=True, finalize=_escape_controls)
     templates.filters |= {"quote": shlex.quote, "printable": escape_line}
     templates.globals |= {"mark": PAGE_MARK, "name": escape_line(path.name), "picture_css": read_picture_css()}
     return templates.get_template(name)
+
+
+def _escape_controls(value: Any) -> Any:
+    """Spell out the control characters of a text, which would reach the terminal of whoever prints the page. Markup stays markup."""
+    if not isinstance(value, str) or not CONTROL_CHARACTER.search(value):
+        return value
+    return type(value)(CONTROL_CHARACTER.sub(lambda found: escape_line(found[0]), value))
 
 
 def render_page(case: Case, results: Results, check_options: Sequence[str] = ()) -> str:
