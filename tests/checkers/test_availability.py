@@ -395,3 +395,13 @@ def test_nodes_that_are_not_ready_are_left_to_their_own_checker():
     run = kill_n1().add_load(down(5, 99))
     run.healed["not_recovered"] = [{"node": "n1"}]
     assert check(run)[0].valid is True
+
+
+def test_short_faults_inside_a_long_one_share_its_cost():
+    run = kill_n1().inject("pause", 6, 7, nodes=["n2"]).inject("pause", 10, 11, nodes=["n3"])
+    assert len(check(run.add_load(down(5, 6)))[1]) == 1
+
+
+def test_the_time_for_recovery_begins_when_the_longest_fault_ends():
+    run = kill_n1(T=6).inject("pause", 6, 7, nodes=["n2"])
+    assert check(run.add_load(down(5, 99)))[0].valid == "unknown"
