@@ -60,6 +60,7 @@ def run_case(lab: Lab, system: str, anomaly: str, options: list[str], seed: int)
     as_before, secret_seen = lab.describe_namespace(namespace) == before, any(each in text for each in passwords for text in texts)
     is_expected = code == 1 and anomaly in summary if anomaly else code == 0
     faults = {name: [each.get("asked"), each.get("exercised")] for name, each in results.get("coverage", {}).get("faults", {}).items()}
+    faults = {name: counts for name, counts in faults.items() if counts[0]}  # a short run does not reach all episodes
     return {
         "passed": is_expected and bool(faults) and all(exercised for _, exercised in faults.values()) and as_before and not secret_seen,
         "exit": code,

@@ -183,7 +183,8 @@ def by_hand(project, fault):
 
 def by_bare_run(project, fault):
     """As an earlier release planned it."""
-    Path("bare.toml").write_text(tomli_w.dumps({"target": "etcd", "nemesis": [fault], "chosen_faults": [fault]}))
+    permitted = [fault] if fault in HARMLESS or not project.survey.holds else []
+    Path("bare.toml").write_text(tomli_w.dumps({"target": "etcd", "nemesis": permitted, "chosen_faults": [fault]}))
     project.run("bare.toml")
 
 

@@ -69,7 +69,7 @@ def write_nats(folder, syncs):
     (folder / "nats.conf").write_text(json.dumps(settings, indent=1))
     server = {"image": copies.prepare_image("nats"), "volumes": ["./nats.conf:/nats.conf:ro", "/data"]}
     write_compose(folder, {name: server | {"command": f"nats-server -c /nats.conf -n {name}"} for name in names})
-    return SHORT
+    return [*SHORT, "--time-limit", "60"]
 
 
 def write_tarantool(folder, syncs):

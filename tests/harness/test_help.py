@@ -83,7 +83,7 @@ def test_run_lists_common_options_first_with_defaults(read_help):
     headings = [line for line in text.splitlines() if line.endswith(":") and not line.startswith(" ")]
     assert headings[:5] == ["Examples:", "Arguments:", "Common options:", "Load:", "Faults:"]
     common = text.partition("Common options:")[2].partition("Load:")[0]
-    assert "--time-limit SECONDS Duration of the fault phase (default: 30), or" in " ".join(common.split())
+    assert "--time-limit SECONDS Duration of the faults (default: 30;" in " ".join(common.split())
 
 
 @pytest.mark.parametrize("words", [(), ("etcd",)])

@@ -90,7 +90,8 @@ def test_look_shows_a_users_target(plan_for, capsys):
     assert look_command.look_command(plan, False) == 0
     shown = capsys.readouterr().out
     assert "failover time: about 9 s" in shown and "stop: fsync is off" in shown and "warning: a restart changes its host port" in shown
-    assert f"splitbrain run {plan.target} --compose bank --workload set --nemesis partition,pause -o T=9" in shown
+    assert f"splitbrain run {plan.target} --compose bank --workload set --nemesis default -o T=9" in shown
+    assert "--nemesis partition,pause\n" in shown
 
 
 def test_fault_mix_does_not_kill_containers_that_cannot_restart(plan_for, capsys):
