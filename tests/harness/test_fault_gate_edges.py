@@ -95,8 +95,9 @@ def test_a_second_survey_that_fails_protects_the_data_even_with_yes(project):
 
 
 def test_the_faults_of_a_suggested_schedule_are_not_the_users(project):
-    project.survey = Survey(schedule="kill-all")
-    project.run("")
+    project.survey = Survey()
+    Path("earlier.toml").write_text(tomli_w.dumps({"target": "etcd", "schedule": "kill-all", "chosen_faults": ["kill"]}))
+    project.run("earlier.toml")
     assert project.injected == {"kill"}
     project.survey, project.injected = Survey(endangered_by=LOST_IN_RESTART), set()
     replay_plan(project, project.store_run())

@@ -253,6 +253,14 @@ def test_the_first_measured_failover_time_is_kept_for_later_runs_and_for_shrinki
     assert {plan.target_options["T"] for plan in runs.plans[1:]} == {0.7}
 
 
+@pytest.mark.parametrize(("words", "expected_s"), [([], 85), (["--time-limit", "7"], 7)])
+def test_later_runs_are_as_long_as_the_measured_failover_time_requires(words, expected_s, tmp_path, monkeypatch):
+    runs = Runs(monkeypatch)
+    runs.measured_failover_s = 4.25
+    assert search(tmp_path, 2, "etcd", *words) == 0
+    assert runs.plans[1].time_limit == expected_s
+
+
 @pytest.mark.parametrize(("max_outage", "expected"), [("2T", None), ("2s", 0.7)])
 def test_a_measured_failover_time_does_not_change_a_limit_on_outages(max_outage, expected, tmp_path, monkeypatch):
     runs = Runs(monkeypatch)
