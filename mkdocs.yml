@@ -84,6 +84,7 @@ nav:
       - guides/check-a-history.md
       - guides/inject-by-hand.md
       - guides/write-a-target.md
+      - Other shapes of system: guides/system-shapes.md
       - guides/inside-the-nodes.md
       - guides/any-language.md
       - guides/embedded.md

@@ -26,6 +26,8 @@ def describe_reach(target: Target, plan: Plan, node_count: int, unsupported: Col
         _add_leaders(reach, target, plan.seed)
     _add_snapshots(reach, target, node_count)
     is_disposable = not plan.attach or bool(plan.compose_files)
+    if not is_disposable:
+        reach.steps |= {code: f"on a copy, {reach.steps[code]}" for code in reach.logs}
     for fault in _list_faults(target, plan, node_count):
         if not is_disposable:  # a verdict must not invite these faults on data that somebody needs
             reach.steps[fault] = COPY_STEP

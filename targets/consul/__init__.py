@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -116,6 +117,15 @@ class Consul(Database):
             f"for locks: PUT /v1/session/create (named {folder}), renew and destroy, and PUT /v1/txn on those keys",
             f"DELETE /v1/kv/{folder}?recurse",
         ]
+
+    def snapshot_logs(self) -> SnapshotLogs:
+        """Return the messages of its Raft library, in snapshot.go and raft.go."""
+        return SnapshotLogs(
+            taken="snapshot complete up to",
+            installed="Installed remote snapshot",
+            taken_hint="lower raft_snapshot_threshold and raft_snapshot_interval",
+            installed_hint="let a node miss more writes than raft_trailing_logs",
+        )
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if a consistent read succeeds."""

@@ -23,6 +23,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.maintenance import UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Wheel
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option, filter_servers
@@ -219,6 +220,15 @@ class Etcd(Database):
             return str((await client.status())["version"])
         finally:
             client.close()
+
+    def snapshot_logs(self) -> SnapshotLogs:
+        """Return the messages of etcdserver/server.go, for both of its loggers."""
+        return SnapshotLogs(
+            taken="saved snapshot",
+            installed=("applied snapshot", "finished applying incoming snapshot"),
+            taken_hint="run etcd with --snapshot-count 100",
+            installed_hint="--schedule follower-left-behind --rate 3000",
+        )
 
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:
         """Return compaction, which drops old revisions, defragmentation, which rewrites the database file, and a change of leader."""

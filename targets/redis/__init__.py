@@ -18,6 +18,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.shards import Shard
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -198,6 +199,15 @@ class Redis(Database):
     def client_class(self) -> type:
         """Return the client class for a Redis Cluster or for a single primary."""
         return ClusterClient if self.opt.get("topology") == "cluster" else RedisClient
+
+    def snapshot_logs(self) -> SnapshotLogs:
+        """Return the messages for a dump or a rewritten append-only file, and for a replica's full resync."""
+        return SnapshotLogs(
+            taken=("DB saved on disk", "Background AOF rewrite finished successfully", "Background RDB transfer terminated with success"),
+            installed="sync: Finished with success",
+            taken_hint="lower auto-aof-rewrite-min-size, or the limits of `save`",
+            installed_hint="restart a replica, with --nemesis kill",
+        )
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node's server and Sentinel have taken up their roles, else the reason."""

@@ -15,6 +15,7 @@ from typing import ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option
 from splitbrain.targets.tls import TLS_OPTIONS
@@ -98,6 +99,15 @@ class Zookeeper(Database):
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's packages."""
         return start.RECIPE
+
+    def snapshot_logs(self) -> SnapshotLogs:
+        """Return the messages of FileTxnSnapLog and Learner."""
+        return SnapshotLogs(
+            taken="Snapshotting: 0x",
+            installed="Getting a snapshot from leader",
+            taken_hint="run ZooKeeper with snapCount=100",
+            installed_hint="raise --rate, so that a node misses over 500 writes",
+        )
 
     async def check_ready(self, access: Access) -> str | None:
         """Open a session, which needs a quorum, and wait until the server has caught up with the leader."""

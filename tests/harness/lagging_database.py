@@ -66,12 +66,12 @@ class PlainTarget(Target):
         return None
 
 
-def run_set_workload(folder, target, store, final_wait=30.0, **planned):
+def run_set_workload(folder, target, store, final_wait=30.0, time_limit=0.1, **planned):
     """Run without faults. Return (the verdict, the event `final-reads`, the ok ops of the final phase, the printed lines)."""
 
     async def drive_run():
         events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}
-        plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=0.1, final_wait=final_wait, **planned)
+        plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=time_limit, final_wait=final_wait, **planned)
         instance, cluster = target(options), with_defaults(SimpleNamespace(nodes=NODES, plane=FakeFaultBackend([0])), ClusterDefaults)
         view = SimpleNamespace(on_op=lambda op: None, say=printed.append)
         workload = SetWorkload(WorkloadContext([node.name for node in NODES], 6, "", {}, plan.consistency, 1))
