@@ -60,6 +60,8 @@ class ListAppendWorkload(Workload):
         self.longest = max(1, int(options.get("max_txn_length", 4)))
         self.most_writes = max(1, int(options.get("max_writes_per_key", 32)))
         self.used: dict[str, None] = {}  # keys in order of first use
+        self._roles = reserve_readers(context) if self.write == "append" and options.get("readers") else None
+        self.has_readers = self._roles is not None
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
@@ -72,8 +74,9 @@ class ListAppendWorkload(Workload):
         distribution = self.context.options.get("distribution", "geometric")
         settings = _Settings(self.context.seed, self.context.prefix, self.longest, self.most_writes, self.write, distribution)
         txns = _Txns(settings, live, self.keys)
-        roles = reserve_readers(self.context) if self.write == "append" and self.context.options.get("readers") else None
-        return txns if roles is None else _WithReaders(txns, roles, min(self.longest, MAX_READER_KEYS), (f"{self.context.prefix}l0",))
+        if self._roles is None:
+            return txns
+        return _WithReaders(txns, self._roles, min(self.longest, MAX_READER_KEYS), (f"{self.context.prefix}l0",))
 
     def final(self) -> Any:
         """Read every key that was used on every node, several keys per transaction."""

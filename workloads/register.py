@@ -92,6 +92,7 @@ class RegisterWorkload(Workload):
             self.lasting = False
         if self.lasting:
             self.sparse_prefix = f"{context.prefix}k"
+        self.has_readers = self.lasting and self._count_readers() > 0
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:

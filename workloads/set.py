@@ -5,6 +5,8 @@ Values     ints from 0, each added once in the whole run
 Readers    if the target or --consistency promises linearizability, one thread per node only reads, mostly the set that was just added to.
            After 128 adds a new set begins, so that reads stay small. If the client ignores a set's name, there is one set, and the
            readers pause for longer as it grows
+Removes    with readers, only elements that they have found again are removed, so that no lost add is hidden. Under the default faults,
+           a tenth of the writes are removes if the client has `remove`, linearizability is promised, and the run started the nodes
 Load       without readers, all threads add to one set; with reads=0.02 two of a hundred ops read it (it grows, so keep them rare)
 Shards     a sharded system gets one set on each shard, and no readers
 Final      every set is read on every node, with retries until it answers
@@ -26,12 +28,13 @@ from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import MAX_TRIES, SLOWEST_READ_S, insist, on_every_node, read_keys_on_every_node
+from splitbrain.workloads.removals import GOLDEN_RATIO, Removals
 from splitbrain.workloads.roles import STRICT_MODELS, Roles
-from splitbrain.workloads.set_series import IGNORES_NAME, SetSeries, name_set
+from splitbrain.workloads.set_series import IGNORES_NAME, SET_SIZE, SetSeries, name_set
 
 REMOVAL_LAG = 20  # the most recent acknowledged elements are not removed, so that a removed element has had time to reach the replicas
 MIN_THREADS_PER_SET = 2  # so that adds can overlap
-GOLDEN_RATIO = (5**0.5 - 1) / 2  # its multiples modulo 1 are spread evenly, and have no period
+DEFAULT_REMOVES = 0.1  # of the writes
 
 
 class _Settings(NamedTuple):
@@ -45,7 +48,7 @@ class _Settings(NamedTuple):
 
 
 class SetWorkload(Workload):
-    """A set, grow-only unless removes are requested."""
+    """A set, to which each element is added once, and from which some may be removed."""
 
     name: ClassVar[str] = "set"
     title: ClassVar[str] = "a grow-only set: unique adds, reads on every node; no acknowledged element is lost"
@@ -54,7 +57,7 @@ class SetWorkload(Workload):
             None, "one thread per node only reads, in a series of small sets (default: if linearizability is promised)", kind=bool
         ),
         "reads": Option(0.0, "instead of readers: the fraction of all operations that read the whole set, such as 0.02"),
-        "removes": Option(0.0, "fraction of operations that remove an acknowledged element, each at most once, such as 0.2"),
+        "removes": Option(0.0, "fraction of operations (with readers: of writes) that remove an acknowledged element, such as 0.2"),
         "even": Option(False, "spread reads and removes evenly among the adds, whatever the seed"),
         "snapshots": Option(True, "require each read to be a snapshot; false checks each element separately, as quorum reads need"),
     }
@@ -81,14 +84,25 @@ class SetWorkload(Workload):
         if wanted is not None:
             return bool(wanted)
         # A client that was written for the final reads may read a lagging replica. That is a violation only if somebody promised more.
-        return not obstacle and self.context.is_promised and self.context.consistency in STRICT_MODELS
+        return not obstacle and self._is_strictness_promised()
+
+    def _is_strictness_promised(self) -> bool:
+        return self.context.is_promised and self.context.consistency in STRICT_MODELS
+
+    def _choose_share_of_removes(self) -> float:
+        """Return the share of removes in a load with readers. Under a weaker promise, a removed element may be allowed to come back."""
+        if self.context.may_remove and self._is_strictness_promised():
+            return DEFAULT_REMOVES
+        return self.rules.removes
 
     def _find_obstacle_to_readers(self) -> str:
         """Return the end of a sentence that says why the load cannot have readers, or ""."""
         if type(self) is not SetWorkload:  # it may build on the operations of one set, which have no key
             return "in a subclass"
-        if self.rules.reads or self.rules.removes:
-            return "together with the options reads or removes"
+        if self.rules.reads:
+            return "together with the option reads"
+        if self.rules.removes and self.rules.even:  # with readers, their answers decide when an element is removed
+            return "together with evenly spread removes"
         if self.rules.keys:  # each shard needs writers of its own, and a new name might be on another shard
             return "on a sharded system"
         if self.context.concurrency < 2 * len(self.context.nodes):
@@ -106,7 +120,8 @@ class SetWorkload(Workload):
             return _Adds(self.rules)
         nodes, threads = self.context.nodes, self.context.concurrency
         readers = range(len(nodes) if threads - len(nodes) >= MIN_THREADS_PER_SET else 0)
-        return SetSeries(self.context.prefix, self.context.seed, Roles(nodes, threads, readers))
+        removals = Removals(self._choose_share_of_removes(), SET_SIZE)
+        return SetSeries(self.context.prefix, self.context.seed, Roles(nodes, threads, readers), removals)
 
     def final(self) -> Any:
         """Read every set on every node, with retries."""

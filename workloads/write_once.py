@@ -44,6 +44,10 @@ class WriteOnceWorkload(Workload):
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
         self.sent: list[str] = []  # the keys of all writes, whatever their outcome
+        self._reads = float(context.options.get("reads", self.options["reads"].default))
+        is_usual_mix = self._reads == self.options["reads"].default
+        self._roles = reserve_readers(context) if is_usual_mix else None
+        self.has_readers = self._roles is not None
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
@@ -52,9 +56,7 @@ class WriteOnceWorkload(Workload):
 
     def load(self) -> Any:
         """Generate writes and reads without end."""
-        reads = float(self.context.options.get("reads", self.options["reads"].default))
-        is_usual_mix = reads == self.options["reads"].default
-        return _Load(self.context.prefix, self.context.seed, reads, reserve_readers(self.context) if is_usual_mix else None)
+        return _Load(self.context.prefix, self.context.seed, self._reads, self._roles)
 
     def final(self) -> Any:
         """Read every key on every node. The threads of one node share its keys."""

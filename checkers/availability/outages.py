@@ -7,7 +7,7 @@ yet: perhaps nobody asked, or only the clients of a replica or of a dead node di
   that it leaves unanswered counts too, but proves nothing.
 - A request was pending, or it lies in a pause of at most a second between two requests. While all nodes are silenced, it may be a request
   of the other kind.
-- The harness was running, and had not disconnected its clients.
+- The harness was running, and had neither disconnected its clients nor held their writes.
 
 Example: n1 serves a write at 1.0 s. Its next write, at 1.1 s, and all others fail, the last one on n2 at 4.8 s. n2 serves a write at
 5.0 s. Writes were down for 3.9 s. That may be 0.1 s too little, and 0.2 s too much.
@@ -35,7 +35,7 @@ class Observation(NamedTuple):
     """How a run observed its system.
 
     first_fault, load_end  when the first fault was injected, and when the final reads began; NEVER if that did not happen
-    blind                  when the harness or its Docker Engine stalled, or it had disconnected its clients
+    blind                  when the harness or its Docker Engine stalled, or it had disconnected its clients or held their writes
     max_backoff            how long a request may have waited in the harness after a refused connection
     sparse_prefix          if not empty, the keys that begin with it were asked for only now and then
     silences               node -> when it was certainly paused or dead

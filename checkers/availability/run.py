@@ -12,6 +12,7 @@ from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.check.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.service import WRITES_HELD
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.history.history import History
 
@@ -58,6 +59,7 @@ class Run:
     def _list_blind_spans(self) -> list[Span]:
         spans = [Span(event["since"], event["time"]) for event in self.events["stalled"]]
         spans += [Span(event["time"] - round(event["lasted_s"] * SECOND), event["time"]) for event in self.events["engine-stalled"]]
+        spans += [Span(event["since"], event["until"]) for event in self.events[WRITES_HELD]]
         for event in self.events["clients-paused"]:
             if event["paused"]:
                 spans.append(Span(event["time"], NEVER))

@@ -35,7 +35,7 @@ class SoundSets(NamedTuple):
 
 def find_sound_sets(history: History, context: CheckContext) -> SoundSets | None:
     """Return the sound sets, or None unless all operations have a key, and no element is added to a set twice."""
-    keyed = read_keyed_acts(history, ("add", "read"), {KEYED, KEYED_PAIR, KEYED_OTHER})
+    keyed = read_keyed_acts(history, ("add", "read", "remove"), {KEYED, KEYED_PAIR, KEYED_OTHER})
     if keyed is None or not context.is_run or len(keyed.acts.table.names) > MAX_NAMES:
         return None
     acts, key, table = keyed.acts, keyed.key, keyed.acts.table
@@ -44,6 +44,7 @@ def find_sound_sets(history: History, context: CheckContext) -> SoundSets | None
     if not len(adds) or not len(reads) or (table.shape[acts.call] != KEYED).any() or (found := _find_levels(keyed, adds, reads)) is None:
         return None
     size, is_wrong = found  # for an add, `size` is its level
+    is_wrong |= acts.named("remove")  # the proof holds only for a set that grows
     is_seen = is_add & (size < UNSEEN)
     is_wrong |= is_add & np.where(is_seen, acts.failed, acts.ok)
     levels, base = np.sort(key[is_seen] * UNSEEN + size[is_seen]), key[reads] * UNSEEN

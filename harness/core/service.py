@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+WRITES_HELD = "writes-held"  # an event: the load sent no write between the times `since` and `until`
 READ_MICRO_OPS = ("r", "poll")
 MIN_RECOVERY_S, RECOVERY_FAILOVERS = 5.0, 3
 # The errors that a run records for its clients: an exception's type or a word such as `timeout`, and optionally a colon and a message.

@@ -127,7 +127,7 @@ async def delete_run_keys(site: Site, options: Mapping[str, Any], prefix: str) -
         client = EtcdClient(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)))
         try:
             await client.open()
-            return await client.remove(prefix)
+            return await client.remove_prefix(prefix)
         except (OSError, Definite, Indefinite) as error:
             errors.append(f"{display_name(node)}: {str(error) or type(error).__name__}")
         finally:

@@ -119,6 +119,10 @@ class EtcdClient:
         """Add an element to a set by writing its key."""
         await self.call("kv/put", put_request(f"{name}/{_to_json(element)}", element))
 
+    async def remove(self, name: str, element: Any, ext: Ext = None) -> None:
+        """Remove an element from a set by deleting its key."""
+        await self.call("kv/deleterange", {"key": encode_key(f"{name}/{_to_json(element)}")})
+
     async def elements(self, name: str, ext: Ext = None) -> Sequence[Any]:
         """Return all elements of a set, decoded from the key names at one revision."""
         start = f"{name}/"
@@ -180,7 +184,7 @@ class EtcdClient:
             raise
         return True
 
-    async def remove(self, prefix: str) -> int:
+    async def remove_prefix(self, prefix: str) -> int:
         """Delete all keys with a prefix, and return how many there were."""
         answer = await self.call("kv/deleterange", prefix_range(prefix))
         return int(answer.get("deleted", 0))

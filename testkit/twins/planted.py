@@ -59,6 +59,9 @@ class Store:
     def add(self, name, element, ext=None):
         self.sets[name].append(element)
 
+    def remove(self, name, element, ext=None):
+        self.sets[name] = [other for other in self.sets[name] if other != element]
+
     def elements(self, name, ext=None):
         return list(self.sets[name])
 

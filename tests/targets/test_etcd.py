@@ -260,7 +260,7 @@ async def test_attached_cluster_is_inspected_authenticated_and_cleaned_up(tmp_pa
         await client.write(lab.site.run_id, 1)  # the key that the permission check names
         revision = (await client.status())["header"]["revision"]
         target, survey = await asked(user="root", password="s3cret")
-        assert (await client.status())["header"]["revision"] == revision and await client.remove(lab.site.run_id) == 1
+        assert (await client.status())["header"]["revision"] == revision and await client.remove_prefix(lab.site.run_id) == 1
         assert (await target.survey(lab.site)).holds == "3 keys"
         assert await target.tidy(lab.site, "ab12cd-") == 2 and (await target.survey(lab.site)).holds == "1 key"
 

@@ -112,7 +112,9 @@ def test_without_a_promise_of_current_reads_there_are_readers_only_on_request(se
     assert make_workload(**settings, readers=True).has_readers
 
 
-@pytest.mark.parametrize("obstacle", [{"threads": 3}, {"reads": 0.1}, {"removes": 0.1}, {"shard_keys": ("a", "b")}, {"cls": Extended}])
+@pytest.mark.parametrize(
+    "obstacle", [{"threads": 3}, {"reads": 0.1}, {"removes": 0.1, "even": True}, {"shard_keys": ("a", "b")}, {"cls": Extended}]
+)
 def test_readers_that_are_impossible_are_left_out_or_refused(obstacle):
     assert not make_workload(**obstacle).has_readers
     with pytest.raises(UsageError, match="cannot have readers"):

@@ -54,6 +54,7 @@ NOT_LISTED = frozenset(
         "store",
         "seed",
         "ssh_password",
+        "load_style",
     }
 )
 FLAGS = {"check_timeout": "--timeout", "check_memory_mb": "--memory"}  # fields that are not named after their option

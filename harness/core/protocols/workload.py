@@ -26,6 +26,7 @@ class WorkloadContext(NamedTuple):
     seed         the plan's seed, for all random choices
     shard_keys   if the system is sharded: one key on each shard; () when a stored run is checked
     is_promised  the target or the user has named that model; otherwise it is only the strongest that the workload can check
+    may_remove   the client can remove elements of a set, and the load may do so although no option asks for it
     """
 
     nodes: Sequence[str]
@@ -36,6 +37,7 @@ class WorkloadContext(NamedTuple):
     seed: int
     shard_keys: Sequence[str] = ()
     is_promised: bool = False
+    may_remove: bool = False
 
 
 class Completion(NamedTuple):
@@ -63,6 +65,7 @@ class Workload:
 
     With `may_reconnect`, a client holds nothing between two operations, such as a lock or a position. So the run may replace it then.
     Keys that begin with `sparse_prefix` are used only now and then, so failures on one of them are not taken for an outage of that key.
+    With `has_readers`, some threads only read. The run may then hold the writes briefly after an outage, so that reads come first.
     """
 
     name: ClassVar[str]
@@ -74,6 +77,7 @@ class Workload:
     model: ClassVar[str] = "linearizable"
     may_reconnect: ClassVar[bool] = False
     sparse_prefix: str = ""
+    has_readers: bool = False
 
     def __init__(self, context: WorkloadContext) -> None:
         self.context = context
