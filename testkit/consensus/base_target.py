@@ -8,8 +8,9 @@ from typing import Any, ClassVar
 
 import splitbrain as sb
 from testkit.consensus.catalog import FOLDER, list_bugs
-from testkit.consensus.core import Core
+from testkit.consensus.core import NOT_LEADER, Core
 from testkit.consensus.server import CLIENT_PORT
+from testkit.consensus.switches import Switches
 
 MAX_ANSWER_BYTES = 1 << 26
 
@@ -35,6 +36,8 @@ class Client:
         if not line.endswith(b"\n"):
             raise ConnectionResetError("the server closed the connection")
         answer = json.loads(line)
+        if answer.get("refused") == NOT_LEADER:
+            raise sb.NotLeader(NOT_LEADER)
         if "refused" in answer:
             raise sb.Definite(answer["refused"])
         if "unknown" in answer:
@@ -74,7 +77,13 @@ class ConsensusTarget(sb.Target):
     core: ClassVar[type[Core]]
     workloads = ("register", "set")
     ports: ClassVar = {"client": CLIENT_PORT}
-    options: ClassVar = {"bug": sb.Option("none", "the bug to switch on")}
+    options: ClassVar = {
+        "bug": sb.Option("none", "the bug to switch on"),
+        "slowdown": sb.Option(1.0, "the factor by which all timers are longer, and with them a failover"),
+        "snapshot_every": sb.Option(0, "the entries between two snapshots; 0: a few hundred at most"),
+        "forwarding": sb.Option(True, "followers pass requests to the leader; false: they refuse them"),
+        "assertions": sb.Option(False, "a node crashes if it finds an invariant of the protocol broken"),
+    }
 
     def client_class(self) -> type[Client]:
         return Client
@@ -89,6 +98,8 @@ class ConsensusTarget(sb.Target):
 
     def recipe(self) -> sb.Recipe:
         self.find_core()  # reports an unknown bug before any node starts
+        if not self.opt["slowdown"] > 0 or self.opt["snapshot_every"] < 0:
+            raise sb.UsageError("slowdown must be above 0, and snapshot_every at least 0", way_out="-o slowdown=3 -o snapshot_every=5000")
         sources = [FOLDER.parent / "__init__.py", *FOLDER.glob("*.py"), *(FOLDER / self.name).glob("*.py")]
         return sb.Recipe(python=True, files={str(path.relative_to(FOLDER.parents[1])): path for path in sources})
 
@@ -96,7 +107,8 @@ class ConsensusTarget(sb.Target):
         core = self.find_core()
         program = [site.program("python3"), "-S", site.file("testkit/consensus/server.py"), f"{core.__module__}:{core.__name__}"]
         members = [f"{member.name}={site.address(member)}" for member in site.nodes]
-        return sb.Service([*program, node.name, site.listen(node), site.data(node), *members])
+        switches = json.dumps({name: self.opt[name] for name in Switches._fields})
+        return sb.Service([*program, switches, node.name, site.listen(node), site.data(node), *members])
 
     def find_core(self) -> type[Core]:
         """Return the protocol with the chosen bug."""

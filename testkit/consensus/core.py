@@ -9,6 +9,10 @@ from __future__ import annotations
 from random import Random
 from typing import Any, Protocol
 
+from testkit.consensus.switches import Switches
+
+NOT_LEADER = "this node is a follower"
+ASSERTION_FAILED = "assertion failed"
 TICK_S = 0.02
 LINK_TIMEOUT_S = 2.0  # a connection to a peer is given up if its data stays unacknowledged for this long
 RECONNECT_S = 0.1
@@ -59,6 +63,7 @@ class Environment(Protocol):
     nodes: list[str]  # the whole cluster, in the same order everywhere
     disk: Disk
     random: Random
+    switches: Switches
 
     def send(self, peer: str, message: Message) -> None:
         """Send a copy of the message after `on_flush`. Messages to one peer keep their order, but are lost without a connection."""
@@ -91,6 +96,18 @@ class Core:
         self.env = env
         self.peers = [node for node in env.nodes if node != env.name]
         self.majority = len(env.nodes) // 2 + 1
+
+    def require(self, holds: bool, invariant: str) -> None:
+        """Crash the process if assertions are switched on and the invariant is broken."""
+        if self.env.switches.assertions and not holds:
+            raise AssertionError(f"{ASSERTION_FAILED}: {invariant}")
+
+    def on_client(self, request: str, command: Command) -> None:
+        """Handle a client's command, or refuse it on a follower that does not forward."""
+        if self.env.switches.forwarding or self.is_primary():
+            self.on_request(request, command)
+        else:
+            self.env.reply(request, refuse(NOT_LEADER))
 
     def on_start(self) -> None:
         """Recover from the disk. This is the first event."""

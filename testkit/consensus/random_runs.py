@@ -7,16 +7,23 @@ from random import Random
 
 from testkit.consensus.core import Core
 from testkit.consensus.simulation import Simulation
+from testkit.consensus.switches import Switches
 
 FAULTS = ("partition", "kill", "power", "pause", "clock", "delay", "reset")
 OPS_PER_KEY = 30
 
 
 def play_random(
-    core_class: type[Core], seed: int, faults: Sequence[str] = FAULTS, seconds: float = 10.0, rate: float = 100.0, node_count: int = 3
+    core_class: type[Core],
+    seed: int,
+    faults: Sequence[str] = FAULTS,
+    seconds: float = 10.0,
+    rate: float = 100.0,
+    node_count: int = 3,
+    switches: Switches | None = None,
 ) -> Simulation:
     """Run a load on registers and a set under overlapping faults, end the faults, and read everything back."""
-    simulation, rng = Simulation(core_class, seed, node_count), Random(seed)
+    simulation, rng = Simulation(core_class, seed, node_count, switches), Random(seed)
     simulation.wait_for_primary()
     deadline, fault_at = simulation.now + seconds, simulation.now + 0.5
     repairs: list[tuple[float, Callable[[], None]]] = []

@@ -15,6 +15,7 @@ from random import Random
 from typing import Any
 
 from testkit.consensus.core import LINK_TIMEOUT_S, RECONNECT_S, TICK_S, Answer, Command, Core, Message, give_up, refuse
+from testkit.consensus.switches import Switches
 
 STEP_S = 0.002  # a message needs one step, and each node handles one batch of events in a step
 CLIENT_TIMEOUT_S = 1.0
@@ -75,7 +76,7 @@ class Machine:
     """The `Environment` of one node. `core` is None while it is down."""
 
     def __init__(self, simulation: Simulation, name: str) -> None:
-        self.name, self.nodes = name, simulation.nodes
+        self.name, self.nodes, self.switches = name, simulation.nodes, simulation.switches
         self.disk = MemoryDisk()
         self.random = Random(f"{simulation.seed} {name}")
         self.core: Any = None
@@ -124,8 +125,9 @@ class Machine:
 class Simulation:
     """A running cluster, its clients' `calls`, and the `lines` of its logs."""
 
-    def __init__(self, core_class: type[Core], seed: int = 0, node_count: int = 3) -> None:
+    def __init__(self, core_class: type[Core], seed: int = 0, node_count: int = 3, switches: Switches | None = None) -> None:
         self.core_class, self.seed = core_class, seed
+        self.switches = switches or Switches()  # `slowdown` has no effect, since simulated time is the protocol's own
         self.now = 0.0
         self.nodes = [f"n{number + 1}" for number in range(node_count)]
         self.machines = {node: Machine(self, node) for node in self.nodes}
@@ -187,7 +189,7 @@ class Simulation:
         if machine.core is None:
             machine.reply(request, refuse("connection refused"))
         else:
-            machine.inbox.append((request, lambda: machine.core.on_request(request, dict(call.command))))
+            machine.inbox.append((request, lambda: machine.core.on_client(request, dict(call.command))))
         return call
 
     def ask(self, node: str, op: str, key: str, **arguments: Any) -> Call:

@@ -117,11 +117,12 @@ class Replica(Core):
                 self.propose_view_change()
 
     def on_flush(self) -> None:
+        self.require(self.journal.commit <= self.journal.op, "the log reaches the commit number")
         if self.is_primary():
             self.commit_acknowledged()
             self.serve_reads()
             self.send_prepare()
-        if self.journal.commit - self.journal.base >= CHECKPOINT_OPS:
+        if self.journal.commit - self.journal.base >= (self.env.switches.snapshot_every or CHECKPOINT_OPS):
             self.journal.trim()
             self.env.log(f"checkpoint at op {self.journal.commit}")
         self.save()
@@ -205,6 +206,7 @@ class Replica(Core):
 
     def on_prepare_ok(self, peer: str, message: Message) -> None:
         if self.is_primary() and message["view"] == self.view:
+            self.require(message["op"] <= self.journal.op, "no backup is ahead of its primary")
             self.acked_ops[peer] = message["op"]
             self.acked_stamps[peer] = message["stamp"]
             self.heard_at[peer] = self.read_clock()

@@ -83,7 +83,7 @@ class Replication(Core):
         if self.role == LEADER:
             self.advance_commit_index()
         self.apply_committed()
-        if self.applied_index >= self.storage.snapshot["index"] + SNAPSHOT_ENTRIES:
+        if self.applied_index >= self.storage.snapshot["index"] + (self.env.switches.snapshot_every or SNAPSHOT_ENTRIES):
             self.take_snapshot()
         if self.role == LEADER:
             self.replicate()
@@ -125,6 +125,7 @@ class Replication(Core):
         self.set_leader(None)
 
     def follow(self, leader: str) -> None:
+        self.require(self.leader in (None, leader), "a term has one leader")
         if leader != self.leader:
             self.become_follower()
             self.env.log(f"following leader {leader} in term {self.storage.term}")
@@ -259,6 +260,7 @@ class Replication(Core):
         if index <= self.storage.base_index or self.storage.find_term(index) == entry[0]:
             return
         if index <= self.storage.last_index:
+            self.require(index > self.commit_index, "a committed entry is never replaced")
             self.env.log(f"truncating the log from index {index}")
         self.storage.put(index, entry)
 
@@ -280,6 +282,7 @@ class Replication(Core):
     # The state machine
 
     def apply_committed(self) -> None:
+        self.require(self.commit_index <= self.storage.last_index, "the log reaches the commit index")
         while self.applied_index < min(self.commit_index, self.storage.last_index):
             self.applied_index += 1
             [(_, command)] = self.storage.list_entries(self.applied_index, 1)
