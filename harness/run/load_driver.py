@@ -44,6 +44,7 @@ from splitbrain.harness.run.client_recovery import ClientRecovery
 from splitbrain.harness.run.client_restarts import ClientRestarts
 from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
+from splitbrain.harness.run.default_load import should_read_first
 from splitbrain.harness.run.early_check import RARELY, wait_for_violation
 from splitbrain.harness.run.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
@@ -58,6 +59,7 @@ from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
 from splitbrain.harness.run.progress_watcher import ProgressWatcher
 from splitbrain.harness.run.reach import describe_reach
+from splitbrain.harness.run.reads_first import ReadsFirst, WriteGate
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
 from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
 from splitbrain.harness.run.setup import Setup
@@ -323,6 +325,8 @@ class LoadDriver:
         fault_phase_timer = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
         disk_sync = asyncio.create_task(self._settle_disks(plan.healthy / 2))
         load = self.routes.route_load(pace_load(self.workload, plan.rate, plan.seed, self.fixed_load)) if plan.rate else None
+        if load is not None and not self.fixed_load and should_read_first(plan, self.workload):
+            load = ReadsFirst(WriteGate(self.workload.read_only, self.events.emit), load)
         if load is not None and self.fixed_load:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
         # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the settling.

@@ -26,6 +26,7 @@ from splitbrain.harness.core.registry import find, is_registered, list_registere
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.run.crashes.needs import explain_unpromised, list_crash_effects
+from splitbrain.harness.run.default_load import imply_set_options, may_add_removes, settle_load_style
 from splitbrain.harness.run.status_sampler import list_invariants
 from splitbrain.harness.run.steps import read_steps
 from splitbrain.harness.store.crashes import SweepSettings, read_crash
@@ -124,7 +125,8 @@ class Setup(NamedTuple):
         """Create the workload for the nodes that serve clients."""
         shard_keys = [shard.key for shard in list_shards(self.target)]
         promise = get_promise(self.target, self.workload, self.options)
-        return create_workload(nodes, self.plan, self.workload, self.options, run_id, shard_keys, promise)
+        may_remove = may_add_removes(self.plan, self.target)
+        return create_workload(nodes, self.plan, self.workload, self.options, run_id, shard_keys, promise, may_remove)
 
 
 def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
@@ -137,7 +139,8 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
         target.accept_run(workload.name, bool(plan.via))
     if plan.consistency in ("", workload.model):  # the checkers of weaker models may not take the operations that these options add
         plan.workload_options = {**choose_default_options(plan, target, workload, sweep), **plan.workload_options}
-    implied_options = _draw_sql(plan, target)
+    settle_load_style(plan)
+    implied_options = {**_draw_sql(plan, target), **imply_set_options(plan, sweep is not None)}
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
     check_fit(target, workload, options)
     list_invariants(target)  # a mistake in them is reported before any node starts

@@ -13,7 +13,7 @@ import os
 import tomllib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 import tomli_w
@@ -90,6 +90,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     target_options: dict[str, Any] = {}
     frequent_snapshots: bool = True  # if false, so is the default of the target's option of this name
     workload_options: dict[str, Any] = {}
+    # "extended" is the load of the default faults (harness/run/default_load.py); "legacy" that of a plan that an earlier release stored.
+    load_style: Literal["", "extended", "legacy"] = ""
     compose: str = ""  # a running project; `locate_compose_files` moves files from here to the next field
     compose_files: list[str] = []  # this and the next three describe a disposable copy, as in `CopySource`
     profile: list[str] = []
@@ -259,6 +261,8 @@ def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
     ):  # as on the command line: "partition,kill"
         if isinstance(given.get(name), str):
             given[name] = [part.strip() for part in given[name].split(",") if part.strip()]
+    if "check_memory_mb" in given and "promised" in given:  # a stored plan lists every key that its release had
+        given.setdefault("load_style", "legacy")
     if "final_wait" in given:
         # The plans that earlier releases stored list every key, so the default value there was not the user's choice.
         is_listed_default = "check_memory_mb" in given and given["final_wait"] == defaults.FINAL_WAIT

@@ -89,12 +89,13 @@ def create_workload(
     run_id: str,
     shard_keys: Sequence[str] = (),
     promise: Promise | None = None,
+    may_remove: bool = False,
 ) -> Workload:
     """Construct a workload for these nodes, the ones that clients talk to. `promise` is the target's for this workload."""
     consistency = plan.expected or cls.model
     is_promised = bool(plan.expected) or (promise is not None and bool(promise.model))
     threads = plan.threads(len(nodes))
-    return cls(WorkloadContext(tuple(nodes), threads, f"{run_id}-", options, consistency, plan.seed, shard_keys, is_promised))
+    return cls(WorkloadContext(tuple(nodes), threads, f"{run_id}-", options, consistency, plan.seed, shard_keys, is_promised, may_remove))
 
 
 def check_fit(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> None:

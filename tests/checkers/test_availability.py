@@ -164,13 +164,15 @@ def test_answers_that_the_workload_calls_failures_are_no_outage():
     assert (verdict.valid, row.writes.down_s) == (True, 0)
 
 
-@pytest.mark.parametrize("cause", ["idle", "stalled", "engine-stalled", "paused"])
+@pytest.mark.parametrize("cause", ["idle", "stalled", "engine-stalled", "paused", "held"])
 def test_time_that_was_not_observed_is_not_counted_and_proves_nothing(cause):
     run = kill_n1().add_load(down(5, 15), is_idle=lambda at: cause == "idle" and 7 <= at < 13)
     if cause == "stalled":
         run.emit(13, "stalled", since=to_ns(7))
     if cause == "engine-stalled":
         run.emit(11, "engine-stalled", lasted_s=4.0).emit(13, "engine-stalled", lasted_s=4.0)
+    if cause == "held":
+        run.emit(14, "writes-held", since=to_ns(7), until=to_ns(13))
     if cause == "paused":
         run.emit(7, "clients-paused", paused=True).emit(13, "clients-paused", paused=False)
     verdict, (row,) = check(run, "8s")

@@ -223,6 +223,7 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         if stored.allowed_faults == sorted(stored.nemesis):  # an earlier release stored the harmless faults in place of `default`
             stored.nemesis = plan.nemesis
         plan.frequent_snapshots = stored.frequent_snapshots  # a search of an earlier release continues as it began
+        plan.load_style = stored.load_style  # a search goes on with the load that it began with
         if stored.set_up == mask_set_up(plan):
             stored.set_up = plan.set_up
         compared = (name for name in STORED_FIELDS if name not in CHANGEABLE_FIELDS)

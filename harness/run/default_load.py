@@ -1,0 +1,55 @@
+"""Decides what the default faults add to a load: removes, and reads before a new primary's first write.
+
+The plan records the decision as its `load_style`, so that a replay of the recorded schedule has the same load.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from typing import Any
+
+from splitbrain.harness.core.protocols.capabilities import RemovableSet, own_name
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.store.plan import Plan
+
+
+def settle_load_style(plan: Plan) -> None:
+    """Give a plan with the default faults the extended load, unless it has a style."""
+    if not plan.load_style and "default" in plan.nemesis and not plan.schedule:
+        plan.load_style = "extended"
+
+
+def imply_set_options(plan: Plan, is_sweep: bool) -> Mapping[str, Any]:
+    """Return the options that keep readers out of a set load with removes, if it must stay as it was."""
+    # A stored crash names a call of its sweep's load.
+    must_stay = plan.load_style == "legacy" or is_sweep or bool(plan.crash)
+    try:
+        has_removes = bool(float(plan.workload_options.get("removes", 0)))
+    except (TypeError, ValueError):  # reading the options reports that
+        return {}
+    return {"readers": False} if plan.workload == "set" and must_stay and has_removes else {}
+
+
+def may_add_removes(plan: Plan, target: Target) -> bool:
+    """Return whether a set load may remove elements without being asked to."""
+    if plan.load_style != "extended" or plan.workload != "set" or "removes" in plan.workload_options:
+        return False
+    if plan.is_borrowed:  # its owner has agreed only to the writes that the target lists
+        return False
+    client = target.client_class()
+    if own_name(client, RemovableSet, "remove") != "remove":  # the load's clients get only the names of the capability Set
+        return False
+    remove: Any = getattr(client, "remove", None)
+    try:
+        inspect.signature(remove).bind("self", "name", "element", ext=None)
+    except (TypeError, ValueError):  # there is none, or it only has that name
+        return False
+    return True
+
+
+def should_read_first(plan: Plan, workload: Workload) -> bool:
+    """Return whether writes are held after some outages. A limit on outages needs the most exact measurement, and so every write."""
+    has_readers = isinstance(workload, Workload) and workload.has_readers
+    return has_readers and plan.load_style == "extended" and not plan.max_outage
