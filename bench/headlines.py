@@ -28,7 +28,12 @@ from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.targets import FINDINGS
 
 LINE_WIDTH = 160
-METHOD_TITLES = {"default": "One default run of 30 s", "search": "A `search` of five minutes", "jepsen": "Jepsen's usual schedule"}
+METHOD_TITLES = {
+    "default": "One default run of 30 s",
+    "realistic": "On servers with the realistic switches, one default run",
+    "search": "A `search` of five minutes",
+    "periodic": "A random fault every 10 s",
+}
 NOTHING_OBSERVED = 2  # recorded histories that are UNKNOWN; tests/checkers/test_manifest.py names them, and checks the verdicts of all
 
 

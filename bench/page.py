@@ -292,6 +292,7 @@ def format_evidence() -> dict[str, list[str]]:
         format_crash_bugs, format_faults, series_pages.format_track, series_pages.format_published, series_pages.format_applications,
         series_pages.format_effects, series_pages.format_scenarios, series_pages.format_programs, series_pages.format_program_findings,
         series_pages.format_searches, series_pages.format_comparison, series_pages.format_shrunk, series_pages.format_recordings,
+        power_pages.format_power_unsafe,
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,
         reported_page.format_reported, scope_pages.format_recording_scopes, scope_pages.format_accepted,
         scope_pages.format_complete_runs,

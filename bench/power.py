@@ -1,15 +1,18 @@
 """Measures how many of the seeded bugs in testkit/consensus are found without tuning, and how soon.
 
-    ./dev bench power [NAME]... [--methods default,jepsen,search] [--seeds 3] [--set-aside] [--commit REV]
+    ./dev bench power [NAME]... [--methods default,realistic,unsafe,periodic,search] [--seeds 3] [--set-aside] [--commit REV]
 
-A NAME is a server, or SERVER/BUG. These are the methods:
+A NAME is a server, SERVER/BUG, or a case of `unsafe`. These are the methods:
 
-default  one run of 30 s with `--nemesis default`
-jepsen   the baseline: one run of 30 s with a random partition, kill or pause every 10 s (bench/schedules/jepsen.toml)
-search   `splitbrain search` with one job, until the first anomaly or for five minutes
+default    one run with `--nemesis default --time-limit 30`
+realistic  one run with `--nemesis default` and no time limit, on servers with the realistic switches (testkit/consensus/switches.py)
+unsafe     the same run on systems that are unsafe by their settings: quorum_store, which has no leader, and a copy of Redis with Sentinel
+periodic   the baseline: one run of 30 s with a random partition, kill or pause every 10 s (bench/schedules/periodic.toml)
+search     `splitbrain search` with one job, until the first anomaly or for five minutes
 
-A bug counts as found only if the verdict is INVALID with a safety anomaly. The bugs that were set aside are neither run nor named without
---set-aside, so that nobody tunes the schedules to them. With --commit, the servers are still those of the working tree.
+A bug counts as found only if the verdict is INVALID with a safety anomaly, or because a server's own assertion crashed it. The bugs that
+were set aside are neither run nor named without --set-aside, so that nobody tunes the schedules to them. With --commit, the servers are
+still those of the working tree. The same command resumes an interrupted measurement.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from functools import partial
 from pathlib import Path
 
 from evidence_blocks import Row
-from power_pages import format_bug_table, format_share_table
+from power_pages import METHODS, UNSAFE, format_bug_table, format_share_table, format_unsafe_table
 from untuned import (
     ERROR,
     FOUND,
@@ -44,10 +47,22 @@ from validation import TOP
 sys.path.insert(0, str(TOP))
 
 from testkit.consensus.catalog import Bug, list_bugs
+from testkit.consensus.core import ASSERTION_FAILED
+from testkit.consensus.switches import REALISTIC
 
 SERVERS = TOP / "testkit" / "consensus"
-RUN_METHODS = {"default": ("--nemesis", "default"), "jepsen": ("--schedule", "bench/schedules/jepsen.toml")}
-METHODS = (*RUN_METHODS, "search")
+REALISTIC_OPTIONS = " ".join(f"-o {name}={json.dumps(value)}" for name, value in REALISTIC._asdict().items())
+RUN_METHODS = {
+    "default": "--nemesis default --time-limit 30",
+    "realistic": f"--nemesis default {REALISTIC_OPTIONS}",
+    "periodic": "--schedule bench/schedules/periodic.toml --time-limit 30",
+}
+UNSAFE_CASES = {
+    "redis-sentinel": "--compose bench/projects/redis/docker-compose.yml",
+    "no-fsync": "quorum_store -o fsync=never --nemesis default",
+    "small-quorums": "quorum_store -o mode=lww -o read_repair=blocking -o r=1 -o w=1 --nemesis default",
+    "sloppy-quorums": "quorum_store --nodes 5 -o mode=lww -o read_repair=blocking -o n=3 -o hints=true -o sloppy=true --nemesis default",
+}
 SEARCH_S = 300
 JOBS = 4
 
@@ -89,6 +104,13 @@ def measure_search(series: Series, arguments: list[str], seed: int, folder: Path
     return figures
 
 
+def has_failed_assertion(figures: Row) -> bool:
+    """Return whether the run reported a crash, and a server's log shows that an assertion of its own caused one."""
+    if "unexpected-exit" not in figures["broken"]:
+        return False
+    return any(ASSERTION_FAILED.encode() in log.read_bytes() for log in Path(figures["run"]).rglob("*.log"))
+
+
 class Benchmark:
     """Tries methods on bugs, with a copy of the servers in the folder `top`."""
 
@@ -99,12 +121,23 @@ class Benchmark:
         """Try one method on one bug, unless that has been done."""
         self.series.run_case(f"{method}, {name_bug(bug)}", seed, partial(self._measure, method, bug, seed))
 
+    def try_unsafe(self, name: str, seed: int) -> None:
+        """Make one run on a system with unsafe settings, unless that has been done."""
+
+        def measure(folder: Path) -> Row:
+            line = UNSAFE_CASES[name]
+            return {"method": UNSAFE, "bug": name, "line": line, **self.series.measure_run(line.split(), seed, folder)}
+
+        self.series.run_case(f"{UNSAFE}, {name}", seed, measure)
+
     def _measure(self, method: str, bug: Bug, seed: int, folder: Path) -> Row:
         arguments = [str(self.top / bug.target.resolve().relative_to(TOP)), "-o", f"bug={bug.name}"]
         if method in RUN_METHODS:
-            figures = self.series.measure_run([*arguments, *RUN_METHODS[method]], seed, folder)
+            figures = self.series.measure_run([*arguments, *RUN_METHODS[method].split()], seed, folder)
         else:
             figures = measure_search(self.series, arguments, seed, folder)
+        if method == "realistic" and figures["outcome"] == OTHER and has_failed_assertion(figures):
+            figures |= {"outcome": FOUND, "by_assertion": True, "first_s": None}
         return {"method": method, "bug": name_bug(bug), "set_aside": bug.set_aside, **figures, "servers": self.servers}
 
 
@@ -116,23 +149,32 @@ def name_bug(bug: Bug) -> str:
 def select_bugs(options: argparse.Namespace) -> list[Bug]:
     """Return the bugs that the command line selects."""
     bugs = [bug for bug in list_bugs() if options.set_aside or not bug.set_aside]
-    names = select_names(options.names, dict.fromkeys([*(bug.server for bug in bugs), *map(name_bug, bugs)]))
+    names = select_names(options.names, dict.fromkeys([*(bug.server for bug in bugs), *map(name_bug, bugs), *UNSAFE_CASES]))
     return [bug for bug in bugs if bug.server in names or name_bug(bug) in names]
 
 
 def main() -> int:
     """Run the cases that have no row yet, and print the results of all."""
     parser = build_parser(__doc__, "power", seeds=1, jobs=JOBS)
-    parser.add_argument("--methods", default="default,jepsen", metavar="A,B", help="the methods to try (default: default,jepsen)")
+    parser.add_argument("--methods", default="default,periodic", metavar="A,B", help="the methods to try (default: %(default)s)")
     parser.add_argument("--set-aside", action="store_true", help="also try the bugs that were set aside")
     options = parser.parse_intermixed_args()
-    methods, bugs = select_names(options.methods.split(","), METHODS), select_bugs(options)
+    methods, bugs = select_names(options.methods.split(","), [*METHODS, UNSAFE]), select_bugs(options)
+    seeded_methods = [method for method in methods if method != UNSAFE]
+    unsafe_cases = [name for name in options.names or UNSAFE_CASES if name in UNSAFE_CASES] if UNSAFE in methods else []
+    if not unsafe_cases and not (seeded_methods and bugs):
+        parser.error(f"these methods have none of these cases; --methods {UNSAFE} has {', '.join(UNSAFE_CASES)}, and the others the bugs")
     series = Series("power", options)
     with tempfile.TemporaryDirectory(prefix="splitbrain-servers-") as scratch:
         benchmark = Benchmark(series, copy_servers(scratch))
         # Seed by seed, so that an interrupted measurement has covered all bugs equally.
-        series.run_in_parallel(partial(benchmark.try_bug, method, bug, seed) for seed in series.seeds for method in methods for bug in bugs)
-    print("", *format_bug_table(series.rows), "", *format_share_table(series.rows), "", sep="\n")
+        tries = [partial(benchmark.try_unsafe, name) for name in unsafe_cases]
+        tries += [partial(benchmark.try_bug, method, bug) for method in seeded_methods for bug in bugs]
+        series.run_in_parallel(partial(make_try, seed) for seed in series.seeds for make_try in tries)
+    if seeded := [row for row in series.rows if row["method"] != UNSAFE]:
+        print("", *format_bug_table(seeded), "", *format_share_table(seeded), "", sep="\n")
+    if unsafe := [row for row in series.rows if row["method"] == UNSAFE]:
+        print("", *format_unsafe_table(unsafe), "", sep="\n")
     return series.validation.finish()
 
 

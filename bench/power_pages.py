@@ -11,7 +11,9 @@ from hunt import PUBLISHED, UNTUNED
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
 BEFORE = "2ee9c129"  # the last commit whose default was a random mix for every system
-METHODS = ("default", "search", "jepsen")
+PREVIOUS = "35871548"  # the last measurement of a default whose episodes all followed a single primary
+METHODS = ("default", "realistic", "search", "periodic")
+UNSAFE = "unsafe"  # the method whose cases are settings, not seeded bugs
 LOSING_SYSTEM = "redis"  # with Sentinel; it is the one control that must be INVALID
 MAX_UNDECIDED_SHARE = 0.05
 NO_ROWS = "No runs are stored."
@@ -34,8 +36,15 @@ def _read_current_rows(name: str) -> list[Row]:
 
 
 def read_current_power_rows() -> list[Row]:
-    """Return the newest try of each method, bug and seed, except those that measure the former default."""
-    return _read_current_rows("power")
+    """Return the newest try of each method, bug and seed, except those that measure a former default."""
+    rows = [row for row in _read_current_rows("power") if row["method"] != UNSAFE]
+    others = [row for row in rows if not _is_previous_default(row)]
+    # A newer measurement may have fewer seeds. The older tries must not fill in for the missing ones.
+    return others if any(row["method"] == "default" for row in others) else rows
+
+
+def _is_previous_default(row: Row) -> bool:
+    return (row["method"], row["commit"]) == ("default", PREVIOUS)
 
 
 def _count(rows: Iterable[Row], *outcomes: str) -> int:
@@ -108,6 +117,25 @@ def format_bug_table(rows: Sequence[Row]) -> Iterator[str]:
     return format_table(" | ".join(["bug", *(f"`{method}`" for method in methods)]), lines)
 
 
+def format_unsafe_table(rows: Sequence[Row]) -> Iterator[str]:
+    """Return the table of the runs on systems with unsafe settings."""
+    lines = (
+        (f"`{line}`", _describe_misses(tries), _format_median(tries, "first_s"), _format_median(tries, "wall_s"))
+        for line, tries in sorted(_group_rows(rows, lambda row: row["line"]).items())
+    )
+    return format_table("`splitbrain run` | tries with a safety anomaly | first violation | command", lines)
+
+
+def format_power_unsafe() -> Iterator[str]:
+    """Yield the verdicts on systems with unsafe settings."""
+    rows = [row for row in _read_current_rows("power") if row["method"] == UNSAFE]
+    if not rows:
+        yield NO_ROWS
+        return
+    yield from format_unsafe_table(rows)
+    yield from _format_conditions(f"./dev bench power --methods {UNSAFE} --seeds {len({row['seed'] for row in rows})}", "power", rows)
+
+
 def format_power() -> Iterator[str]:
     """Yield the shares of each method, and for comparison those of a default run that draws its faults at random."""
     current = read_current_power_rows()
@@ -115,7 +143,13 @@ def format_power() -> Iterator[str]:
         yield NO_ROWS
         return
     yield from format_share_table(current)
+    if by_assertion := sum(row.get("by_assertion", False) for row in current):
+        yield from ("", f"In {by_assertion} of the `realistic` tries that found their bug, only a server's assertion showed it.")
     yield from _format_method_conditions(current)
+    previous = _select_newest(filter(_is_previous_default, read_rows("power")))
+    if previous and not any(map(_is_previous_default, current)):
+        yield from ("", f"Commit `{PREVIOUS}` has fewer kinds of episode, and holds no writes:", "", *format_share_table(previous))
+        yield from _format_method_conditions(previous)
     former = _select_newest(row for row in read_rows("power") if row["commit"] == BEFORE)
     if former:
         yield ""
@@ -130,10 +164,11 @@ def format_power() -> Iterator[str]:
 def format_power_misses() -> Iterator[str]:
     """Yield the table of the bugs that a default run or a search missed."""
     rows = read_current_power_rows()
-    missed = {row["bug"] for row in rows if row["method"] != "jepsen" and row["outcome"] != FOUND}
+    missed = {row["bug"] for row in rows if row["method"] != "periodic" and row["outcome"] != FOUND}
     if missed:
         yield from format_bug_table([row for row in rows if row["bug"] in missed])
-        yield from format_source("./dev bench power --methods default,search,jepsen --seeds 3 --set-aside", "power", rows)
+        methods = ",".join(method for method in METHODS if any(row["method"] == method for row in rows))
+        yield from format_source(f"./dev bench power --methods {methods} --seeds 3 --set-aside", "power", rows)
     else:
         yield "No bug was missed." if rows else NO_ROWS
 

@@ -83,6 +83,16 @@ def test_set_aside_bugs_are_neither_selected_nor_named_without_the_option(bench)
     assert not set(hidden) & set(str(refusal.value).split(", "))
 
 
+def test_older_seeds_and_unsafe_settings_do_not_enter_the_share_of_a_new_default(bench, tmp_path):
+    pages = bench("power_pages")
+    previous = [make_try("raft/a", "found", commit=pages.PREVIOUS, seed=seed) for seed in (1, 2)]
+    unsafe = make_try("no-fsync", "found", method="unsafe") | {"line": "quorum_store"}
+    write_rows(tmp_path / "power.jsonl", [*previous, make_try("raft/a", "valid"), unsafe])
+    shares = [line.split(" | ")[2] for line in pages.format_power() if line.startswith("| `")]
+    assert shares == ["0 % (0 of 1)", "100 % (2 of 2)"]
+    assert "| `quorum_store` | 1 of 1 | 10 s | 40 s |" in pages.format_power_unsafe()
+
+
 def test_the_shares_keep_versions_and_set_aside_bugs_apart(bench, tmp_path):
     pages = bench("power_pages")
     rows = [
