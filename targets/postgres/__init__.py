@@ -194,12 +194,15 @@ class Postgres(SqlDatabase):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has replayed everything that the primary has written so far, else its lag."""
-        primaries = await topology.find_primaries(access.site, self.opt)
-        if not primaries:
+        timelines = await topology.read_primary_timelines(access.site, self.opt)
+        if not timelines:
             return "no node is the primary"
-        if access.node in primaries:
+        if access.node in timelines:
             return None
-        ((position,),) = await topology.ask(access._replace(node=primaries[0]), "select pg_current_wal_lsn()::text")
+        primary = max(timelines, key=lambda node: timelines[node])
+        if timelines[primary] and (problem := await topology.explain_other_timeline(access, timelines[primary])):
+            return problem
+        ((position,),) = await topology.ask(access._replace(node=primary), "select pg_current_wal_lsn()::text")
         ((behind,),) = await topology.ask(access, REPLAY_LAG_SQL, position)
         return None if behind is not None and behind <= 0 else f"{behind} bytes behind the primary"
 

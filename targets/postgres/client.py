@@ -17,7 +17,7 @@ from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.targets.postgres.connection import PostgresConnection
 from splitbrain.targets.postgres.dialect import DIALECT
 from splitbrain.targets.postgres.tables import ADVISORY_LOCK_ID, choose_prefix, create_tables, list_schema
-from splitbrain.targets.postgres.topology import find_primaries, new_connection
+from splitbrain.targets.postgres.topology import find_primaries, is_known_standby, new_connection
 from splitbrain.targets.sql.client import Connection, SqlClient, schema_name
 from splitbrain.targets.sql.objects import ORDERS, Rows
 from splitbrain.targets.sql.statements import Dialect
@@ -71,6 +71,10 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
     async def is_replica(self, connection: Connection) -> bool:
         """Return whether the server is a standby, that is, in recovery."""
         return bool((await connection.ask("select pg_is_in_recovery()"))[0][0])
+
+    async def is_known_replica(self) -> bool:
+        """Return whether a shared session shows the own node to be a standby. While there is no primary, every operation asks this."""
+        return await is_known_standby(self.access)
 
     async def find_primaries(self) -> Sequence[Node]:
         """Return the nodes that are not in recovery."""

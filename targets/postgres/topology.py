@@ -52,6 +52,31 @@ async def ping(access: Access) -> str | None:
     return None
 
 
+def _shares_sessions(site: Site, options: Mapping[str, Any]) -> bool:
+    return with_defaults(site, SiteDefaults).is_copy and VIA not in options  # a proxy may lead each new connection to another server
+
+
+async def _is_in_recovery(connection: PostgresConnection) -> bool:
+    return bool((await connection.ask("select pg_is_in_recovery()"))[0][0])
+
+
+async def is_known_standby(access: Access) -> bool:
+    """Return True if the node has shared sessions for questions about its role, and says there that it is a standby."""
+    return _shares_sessions(access.site, access.options) and await _role_sessions.ask(new_connection(access), _is_in_recovery)
+
+
+async def explain_other_timeline(access: Access, timeline: int) -> str | None:
+    """Return the problem if the standby does not receive this timeline. Its position then means nothing: it may have yet to rewind."""
+    try:
+        rows = await ask(access, "select received_tli from pg_stat_wal_receiver")
+    except Definite as error:
+        if not str(error).startswith("42501"):  # this user may not see it
+            raise
+        return None
+    is_following = bool(rows) and rows[0][0] in (timeline, None)  # without pg_read_all_stats, the column is null
+    return None if is_following else "it is not following the primary's timeline yet"
+
+
 async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
     """Return the nodes that accept writes: those that are not in recovery. The one that was promoted last comes first."""
     timelines = await read_primary_timelines(site, options)
@@ -61,11 +86,10 @@ async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
 async def read_primary_timelines(site: Site, options: Mapping[str, Any]) -> dict[Node, int]:
     """Return primary -> its timeline, which each promotion increases. It is 0 without a failover manager, or if it may not be read."""
     timelines: dict[Node, int] = {}
-    is_copy = with_defaults(site, SiteDefaults).is_copy
 
     async def ask_role(node: Node, connection: PostgresConnection) -> bool:
         manager = node.instance.role if node.instance is not None else ""
-        if (await connection.ask("select pg_is_in_recovery()"))[0][0]:
+        if await _is_in_recovery(connection):
             return False
         # pg_auto_failover promotes a standby early, but keeps it read-only until the old primary must have stopped.
         if manager == "pg_autoctl" and await connection.ask("show default_transaction_read_only") == [("on",)]:
@@ -76,7 +100,7 @@ async def read_primary_timelines(site: Site, options: Mapping[str, Any]) -> dict
         return True
 
     async def is_primary(access: Access) -> bool:
-        if is_copy and VIA not in options:  # a proxy may lead each new connection to another server
+        if _shares_sessions(site, options):
             return await _role_sessions.ask(new_connection(access), partial(ask_role, access.node))
         async with connect(access) as connection:
             return await ask_role(access.node, connection)

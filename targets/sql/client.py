@@ -202,6 +202,8 @@ class SqlClient(SqlObjects):
 
     async def _reconnect(self, route: str) -> Connection:
         """Connect to the client's own node. If the primary is wanted and that node is a replica, connect to the primary instead."""
+        if route == "primary" and await self.is_known_replica():
+            return await self._connect_to_primary()
         connection = self._connections[route] = await self.connect(self.access)
         if get_entry_point(self.access.options):
             # The entry point does the routing. The tables exist already, unless it leads to a cluster in which none may be created.
@@ -212,9 +214,18 @@ class SqlClient(SqlObjects):
             self.own_is_replica = await self.is_replica(connection)
         elif await self.is_replica(connection):
             await self._disconnect(route)
-            primaries = await require_primaries(self.find_primaries(), "not sent: ")
-            connection = self._connections[route] = await self.connect(self.access._replace(node=primaries[0]))
+            return await self._connect_to_primary()
         await self.use_run_tables(connection, route == "primary")
+        return connection
+
+    async def is_known_replica(self) -> bool:
+        """Return True if the client's own node is a replica, and that can be learned without a new login."""
+        return False
+
+    async def _connect_to_primary(self) -> Connection:
+        primaries = await require_primaries(self.find_primaries(), "not sent: ")
+        connection = self._connections["primary"] = await self.connect(self.access._replace(node=primaries[0]))
+        await self.use_run_tables(connection, True)
         return connection
 
     async def _disconnect(self, route: str) -> None:
