@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.followers import ask_ready, learn_starting_refusals
@@ -23,6 +23,7 @@ from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, describe_hook_bug, to_user_error
 
+T = TypeVar("T")
 POLL_INTERVAL_S = 0.1
 RETRY_INTERVAL_S = 0.5
 LAST_TRY_S = 2.0  # the time limit of the extra probe in `find_still_down`
@@ -117,16 +118,28 @@ async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: 
 
 
 async def await_recovery(
-    target: Target, cluster: Cluster, access: Callable[[str], Access], events: EventSink, logs: Path | None = None
+    target: Target,
+    cluster: Cluster,
+    access: Callable[[str], Access],
+    events: EventSink,
+    logs: Path | None = None,
+    grace_s: float | None = None,
 ) -> list[dict[str, Any]]:
-    """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line."""
+    """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line.
+
+    With `grace_s`, give up once a majority of the nodes has been gone for that long, since the others cannot elect a primary.
+    """
     deadline = _start_ready_timeout(target)
     awaited: dict[str, str] = {}
     announcer = asyncio.create_task(_announce_awaited(awaited, deadline, events))
     try:
-        not_ready = await _poll_all(target, cluster, access, deadline, awaited)
+        not_ready = await run_while_majority_lives(_poll_all(target, cluster, access, deadline, awaited), cluster, grace_s)
     finally:
         announcer.cancel()
+    if not_ready is None:
+        exits = await _find_exits(cluster)
+        causes = {node: f"{EXITED} {exits[node]}" if node in exits else "most other nodes have exited" for node in awaited}
+        not_ready = {node: (f"{causes[node]} ({reply})", 0) for node, reply in awaited.items()}
     left_s = deadline.left() if not_ready else 0.0  # the wait ends early if all that are down have exited
     waited_s = round(deadline.limit_s - left_s, 1 if left_s else 3)
     down = await find_still_down(target, cluster, access, list(not_ready))  # a node may have come back while its probe was stuck
@@ -136,6 +149,24 @@ async def await_recovery(
     for fields in unrecovered:
         events.emit("not-recovered", fields)
     return unrecovered
+
+
+async def run_while_majority_lives(step: Awaitable[T], cluster: Cluster, grace_s: float | None) -> T | None:
+    """Return the step's result, or cancel it and return None once most nodes have been gone for `grace_s`. None sets no such limit."""
+    if grace_s is None:
+        return await step
+    task, grace = asyncio.ensure_future(step), Deadline(grace_s)
+    try:
+        while True:
+            await asyncio.wait([task], timeout=RETRY_INTERVAL_S)
+            if task.done():
+                return task.result()
+            if 2 * len(await _find_exits(cluster)) <= len(make_target_site(cluster).nodes):  # a restart policy may bring them back
+                grace = Deadline(grace_s)
+            elif not grace.left():
+                return None
+    finally:
+        task.cancel()
 
 
 async def _announce_awaited(awaited: Mapping[str, str], deadline: Deadline, events: EventSink) -> None:

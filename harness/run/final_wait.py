@@ -88,7 +88,8 @@ async def wait_until_replicas_equal(
         if is_fresh and convergence.silent and not (is_patient() and may_lag):
             return None
         equal = is_fresh and not convergence.apart and not convergence.silent
-        stalled = is_fresh and convergence.still_s >= REPLICAS_STALL_S and not is_patient()
+        # The differences may be older than this wait, which has its own time to see progress.
+        stalled = is_fresh and min(convergence.still_s, waited_s) >= REPLICAS_STALL_S and not is_patient()
         if equal or stalled or waited_s >= limit_s:
             ended = IN_SYNC if equal else STANDSTILL if stalled else LIMIT
             lagging = {

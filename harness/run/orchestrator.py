@@ -29,7 +29,8 @@ from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook
+from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
+from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
@@ -335,10 +336,13 @@ class _Orchestrator:
         return ""
 
     async def _await_recovery(self) -> list[dict[str, Any]]:
+        # If a fault excuses the exits, the verdict depends on the other nodes, which therefore get their full time.
+        may_exit = any(event["event"] == "may-exit" and event["for_good"] for event in self.events.seen)
+        grace_s = get_recovery_allowance_s(self.setup.failover_s) if self.target.elections and not may_exit else None
         if self.target.reforms and not self.plan.attach:
             with contextlib.suppress(SetupError):  # the nodes that stay down are reported below
-                await retry_hook(self.target, "form_cluster", self.cluster, self.folder)
-        unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
+                await run_while_majority_lives(retry_hook(self.target, "form_cluster", self.cluster, self.folder), self.cluster, grace_s)
+        unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs", grace_s)
         self.not_recovered = [entry["node"] for entry in unrecovered]
         self.cluster.retire(self.not_recovered)
         return unrecovered

@@ -68,7 +68,7 @@ APART = [SimpleNamespace(lacks=["n2"])]
     ("state", "is_patient", "ended", "waited_s"),
     [
         ({}, False, IN_SYNC, 0.05),  # only after a comparison of its own
-        ({"apart": APART, "still_s": 2}, False, STANDSTILL, 0.05),
+        ({"apart": APART, "still_s": 2}, False, STANDSTILL, 2),
         ({"apart": APART, "still_s": 1.9}, False, LIMIT, 4),
         ({"apart": APART, "still_s": 2}, True, LIMIT, 4),
         ({"silent": ["n2"]}, False, None, 0.05),
