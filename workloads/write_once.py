@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, any_of, lift, on_threads
+from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Register
@@ -165,7 +166,7 @@ class _FinalReads(Generator):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or event.f != "read":
             return self
-        if event.type == OK:
+        if event.type == OK or is_not_leader(event.error):  # the node may still lead the next key's group
             return replace(self, answered=self.answered + 1, failing_since=None)
         since = event.time if self.failing_since is None else self.failing_since
         return replace(self, failing_since=since, not_before=event.time + RETRY_PAUSE_NS)

@@ -227,7 +227,7 @@ class Etcd(Database):
             taken="saved snapshot",
             installed=("applied snapshot", "finished applying incoming snapshot"),
             taken_hint="run etcd with --snapshot-count 100",
-            installed_hint="--schedule follower-left-behind --rate 3000",
+            installed_hint="raise --rate, so that a node misses over 5,000 writes",
         )
 
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:

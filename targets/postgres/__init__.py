@@ -20,6 +20,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import Promise
+from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -174,6 +175,13 @@ class Postgres(SqlDatabase):
             major = 0
         unlogged = ["partitioned"] if self.opt["unlogged"] else []  # a partitioned table cannot be unlogged
         return [*unlogged, *(variant for variant, first in FIRST_VERSIONS.items() if major < first)]
+
+    def snapshot_logs(self) -> SnapshotLogs:
+        """Return the message for a checkpoint. A standby never fetches a base backup by itself."""
+        return SnapshotLogs(
+            taken="checkpoint complete: wrote",
+            taken_hint="run for longer than checkpoint_timeout, with log_checkpoints on",
+        )
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the server answers a query and, if it is a standby, is receiving the primary's log.

@@ -96,6 +96,9 @@ class ConsensusTarget(sb.Target):
         roles = await asyncio.gather(*questions, return_exceptions=True)
         return [node.name for node, role in zip(site.nodes, roles) if role == "primary"]
 
+    def snapshot_logs(self) -> sb.SnapshotLogs:
+        return sb.SnapshotLogs(taken=("saved snapshot", "checkpoint at op"), installed=("installed snapshot", "installing checkpoint"))
+
     def recipe(self) -> sb.Recipe:
         self.find_core()  # reports an unknown bug before any node starts
         if not self.opt["slowdown"] > 0 or self.opt["snapshot_every"] < 0:

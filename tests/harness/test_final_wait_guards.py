@@ -157,6 +157,7 @@ def finish(monkeypatch):
 
         replaced = {"wait_until_in_sync": wait_for_hook, "wait_until_replicas_equal": wait_for_dumps, "repeat_final_reads": repeat}
         replaced |= {"can_dump_replicas": lambda target: bool(replicas), "list_data_nodes": lambda cluster: ["n1"]}
+        replaced |= {"list_controllers": lambda target, cluster: []}
         for name, value in (replaced | {"ConvergenceMonitor": lambda *arguments: monitor}).items():
             monkeypatch.setattr(final_phase, name, value)
         target = type("Store", (), {"in_sync": print if in_sync else Target.in_sync, "identical_replicas": is_thorough})()
